@@ -117,6 +117,8 @@ api_types! {
         experiment?: String as "schema::Key",
         /// A code such as `BUCKETING_KEY_MISSING`.
         detail?: String,
+        /// Present and `default` if the default in the code applies once this result is stale.
+        on_stale?: String,
         /// Present and true if the reason `DISABLED` was replaced by `STATIC`, so that the provider keeps the value.
         disabled?: bool,
         /// The fields of the context whose values are wholly or partly unusable, separated by commas. At most 20.

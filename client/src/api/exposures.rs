@@ -67,6 +67,40 @@ api_types! {
         code?: String,
     }
 
+    /// What a web page read and tracked for one context.
+    struct PageReport {
+        /// The OpenFeature context.
+        context: serde_json::Map<String, serde_json::Value>,
+        /// First reads of flags, and outcomes. At most 1,000.
+        #[serde(default)]
+        events: Vec<PageEvent>,
+        /// Reads since the last report. Flags and variants that the caller cannot see are ignored.
+        #[serde(default)]
+        counts: Vec<super::UsageCount>,
+    }
+
+    /// The first read of a flag's variant, or an outcome.
+    struct PageEvent {
+        /// Up to 48 letters, digits and `_:-`. A retry has the same id.
+        id: String,
+        /// How long before this request it happened.
+        ago_ms: u64,
+        /// The flag that was read.
+        flag?: String,
+        /// The variant that the page got.
+        variant?: String,
+        /// The name of the outcome.
+        metric?: String,
+        /// Its value.
+        value?: f64,
+    }
+
+    /// The result of a page's report.
+    struct PageReportResult {
+        /// The events that will never count.
+        rejected: Vec<ExposureResult>,
+    }
+
     /// Total exposures per variant.
     struct ExposureCounts {
         /// The environment.

@@ -33,6 +33,7 @@ mod kill_switch;
 mod markers;
 mod ofrep_stream;
 mod openfeature;
+mod page_reports;
 mod projects;
 mod receipts;
 mod refusals;

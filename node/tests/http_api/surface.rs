@@ -167,6 +167,11 @@ async fn every_route_answers_as_documented() {
         );
     }
 
+    let report = json!({"context": {}});
+    api.post("/v1/environments/prod/page-reports", report)
+        .await
+        .ok();
+
     let document = api.document();
     let mut documented: Vec<String> = Vec::new();
     for (path, operations) in document["paths"].as_object().unwrap() {

@@ -49,7 +49,7 @@ impl CorsOrigins {
                 response.insert(ACCESS_CONTROL_ALLOW_HEADERS, names.clone());
             }
         } else {
-            let exposed = HeaderValue::from_static("etag, retry-after");
+            let exposed = HeaderValue::from_static("etag, retry-after, pennon-version");
             response.insert(ACCESS_CONTROL_EXPOSE_HEADERS, exposed);
         }
         response
@@ -97,6 +97,7 @@ mod tests {
             "/ofrep/v1/evaluate/flags",
             "/ofrep/v1/evaluate/flags/{*flag",
             "/ofrep/v1/stream",
+            "/page-reports",
         ];
         assert_eq!(open, expected);
         assert!(open_to(&[], shop).is_empty());

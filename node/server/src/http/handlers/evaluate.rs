@@ -202,7 +202,7 @@ pub(super) struct Asked<'a> {
 
 impl<'a> Asked<'a> {
     /// Decides a flag. One that is hidden from the caller is not found, like the empty key (I12).
-    fn decide(&self, flag: &str) -> Decision {
+    pub(super) fn decide(&self, flag: &str) -> Decision {
         let flag = if (self.is_visible)(flag) { flag } else { "" };
         self.snapshot.decide(flag, self.subject)
     }
@@ -321,6 +321,9 @@ pub(super) async fn decided<T: Send + 'static>(
     let is_counted = !is_trial && call.route.permission == Permission::Evaluate;
     let service = is_counted.then(|| note_caller(call, &core, &read.key));
     let flag = call.segment("flag").map(str::to_owned);
+    // A page that reports each read leaves no doubt about which of all flags it uses.
+    let reports_reads = flag.is_none() && Reports::agreed(call)? == Reports::Counts;
+    let service = service.filter(|_| !reports_reads);
     let caller = call.caller.clone();
     let work = move || {
         let snapshot = core
@@ -356,7 +359,7 @@ pub(super) async fn decided<T: Send + 'static>(
 }
 
 /// Lists an application that has this node evaluate among the clients. Returns its service.
-fn note_caller(call: &Call, core: &Core, environment: &EnvironmentKey) -> String {
+pub(super) fn note_caller(call: &Call, core: &Core, environment: &EnvironmentKey) -> String {
     let profile = clients::profile(call, Reports::Counts);
     let service = clients::service(&profile);
     let token = call.caller.token();

@@ -5,12 +5,13 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Fault, json_kind};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::exposures::Stored;
+use pennon_raft_store::exposures::{Body, Event, Stored};
 use serde_json::Value;
 
 use crate::exposures::ExposureError;
@@ -30,8 +31,45 @@ pub(crate) const TRIED_FOR: &str = "Pennon-Tried-For";
 /// The typical size of an event, by which an unparsable request is charged.
 const EVENT_LEN: usize = 100;
 
-/// Parsing and rendering run on blocking threads, so that they do not delay other requests. (I10)
-pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Problem> {
+/// The route that events came by.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    Events,
+    Exposures,
+    /// The exposures are from this node's own evaluations.
+    PageReport,
+}
+
+pub(super) struct Batch {
+    /// JSON, as `POST …/events` takes it.
+    pub(super) body: Bytes,
+    pub(super) tried: Option<Duration>,
+    pub(super) origin: Origin,
+}
+
+pub(crate) async fn post(call: Call, origin: Origin) -> Result<Answer, Problem> {
+    let tried = call
+        .header(TRIED_FOR)?
+        .map(|text| duration(text, Duration::MAX))
+        .transpose();
+    let batch = Batch {
+        body: call.body.clone(),
+        tried: tried.map_err(|why| Problem::in_header(TRIED_FOR, why))?,
+        origin,
+    };
+    let taken = store(&call, batch).await?;
+    let text = call.core()?.compute(move || json::text(&taken)).await;
+    let text = text.map_err(|why| Problem::internal(&why))?;
+    Ok(Answer::text(StatusCode::OK, "application/json", text))
+}
+
+/// Parsing runs on a blocking thread, so that it does not delay other requests. (I10)
+pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTaken, Problem> {
+    let Batch {
+        body,
+        tried,
+        origin,
+    } = batch;
     let (environment, core) = (call.environment()?, call.core()?);
     let (collector, from_browser) = (core.exposures(), !call.caller.may_see_rules());
     let charge_browser = |events| match from_browser {
@@ -40,11 +78,6 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
             .map_err(|why| refused(&why)),
         false => Ok(()),
     };
-    let tried = call
-        .header(TRIED_FOR)?
-        .map(|text| duration(text, Duration::MAX))
-        .transpose();
-    let tried = tried.map_err(|why| Problem::in_header(TRIED_FOR, why))?;
     read::exists(
         core,
         &ObjectId::environment_object(environment.shared()),
@@ -59,9 +92,8 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         environment: environment.as_str().into(),
         now_ms: core.sharing.time_ms(),
         version: core.view().version(),
-        exposures_only,
+        exposures_only: origin == Origin::Exposures,
     };
-    let body = call.body.clone();
     let parsed = core
         .compute(move || parser.batch(&body).ok_or_else(|| why_not_a_batch(&body)))
         .await;
@@ -75,11 +107,15 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
 
     let catalog = |view| Catalog::new(view, &environment, from_browser, call.caller.application());
     let mut known = catalog(core.view());
+    let check = |known: &mut Catalog<'_>, event: &Event| match (&event.body, origin) {
+        (Body::Exposure { .. }, Origin::PageReport) => Ok(()),
+        _ => known.check(event),
+    };
     // A rejection is final, so it needs a current view: the metric may have been created a moment ago.
     if parsed
         .iter()
         .flat_map(|(_, event)| event)
-        .any(|event| known.check(event).is_err())
+        .any(|event| check(&mut known, event).is_err())
     {
         known = catalog(
             core.confirmed(WAIT_DEFAULT)
@@ -90,7 +126,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
     let (mut valid, mut sent) = (Vec::with_capacity(len), Vec::with_capacity(len));
     for (id, event) in parsed {
         let checked = event.and_then(|mut event| {
-            known.check(&event)?;
+            check(&mut known, &event)?;
             known.complete(&mut event);
             valid.push(event);
             Ok(())
@@ -102,14 +138,7 @@ pub(crate) async fn post(call: Call, exposures_only: bool) -> Result<Answer, Pro
         .take_exposures(valid, tried, WAIT_DEFAULT)
         .await
         .map_err(|why| refused(&why))?;
-    let text = core
-        .compute(move || json::text(&results(sent, &stored, from_browser)))
-        .await;
-    Ok(Answer::text(
-        StatusCode::OK,
-        "application/json",
-        text.map_err(|why| Problem::internal(&why))?,
-    ))
+    Ok(results(sent, &stored, from_browser))
 }
 
 /// `sent` has each event's id and why it was rejected; `stored` has the results of the others.

@@ -22,6 +22,7 @@ pub(crate) mod kill_switch;
 pub(super) mod objects;
 pub(super) mod ofrep_stream;
 pub(super) mod openfeature;
+pub(crate) mod page_reports;
 pub(crate) mod pending;
 pub(crate) mod preview;
 pub(super) mod receipts;

@@ -141,18 +141,23 @@ async fn decided<T: Send + 'static>(
     call: &Call,
     decide: impl FnOnce(Asked<'_>, Option<String>) -> T + Send + 'static,
 ) -> Result<(Decided, T), Problem> {
-    let mut body =
-        json::parse(&well_formed(&call.body)).map_err(|why| coded(why, "PARSE_ERROR"))?;
-    evaluate::drop_browser_host(call, body.get_mut("context"));
-    let limits = *call.core()?.view().limits();
-    let subject = subject(body, &limits);
-    let (subject, ignored) =
-        subject.map_err(|why| coded(Problem::faults(&why), "INVALID_CONTEXT"))?;
+    let (subject, ignored) = read_context(call, parse_body(call)?)?;
     let ignored = ignored.into_names().map(|names| names.join(", "));
     evaluate::decided(call, Consistency::LastGood, subject, |asked| {
         decide(asked, ignored)
     })
     .await
+}
+
+pub(super) fn parse_body(call: &Call) -> Result<Value, Problem> {
+    json::parse(&well_formed(&call.body)).map_err(|why| coded(why, "PARSE_ERROR"))
+}
+
+/// The subject of a body with a `context`, without what the caller may not set.
+pub(super) fn read_context(call: &Call, mut body: Value) -> Result<(Subject, Ignored), Problem> {
+    evaluate::drop_browser_host(call, body.get_mut("context"));
+    let subject = subject(body, call.core()?.view().limits());
+    subject.map_err(|why| coded(Problem::faults(&why), "INVALID_CONTEXT"))
 }
 
 /// Reads `{context: {targetingKey?, …}}`; what else is in the context are attributes.
@@ -184,11 +189,12 @@ fn value_of(
     let metadata = build!(api::OpenFeatureMetadata {
         config_version: evaluation.config_version,
         experiment: evaluation.experiment.map(Into::into),
+        on_stale: (evaluation.on_stale == OnStale::Default).then(|| "default".into()),
         detail: evaluation.detail.map(|detail| detail.as_str().into())
     });
     let mut told = build!(api::OpenFeatureEvaluation {
         key: flag.to_string(),
-        reason: reason(evaluation.reason, freshness).into(),
+        reason: evaluation.reason.for_openfeature(freshness).into(),
         variant: evaluation.variant.map(Into::into),
         metadata
     });
@@ -207,17 +213,6 @@ fn value_of(
         }
     }
     told
-}
-
-fn reason(reason: Reason, freshness: Freshness) -> &'static str {
-    match (freshness, reason) {
-        (Freshness::Stale, _) => "STALE", // I5
-        (_, Reason::Disabled) => "DISABLED",
-        (_, Reason::TargetMatch | Reason::RuleMatch) => "TARGETING_MATCH",
-        (_, Reason::Split) => "SPLIT",
-        (_, Reason::Static) => "STATIC",
-        (_, Reason::Default | Reason::PrerequisiteFailed | Reason::FlagNotFound) => "DEFAULT",
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@ use super::params::*;
 use super::rows::{derived, sdk_post, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{events, experiments, exposures, ingest};
+use crate::http::handlers::ingest::{self, Origin};
+use crate::http::handlers::{events, experiments, exposures, page_reports};
 
 const BACKEND: &[Param] = &[Param {
     name: "backend",
@@ -73,7 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
             "ExposuresTaken",
         ),
         "Record exposures, deduplicated by id. Retry until every event has a result.",
-        |call| Box::pin(ingest::post(call, true)),
+        |call| Box::pin(ingest::post(call, Origin::Exposures)),
     )),
     lines(derived(
         ops::ListExposures::SPEC,
@@ -91,7 +92,17 @@ pub(super) const ROUTES: &[Route] = &[
     report(derived(
         ops::PostEvents::SPEC,
         "Record outcomes and exposures. Retry until every event has a result.",
-        |call| Box::pin(ingest::post(call, false)),
+        |call| Box::pin(ingest::post(call, Origin::Events)),
+    )),
+    report(derived(
+        sdk_post(
+            "/v1/environments/{environment}/page-reports",
+            "postPageReport",
+            "PageReport",
+            "PageReportResult",
+        ),
+        "Record what a web page read and tracked. Retry until the status is 200.",
+        |call| Box::pin(page_reports::post(call)),
     )),
     lines(derived(
         ops::ListEvents::SPEC,

@@ -432,7 +432,13 @@ mod tests {
     const WITHOUT_TYPE: [(&str, &[&str]); 4] = [
         (
             "the SDKs' own protocol",
-            &["openStream", "postReceipt", "postUsage", "postExposures"],
+            &[
+                "openStream",
+                "postReceipt",
+                "postUsage",
+                "postExposures",
+                "postPageReport",
+            ],
         ),
         (
             "defined by OFREP, for its providers",

@@ -1,0 +1,142 @@
+//! What web pages read and track.
+//!
+//! A page has values but no rules, so it cannot tell which exposures a read implies: units, breakdowns and the experiments of
+//! prerequisites, which may be hidden from it. The node evaluates the flag again, and records them if the variant is the same.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use pennon_client::api;
+use pennon_editing::limits::EVENTS_MAX;
+use pennon_evaluator::{Code, EnvironmentKey, Fault};
+use pennon_raft_store::command::ObjectId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::evaluate::{self, Asked};
+use super::ingest::{self, Batch, Origin};
+use super::objects::time;
+use super::openfeature;
+use super::preview::invalid;
+use crate::exposures::names;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::Consistency;
+use crate::usage_ledger::{ReadResult, Series};
+
+/// Separates the id of a read from the number of one of its exposures.
+const ID_SEPARATOR: char = '.';
+
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let body = openfeature::parse_body(&call)?;
+    let report = api::PageReport::deserialize(&body).map_err(invalid)?;
+    if report.events.len().max(report.counts.len()) > EVENTS_MAX {
+        let why = format!("send at most {EVENTS_MAX} events and {EVENTS_MAX} counts at once");
+        return Err(Problem::faults(&[Fault::new("", why)]));
+    }
+    let (subject, _) = openfeature::read_context(&call, body)?;
+    let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
+    let now_ms = call.core()?.sharing.time_ms();
+    let translate = move |asked: Asked<'_>| translate(&asked, report.events, now_ms);
+    let (_, (events, mut rejected)) =
+        evaluate::decided(&call, Consistency::LastGood, subject, translate).await?;
+    if !events.is_empty() {
+        let batch = Batch {
+            body: json!({ "events": events }).to_string().into(),
+            tried: oldest_ms.map(Duration::from_millis),
+            origin: Origin::PageReport,
+        };
+        let results = ingest::store(&call, batch).await?.results.into_iter();
+        for mut result in results.filter(|result| result.code.is_some()) {
+            // The number would tell of hidden prerequisites. (I12)
+            result
+                .id
+                .truncate(result.id.find(ID_SEPARATOR).unwrap_or(result.id.len()));
+            rejected.push(result);
+        }
+        rejected.dedup_by(|one, other| one.id == other.id);
+    }
+    // Last, so that a report that was refused can be repeated.
+    count(&call, &call.environment()?, report.counts)?;
+    let text = json::text(&build!(api::PageReportResult { rejected }));
+    Ok(Answer::text(StatusCode::OK, "application/json", text))
+}
+
+/// Returns the events as `POST …/events` takes them, and the reads that are rejected.
+fn translate(
+    asked: &Asked<'_>,
+    sent: Vec<api::PageEvent>,
+    now_ms: u64,
+) -> (Vec<Value>, Vec<api::ExposureResult>) {
+    let (mut events, mut rejected) = (Vec::new(), Vec::new());
+    let (snapshot, subject) = (asked.snapshot, asked.subject);
+    for event in sent {
+        let at = time(now_ms.saturating_sub(event.ago_ms));
+        let Some(flag) = event.flag else {
+            events.push(json!({
+                "id": event.id, "at": at, "subject_key": subject.key(), "metric": event.metric, "value": event.value,
+            }));
+            continue;
+        };
+        let decision = asked.decide(&flag);
+        if snapshot.variant_of(decision) != event.variant.as_deref() {
+            rejected.push(build!(api::ExposureResult {
+                id: event.id,
+                outcome: "rejected".into(),
+                code: Some(Code::VersionConflict.as_str().into()),
+                detail: Some("the flag now gives this context another variant".into())
+            }));
+            continue;
+        }
+        if subject.key().is_empty() {
+            continue;
+        }
+        let mut due = Vec::from_iter(decision.exposure_due().then_some(decision));
+        snapshot.prerequisite_exposures(decision, subject, &|| None, &mut |one| due.push(one));
+        let exposures = due
+            .into_iter()
+            .filter_map(|one| snapshot.exposure(one, subject));
+        events.extend(exposures.enumerate().map(|(number, exposure)| {
+            json!({
+                "id": format!("{}{ID_SEPARATOR}{number}", event.id), "at": at, "subject_key": subject.key(),
+                "flag": exposure.flag, "variant": exposure.variant, "version": snapshot.version(),
+                "experiment": exposure.experiment, "unit": exposure.unit, "attributes": exposure.attributes,
+            })
+        }));
+    }
+    (events, rejected)
+}
+
+/// Anybody can have a browser token, so only existing flags and variants get a series.
+fn count(
+    call: &Call,
+    environment: &EnvironmentKey,
+    counts: Vec<api::UsageCount>,
+) -> Result<(), Problem> {
+    let core = call.core()?;
+    let view = core.view();
+    let is_visible = call.caller.visible_flags(&view);
+    let series = counts.into_iter().filter_map(|entry| {
+        view.object(&ObjectId::flag(entry.flag.as_str()))
+            .filter(|_| is_visible(&entry.flag))?;
+        let result = ReadResult::from_report(&entry.result)?;
+        let name = match result {
+            ReadResult::Variant => {
+                let state = names::flag_state(&view, environment, &entry.flag)?;
+                entry
+                    .name
+                    .filter(|variant| names::has(&state, variant, None))?
+            }
+            ReadResult::Default | ReadResult::NotFound | ReadResult::WrongType => String::new(),
+            _ => return None,
+        };
+        let flag = entry.flag;
+        Some((Series { flag, result, name }, entry.count))
+    });
+    let service = evaluate::note_caller(call, core, environment);
+    core.usage
+        .count(environment, &service, Vec::from_iter(series));
+    Ok(())
+}

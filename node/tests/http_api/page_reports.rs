@@ -1,0 +1,135 @@
+//! What web pages read and track.
+
+use pennon_client::admin::NewToken;
+use serde_json::{Value, json};
+
+use crate::access::Holder;
+use crate::guards::{admin, issue};
+use crate::support::{Api, flag, furnished, rollout, serving};
+
+const PROD: &str = "/v1/environments/prod";
+
+/// An admin and a browser. The flag `page` needs the server-only flag `secret`, and each has an experiment that serves `on`.
+async fn holders(api: &Api) -> (Holder<'_>, Holder<'_>) {
+    let admin = admin(api).await;
+    admin
+        .create("/v1/metrics/purchase", json!({"kind": "conversion"}))
+        .await;
+    for (key, prerequisites) in [
+        ("secret", json!([])),
+        ("page", json!([{"flag": "secret", "variants": ["on"]}])),
+    ] {
+        let mut definition = flag();
+        definition["server_only"] = (key == "secret").into();
+        admin.create(&format!("/v1/flags/{key}"), definition).await;
+        let mut split = rollout(&[("on", 1), ("off", 0)]);
+        split["rollout"]["experiment"] =
+            json!({"key": format!("{key}-test"), "breakdowns": ["country"]});
+        let mut policy = serving("off");
+        policy["rules"] = json!([{"when": [], "serve": split}]);
+        policy["prerequisites"] = prerequisites;
+        admin
+            .create(&format!("{PROD}/policies/{key}"), policy)
+            .await;
+    }
+    let browser = issue(&admin, NewToken::browser("prod"), json!({})).await;
+    (admin, browser)
+}
+
+async fn report(browser: &Holder<'_>, events: Value, counts: Value) -> Value {
+    let body = json!({"context": {"targetingKey": "u", "country": "DE"}, "events": events, "counts": counts});
+    browser
+        .post(&format!("{PROD}/page-reports"), body)
+        .await
+        .ok()
+        .json
+}
+
+fn read(id: &str, flag: &str, variant: &str) -> Value {
+    json!({"id": id, "ago_ms": 60_000, "flag": flag, "variant": variant})
+}
+
+#[tokio::test]
+async fn a_read_records_its_exposures_once_and_at_its_time() {
+    let (node, api) = furnished().await;
+    let (admin, browser) = holders(&api).await;
+    let purchase = json!({"id": "p", "ago_ms": 30_000, "metric": "purchase"});
+    let events = json!([
+        read("r", "page", "on"),
+        read("untracked", "a", "on"),
+        purchase
+    ]);
+    for _ in 0..2 {
+        assert_eq!(
+            report(&browser, events.clone(), json!([])).await,
+            json!({"rejected": []})
+        );
+    }
+    let stored = admin.get(&format!("{PROD}/events")).await.json;
+    let [page, secret, purchase] = stored["items"].as_array().unwrap().as_slice() else {
+        panic!("{stored}");
+    };
+    assert_eq!(
+        [&page["experiment"], &secret["experiment"]],
+        ["page-test", "secret-test"]
+    );
+    assert_eq!(page["attributes"], json!({"country": "DE"}));
+    let ms = |event: &Value| {
+        event["at"]
+            .as_str()
+            .unwrap()
+            .parse::<jiff::Timestamp>()
+            .unwrap()
+            .as_millisecond()
+    };
+    assert_eq!(ms(purchase) - ms(page), 30_000);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_page_cannot_claim_another_variant_or_learn_of_a_hidden_flag() {
+    let (node, api) = furnished().await;
+    let (admin, browser) = holders(&api).await;
+    let mut results = Vec::new();
+    for (flag, variant) in [("page", "off"), ("secret", "on"), ("absent", "on")] {
+        results.push(report(&browser, json!([read("r", flag, variant)]), json!([])).await);
+    }
+    assert_eq!(results[0]["rejected"][0]["code"], "version-conflict");
+    assert!(results.iter().all(|result| *result == results[0]));
+    assert_eq!(
+        admin.get(&format!("{PROD}/events")).await.json["items"],
+        json!([])
+    );
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn only_visible_flags_and_their_variants_are_counted_and_a_reporting_page_is_no_bulk_reader()
+{
+    let (node, api) = furnished().await;
+    let (admin, browser) = holders(&api).await;
+    let count = |flag, name| json!({"flag": flag, "result": "variant", "name": name, "count": 3});
+    let counts = [
+        count("page", "on"),
+        count("page", "invented"),
+        count("secret", "on"),
+        count("absent", "on"),
+    ];
+    report(&browser, json!([]), json!(counts)).await;
+    let bulk = format!("{PROD}/ofrep/v1/evaluate/flags");
+    browser
+        .send("POST", &bulk, &[("pennon-usage", "2")], Some(json!({})))
+        .await
+        .ok();
+    let usage = format!("{PROD}/usage");
+    assert!(!admin.get(&usage).await.ok().text.contains("all flags"));
+    let metrics = admin.get("/v1/usage/metrics").await.ok().text;
+    let series = Vec::from_iter(metrics.lines().filter(|line| line.contains("flag=\"")));
+    assert!(
+        matches!(series[..], [line] if line.contains("\"page\"") && line.ends_with(" 3")),
+        "{metrics}"
+    );
+    browser.post(&bulk, json!({})).await.ok();
+    assert!(admin.get(&usage).await.ok().text.contains("all flags"));
+    node.shutdown().await;
+}
