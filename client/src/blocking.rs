@@ -51,7 +51,7 @@ impl BlockingClient {
             runtime.shutdown_background();
         });
         Ok(BlockingClient {
-            client: Client::new(shared, oneshot::channel().0),
+            client: Client::new(shared, None),
             runtime: handle,
             process: Process::default(),
             running: Mutex::new(Some((alive, thread.map_err(failed)?))),

@@ -23,7 +23,7 @@ use crate::broken::Broken;
 use crate::cache::{self, Cache, Identity};
 use crate::error::Error;
 use crate::eval::evaluation::StalePolicy;
-use crate::eval::flags::{Client, Shared, TaskGuard};
+use crate::eval::flags::{Client, Shared, Task, TaskGuard};
 use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
@@ -405,8 +405,8 @@ impl ClientBuilder {
         let shared = Arc::clone(&driver.shared);
         let (alive, gone) = oneshot::channel();
         let guard = TaskGuard(Arc::downgrade(&shared));
-        runtime.spawn(driver.run(gone, guard));
-        Ok(Client::new(shared, alive))
+        let handle = runtime.spawn(driver.run(gone, guard));
+        Ok(Client::new(shared, Some(Task { alive, handle })))
     }
 
     /// As [`ClientBuilder::connect`], for programs without tokio: the client runs on its own thread.
@@ -437,7 +437,7 @@ impl ClientBuilder {
         let driver = self.prepare()?;
         let shared = Arc::clone(&driver.shared);
         let guard = TaskGuard(Arc::downgrade(&shared));
-        let client = Client::new(shared, oneshot::channel().0);
+        let client = Client::new(shared, None);
         Ok((client, driver.run(stop, guard)))
     }
 

@@ -47,7 +47,8 @@
 //! the SDK has none. The fields of a `StructValue` become dotted attributes such as `org.plan`; other structures are ignored,
 //! with one warning per name.
 //!
-//! Left out: events, which the SDK does not have yet; [`Client::changes`] does.
+//! The SDK has no events, tracking or shutdown. Use [`Provider::track`], and [`Provider::client`] for
+//! [`changes`](Client::changes), [`status_watch`](Client::status_watch) and [`close`](Client::close).
 
 mod context;
 
@@ -86,6 +87,16 @@ impl Provider {
             client,
             warned: Arc::default(),
         }
+    }
+
+    /// Returns the client that it evaluates with.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Records an outcome for the context's targeting key, as [`Client::track`].
+    pub fn track(&self, metric: &str, context: &EvaluationContext, value: impl Into<Option<f64>>) {
+        self.client.track(metric, &self.subject(context), value);
     }
 
     fn subject(&self, context: &EvaluationContext) -> Subject {

@@ -13,7 +13,6 @@ use pennon_client_core::exposures::CAPACITY_DEFAULT;
 use pennon_client_core::testing::State;
 use pennon_evaluator::FlagKey;
 use serde_json::Value;
-use tokio::sync::oneshot;
 
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
@@ -110,9 +109,8 @@ impl TestClient {
         let endpoints = Arc::new([Endpoint::nowhere()]);
         let shared = Arc::new(Shared::new(Arc::new(Still), endpoints, policy, first));
         // Nobody listens: there is no background task that could end.
-        let (alive, _) = oneshot::channel();
         let test = TestClient {
-            client: Client::new(Arc::clone(&shared), alive),
+            client: Client::new(Arc::clone(&shared), None),
             shared,
             state: Arc::default(),
             seen: Arc::new(Mutex::new(Seen {

@@ -363,9 +363,13 @@ impl fmt::Display for Error {
     }
 }
 
+/// `main` and `unwrap` print this, so it is the message. `{:#?}` shows the fields.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.inner.fmt(f)
+        match f.alternate() {
+            true => self.inner.fmt(f),
+            false => fmt::Display::fmt(self, f),
+        }
     }
 }
 
@@ -374,6 +378,12 @@ impl std::error::Error for Error {}
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_from_main_is_its_message() {
+        let error = Error::settings("no environment is set");
+        assert_eq!(format!("{error:?}"), "no environment is set");
+    }
 
     const CONFLICT: &[u8] = br#"{"type":"/problems/version-conflict","title":"conflict",
         "detail":"it is at 9","status":412,"current_version":9}"#;

@@ -7,6 +7,8 @@
 //! by number; names and values are looked up in that state when they are asked for. Keeping it alive
 //! writes to no memory that other threads write to (`arc-swap`'s guards).
 
+mod browser;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -410,6 +412,15 @@ impl<'a> Page<'a> {
         subject: &'s Subject,
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
         self.terms.exposures.counts().bulk_read();
+        self.decide_all(subject, self.held.and_then(|held| self.supplied(held)))
+    }
+
+    /// Decides every flag that is not archived, and records nothing.
+    fn decide_all<'s>(
+        &self,
+        subject: &'s Subject,
+        supplied: Option<&'a Subject>,
+    ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
         let page = *self;
         let flags = self.held.into_iter().flat_map(move |held| {
             // All flags share one reading of each clock.
@@ -420,7 +431,7 @@ impl<'a> Page<'a> {
                 let (decision, _) = held.snapshot.decide_for_counting(
                     flag,
                     subject,
-                    page.supplied(held),
+                    supplied,
                     &|| unix_ms,
                     &mut FirstFault::default(),
                 );
@@ -562,6 +573,13 @@ mod tests {
         let page = Page::new(Some(&held), terms);
         assert!(page.is_enabled("f", &ada));
         assert_eq!(page.all_flags(&ada).next().unwrap().1.variant(), Some("on"));
-        assert!(!page.is_enabled("f", &ada.with(HOST, "web-2")));
+        assert!(!page.is_enabled("f", &ada.clone().with(HOST, "web-2")));
+
+        assert_eq!(page.browser_flags(&ada, None), "null");
+        held.visibility = Some(Arc::default());
+        for subject in [ada.clone(), ada.with(HOST, "web-1")] {
+            let json = Page::new(Some(&held), terms).browser_flags(&subject, None);
+            assert!(json.contains(r#""variant":"off""#), "{json}");
+        }
     }
 }

@@ -146,7 +146,10 @@ impl Requests<'_> {
         let mut headers = headers(self.token);
         headers.insert(HEADER_CLIENT_INSTANCE, self.instance.into());
         headers.insert(HEADER_USAGE, HeaderValue::from_static("1"));
-        headers.insert(HEADER_ENCODINGS, HeaderValue::from_static("patch, deflate"));
+        headers.insert(
+            HEADER_ENCODINGS,
+            HeaderValue::from_static("patch, deflate, visibility"),
+        );
         headers.insert(HEADER_STATE_FORMAT, u16::from(STATE_FORMAT_MAX).into());
         headers
     }

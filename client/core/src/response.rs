@@ -5,8 +5,8 @@ use std::time::Duration;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, StatusCode};
 use pennon_evaluator::wire::{
-    FrameDecoder, HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STALENESS_MS,
-    MEDIA_TYPE_FRAMES, StreamMessage,
+    Frame, FrameDecoder, HEADER_CLUSTER, HEADER_STALENESS_BOUND_MS, HEADER_STALENESS_MS,
+    MEDIA_TYPE_FRAMES, StreamMessage, Visibility,
 };
 use pennon_evaluator::{EnvironmentKey, Version};
 use serde::Deserialize;
@@ -86,12 +86,18 @@ pub fn expect_frames(headers: &HeaderMap) -> Result<(), Error> {
 
 /// Takes the next complete message from the bytes of a stream.
 pub fn pull(attempt: Attempt, decoder: &mut FrameDecoder) -> Option<Event> {
-    match decoder.pull() {
-        Ok(message) => message.map(|(ages, message)| Event::Message {
+    match decoder.pull_frame() {
+        Ok(Some(Frame::Message(ages, message))) => Some(Event::Message {
             attempt,
             ages,
             message,
         }),
+        Ok(Some(Frame::Visibility(visibility))) => Some(Event::Visibility {
+            attempt,
+            visibility,
+        }),
+        Ok(Some(_)) => pull(attempt, decoder),
+        Ok(None) => None,
         Err(error) => {
             let error = Error::protocol(format!("the stream is damaged: {error}"));
             Some(Refusal::no_answer(error).of(attempt))
@@ -117,7 +123,14 @@ pub fn polled(
             Answer::Nothing { version } => StreamMessage::Heartbeat { version },
         },
     };
+    #[derive(Deserialize)]
+    struct Beside {
+        visibility: Option<Visibility>,
+    }
+    let beside = body.map(serde_json::from_slice::<Beside>).transpose();
+    let beside = beside.map_err(|why| Error::protocol(format!("invalid visibility: {why}")))?;
     Ok(Polled {
+        visibility: beside.and_then(|beside| beside.visibility),
         meta,
         fresh_age_ms,
         message,

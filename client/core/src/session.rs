@@ -32,7 +32,7 @@ mod stream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_evaluator::wire::{Ages, Intent, StreamMessage};
+use pennon_evaluator::wire::{Ages, Intent, StreamMessage, Visibility};
 use pennon_evaluator::{EnvironmentKey, Freshness, Version};
 
 pub use self::counters::Counters;
@@ -84,6 +84,11 @@ pub enum Event {
         ages: Ages,
         message: StreamMessage,
     },
+    /// The stream said what browsers may see from its next message on.
+    Visibility {
+        attempt: Attempt,
+        visibility: Visibility,
+    },
     /// A poll was answered.
     Polled { attempt: Attempt, polled: Polled },
     /// The connection could not be opened, was refused, ended or brought nonsense.
@@ -111,6 +116,7 @@ pub struct Polled {
     pub fresh_age_ms: u64,
     /// A snapshot, a delta or a heartbeat.
     pub message: StreamMessage,
+    pub visibility: Option<Visibility>,
 }
 
 /// What is to be done, in this order.
@@ -345,6 +351,16 @@ impl Session {
                 ages,
                 message,
             } => self.on_message(attempt, ages, message, now),
+            Event::Visibility {
+                attempt,
+                visibility,
+            } => {
+                if let Some(stream) = self.stream(attempt) {
+                    stream.heard = now;
+                    stream.visibility = Some(Arc::new(visibility));
+                }
+                Vec::new()
+            }
             Event::Polled { attempt, polled } => self.on_polled(attempt, polled, now),
             Event::Failed {
                 attempt,
@@ -575,6 +591,7 @@ impl Session {
             fresh_age_ms: polled.fresh_age_ms,
         };
         let proof = stream.proof(ages, now);
+        stream.visibility = polled.visibility.map(Arc::new);
         self.is_token_rejected = false;
         let Polled { meta, message, .. } = polled;
         let (intent, version) = match &message {

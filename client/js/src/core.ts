@@ -76,6 +76,7 @@ interface Exports {
   details: (length: number, now: number, unixMs: number, pin: number, getter: Getter, record: number) => number;
   warning: () => number;
   all_flags: (length: number, now: number, unixMs: number, pin: number) => number;
+  browser_flags: (length: number, now: number, unixMs: number, pin: number) => number;
   check_queue: () => number;
   track: (length: number, now: number, unixMs: number, hasValue: number, value: number) => number;
 }
@@ -214,6 +215,17 @@ export class Core {
       return Object.fromEntries(found.map(([flag, details]) => [flag, this.#withValue(flag, details)]));
     } catch {
       return {};
+    }
+  }
+
+  browserFlags(pin: number, key: unknown, attributes: unknown, application: unknown): string {
+    try {
+      const length = writeSubject(this.#input, this.log, application ?? '', key, attributes);
+      const text = this.#text(this.#wasm.browser_flags(length, this.clock.now(), this.clock.unixMs, pin));
+      this.#logWarning();
+      return text;
+    } catch {
+      return 'null';
     }
   }
 

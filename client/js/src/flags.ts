@@ -67,6 +67,14 @@ export class Flags {
     return this.#core.allFlags(this.#pin, subjectKey, attributes);
   }
 
+  /**
+   * What a browser token would get, as JSON that is safe inside a script element, for `pennon/web` to start from. `application` is
+   * that of the token. Server-only flags are left out; until a node has said which those are, the text is `null`. Records nothing.
+   */
+  browserFlags(subjectKey: SubjectKey, attributes?: Attributes, application?: string): string {
+    return this.#core.browserFlags(this.#pin, subjectKey, attributes, application);
+  }
+
   /** As `details`, and records an exposure even if the flag asks for none. */
   recordExposure(flag: string, subjectKey: SubjectKey, attributes?: Attributes): Details {
     return this.#core.details(this.#pin, flag, subjectKey, attributes, Getter.any, true);

@@ -27,7 +27,7 @@ export class PennonProvider implements Provider {
   constructor(private readonly client: Client) {}
 
   initialize(): Promise<void> {
-    void this.onClose();
+    this.#unsubscribe();
     this.#state = undefined;
     this.#subscriptions = [
       this.client.onChange(({ flags }) => this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged: flags })),
@@ -44,9 +44,14 @@ export class PennonProvider implements Provider {
     return ready;
   }
 
-  onClose(): Promise<void> {
+  /** Sends the waiting events. */
+  async onClose(): Promise<void> {
+    this.#unsubscribe();
+    await this.client.flush();
+  }
+
+  #unsubscribe(): void {
     for (const unsubscribe of this.#subscriptions.splice(0)) unsubscribe();
-    return Promise.resolve();
   }
 
   track(name: string, context: EvaluationContext, details?: TrackingEventDetails): void {

@@ -484,7 +484,9 @@ impl Connection {
                 (Purpose::Stream(attempt, decoder), StatusCode::OK) => {
                     decoder.push(std::mem::take(&mut bytes));
                     match response::pull(*attempt, decoder) {
-                        Some(event @ Event::Message { .. }) => self.tell(event, flags),
+                        Some(event @ (Event::Message { .. } | Event::Visibility { .. })) => {
+                            self.tell(event, flags)
+                        }
                         other => return other.or(Some(Event::Bytes { attempt: *attempt })),
                     }
                     continue;

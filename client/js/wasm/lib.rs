@@ -127,6 +127,15 @@ pub extern "C" fn all_flags(len: usize, now: f64, unix: f64, pin: u32) -> isize 
     })
 }
 
+/// Returns the length of what a browser would get. The input has its application, or nothing, in place of a flag.
+#[unsafe(no_mangle)]
+pub extern "C" fn browser_flags(len: usize, now: f64, unix: f64, pin: u32) -> isize {
+    with_subject(len, now, unix, |flags, application, subject, output| {
+        let application = Some(application).filter(|name| !name.is_empty());
+        write(output, &flags.page(pin).browser_flags(subject, application))
+    })
+}
+
 /// Returns the length of a warning about lost events if one is due, or else -1 if the queue is filling, or else 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn check_queue() -> isize {

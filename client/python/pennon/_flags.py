@@ -97,6 +97,19 @@ class Flags:
         found = self._native.all_flags(subject_key, attributes)
         return {flag: Details(**fields) for flag, fields in found.items()}
 
+    def browser_flags(
+        self,
+        subject_key: SubjectKey = "",
+        attributes: Attributes = None,
+        application: str | None = None,
+    ) -> str:
+        """What a browser token would get, as JSON that is safe inside a script element.
+
+        `application` is that of the token. Server-only flags are left out; until a node
+        has said which those are, the text is `null`. Records nothing.
+        """
+        return self._native.browser_flags(subject_key, attributes, application or None)
+
     def record_exposure(
         self, flag: str, subject_key: SubjectKey, attributes: Attributes = None
     ) -> Details:

@@ -6,9 +6,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from openfeature import api
 from openfeature.evaluation_context import EvaluationContext
-from openfeature.event import EventDetails, ProviderEvent, ProviderEventDetails
+from openfeature.event import ProviderEvent, ProviderEventDetails
 from openfeature.exception import ErrorCode, ProviderNotReadyError
 from openfeature.flag_evaluation import FlagResolutionDetails, Reason
 from openfeature.provider import AbstractProvider, Metadata
@@ -32,6 +31,9 @@ ERRORS = {
 NAME = "pennon"
 # How long `initialize` waits for the first snapshot, in seconds.
 INITIALIZE_TIMEOUT = 10.0
+# The SDK reports READY some time after `initialize` returns, so any other state is
+# repeated after these delays, in seconds.
+REPEAT_DELAYS = (0.1, 2.0)
 
 
 def _state_of(status: Status) -> ProviderEvent:
@@ -67,7 +69,7 @@ class PennonProvider(AbstractProvider):
         return Metadata(name=NAME)
 
     def initialize(self, evaluation_context: EvaluationContext) -> None:
-        self.shutdown()
+        self._unsubscribe()
         self._subscriptions = [
             self._client.on_change(self._changed),
             self._client._listener.statuses.add(lambda _: self._update_state()),
@@ -80,28 +82,28 @@ class PennonProvider(AbstractProvider):
         with self._lock:
             self._state = _state_of(self._client.status())
         if self._state != ProviderEvent.PROVIDER_READY:
-            # The SDK reports READY when this method returns, so the correction must follow that.
-            api.add_handler(ProviderEvent.PROVIDER_READY, self._correct_ready)
-            self._subscriptions.append(self._remove_handler)
+            for delay in REPEAT_DELAYS:
+                timer = threading.Timer(
+                    delay, lambda: self._update_state(sdk_is_ready=True)
+                )
+                timer.daemon = True
+                timer.start()
+                self._subscriptions.append(timer.cancel)
 
     def shutdown(self) -> None:
+        """Sends the waiting events. What is left is sent later, or logged at exit."""
+        self._unsubscribe()
+        with suppress(TimeoutError):
+            self._client.flush()
+
+    def _unsubscribe(self) -> None:
         self._state = None
         while self._subscriptions:
             self._subscriptions.pop()()
 
-    def _remove_handler(self) -> None:
-        # `api.clear_providers` may have removed it.
-        with suppress(ValueError):
-            api.remove_handler(ProviderEvent.PROVIDER_READY, self._correct_ready)
-
     def _changed(self, change: Change) -> None:
         details = ProviderEventDetails(flags_changed=list(change.flags))
         self.emit_provider_configuration_changed(details)
-
-    def _correct_ready(self, event: EventDetails) -> None:
-        # The provider's own events have a message.
-        if event.provider_name == NAME and event.message is None:
-            self._update_state(sdk_is_ready=True)
 
     def _update_state(self, *, sdk_is_ready: bool = False) -> None:
         with self._lock:

@@ -143,6 +143,22 @@ impl Flags {
         })?
     }
 
+    #[pyo3(signature = (key, attributes, application))]
+    fn browser_flags(
+        &self,
+        key: &Bound<'_, PyAny>,
+        attributes: &Bound<'_, PyAny>,
+        application: Option<&str>,
+    ) -> PyResult<String> {
+        let py = key.py();
+        let no_flag = PyString::new(py, "").into_any();
+        let json = with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
+            self.read(py, |page| page.browser_flags(subject, application))
+        })?;
+        log::after_evaluation(py)?;
+        Ok(json)
+    }
+
     fn track(
         &self,
         metric: &Bound<'_, PyAny>,

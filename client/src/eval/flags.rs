@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use pennon_evaluator::{Freshness, Subject, Version};
 use serde::de::DeserializeOwned;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Mutex, oneshot, watch};
+use tokio::task::JoinHandle;
 
 use crate::cache::CacheStatus;
 use crate::error::Error;
@@ -175,15 +176,35 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
-    /// The background task ends when this is gone.
-    _task: Arc<oneshot::Sender<()>>,
+    task: Arc<Mutex<Option<Task>>>,
+}
+
+/// The background task of a client on the caller's runtime.
+pub(crate) struct Task {
+    /// The task ends when this is dropped.
+    pub(crate) alive: oneshot::Sender<()>,
+    pub(crate) handle: JoinHandle<()>,
 }
 
 impl Client {
-    pub(crate) fn new(shared: Arc<Shared>, task: oneshot::Sender<()>) -> Client {
+    pub(crate) fn new(shared: Arc<Shared>, task: Option<Task>) -> Client {
         Client {
             shared,
-            _task: Arc::new(task),
+            task: Arc::new(Mutex::new(task)),
+        }
+    }
+
+    /// Disconnects, writes the cache, sends the remaining events and counts, and says goodbye. It gives up after five
+    /// seconds without progress, or after a minute. Call it before the runtime ends.
+    ///
+    /// All clones then keep the last snapshot, which turns stale. A [`BlockingClient`](crate::BlockingClient) has its own `close`.
+    pub async fn close(&self) {
+        // The lock makes a second caller wait for the first.
+        let mut task = self.task.lock().await;
+        if let Some(Task { alive, handle }) = task.take() {
+            drop(alive);
+            // A panic of the task is reported by the status.
+            let _ = handle.await;
         }
     }
 
@@ -213,6 +234,21 @@ impl Client {
     /// ```
     pub fn all_flags(&self, subject: &Subject) -> BTreeMap<String, Evaluation<'static>> {
         Evaluation::all_guarded(self.held(), self.shared.terms(), subject)
+    }
+
+    /// Returns what a browser token would get for a subject, as JSON that is safe inside a `<script>` element. The web provider
+    /// starts from it. `application` is that of the token.
+    ///
+    /// Server-only flags are left out. Until a node has said which those are, the result is `null`. It records nothing.
+    ///
+    /// ```
+    /// use pennon_client::{Subject, testing::TestClient};
+    /// let flags = TestClient::new().set("banner", "</script>");
+    /// let json = flags.browser_flags(&Subject::new("ada"), None);
+    /// assert!(json.contains(r#""value":"\u003c/script\u003e""#));
+    /// ```
+    pub fn browser_flags(&self, subject: &Subject, application: Option<&str>) -> String {
+        self.read(|page| page.browser_flags(subject, application))
     }
 
     /// Says whether a boolean flag is at a variant of value `true`; `false` when there is no such
@@ -470,7 +506,7 @@ impl Client {
 
     /// Sends the exposures and outcomes recorded so far, waits until nodes have accepted or rejected each, and
     /// reports how many were lost since the last flush. Dropping the last client sends them too, but only while
-    /// its runtime goes on, so a program calls this before it ends.
+    /// its runtime goes on, so a program calls this or [`Client::close`] before it ends.
     ///
     /// # Errors
     /// `is_timeout()` when it takes longer than that. What is left is sent later.
@@ -557,6 +593,11 @@ impl Pinned {
     pub fn all_flags(&self, subject: &Subject) -> BTreeMap<String, Evaluation<'_>> {
         let all = self.page().all_flags(subject);
         all.map(|(flag, found)| (flag.to_owned(), found)).collect()
+    }
+
+    /// As [`Client::browser_flags`].
+    pub fn browser_flags(&self, subject: &Subject, application: Option<&str>) -> String {
+        self.page().browser_flags(subject, application)
     }
 
     /// As [`Client::is_enabled`].

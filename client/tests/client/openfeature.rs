@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::common::net::{Door, Net, hello};
-use crate::common::states::{environment, snapshot_message, version};
+use crate::common::states::{environment, snapshot_message, state, version};
 use open_feature::provider::{FeatureProvider, ProviderStatus};
 use open_feature::{
     EvaluationContext, EvaluationError, EvaluationErrorCode, FlagMetadata, OpenFeature,
@@ -293,4 +293,103 @@ async fn the_sdk_waits_no_longer_than_connecting_does() {
         );
         assert_eq!(provider.status(), ProviderStatus::Error, "{door:?}");
     }
+}
+
+/// The value, variant and reason of an evaluation, or its error code, in the kit's form.
+async fn gherkin_result(sdk: &open_feature::Client, case: &serde_json::Value) -> serde_json::Value {
+    let mut context = EvaluationContext::default();
+    for (name, value) in case["context"].as_object().unwrap() {
+        match value {
+            serde_json::Value::String(text) => context.add_custom_field(name, text.as_str()),
+            serde_json::Value::Bool(value) => context.add_custom_field(name, *value),
+            serde_json::Value::Number(number) => {
+                context.add_custom_field(name, number.as_i64().unwrap())
+            }
+            // The SDK has no null.
+            _ => {}
+        }
+    }
+    let (flag, context) = (case["flag"].as_str().unwrap(), Some(&context));
+    macro_rules! read {
+        ($details:expr, $to_json:expr) => {
+            $details.await.map(|found| {
+                let reason = found.reason.unwrap().to_string();
+                json!({"value": $to_json(found.value), "variant": found.variant, "reason": reason, "flag_key": found.flag_key})
+            })
+        };
+    }
+    let fields = |value: StructValue| {
+        let fields = value.fields.into_iter().map(|(name, value)| match value {
+            Value::Bool(value) => (name, json!(value)),
+            Value::Int(value) => (name, json!(value)),
+            other => (name, json!(other.as_str().unwrap())),
+        });
+        serde_json::Value::from_iter(fields)
+    };
+    let result = match case["type"].as_str().unwrap() {
+        "boolean" => read!(
+            sdk.get_bool_details(flag, context, None),
+            serde_json::Value::from
+        ),
+        "string" => read!(
+            sdk.get_string_details(flag, context, None),
+            serde_json::Value::from
+        ),
+        "integer" => read!(
+            sdk.get_int_details(flag, context, None),
+            serde_json::Value::from
+        ),
+        "float" => read!(
+            sdk.get_float_details(flag, context, None),
+            serde_json::Value::from
+        ),
+        _ => read!(
+            sdk.get_struct_details::<StructValue>(flag, context, None),
+            fields
+        ),
+    };
+    result.unwrap_or_else(|why| json!({"value": case["default"], "reason": "ERROR", "error_code": why.code.to_string()}))
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gherkin_scenarios_pass() {
+    let kit: serde_json::Value =
+        serde_json::from_str(include_str!("../../conformance/openfeature.json")).unwrap();
+    let (net, mut requests) = Net::new();
+    let client = net.client().start().unwrap();
+    let stream = requests.recv().await.unwrap().stream();
+    stream.send(&hello("A", Intent::Full, 4));
+    let flags = kit["flags"].as_object().unwrap().iter();
+    // The SDK can return the caller's default only with an error, so "DISABLED reason" does not apply.
+    let enabled = flags.filter(|(_, flag)| flag["policy"]["enabled"] == true);
+    let states = enabled.map(|(key, flag)| {
+        state(
+            key,
+            &flag["config"].to_string(),
+            &flag["policy"].to_string(),
+            4,
+        )
+    });
+    let snapshot = ConfigSnapshot::new(environment(), version(4), states.collect()).unwrap();
+    stream.send(&StreamMessage::snapshot(&snapshot));
+    client.ready(LONG).await.unwrap();
+    let sdk = sdk(&client).await;
+    let cases = kit["cases"].as_array().unwrap().iter();
+    for case in cases.filter(|case| case["scenario"] != "DISABLED reason") {
+        let result = gherkin_result(&sdk, case).await;
+        for (field, expected) in case["expect"].as_object().unwrap() {
+            assert_eq!(&result[field], expected, "{case}");
+        }
+    }
+}
+
+#[test]
+fn the_provider_tracks_for_the_targeting_key() {
+    let flags = TestClient::new();
+    Provider::new(flags.client()).track("revenue", &user(), 9.5);
+    let outcome = &flags.outcomes()[0];
+    assert_eq!(
+        (outcome.subject_key.as_str(), outcome.value),
+        ("u", Some(9.5))
+    );
 }

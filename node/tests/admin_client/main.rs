@@ -7,6 +7,7 @@
     reason = "a test that cannot go on fails"
 )]
 
+mod browsers;
 mod clusters;
 mod decisions;
 mod delivery;

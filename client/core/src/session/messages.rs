@@ -174,6 +174,7 @@ impl Session {
         };
         let max = self.settings.staleness_max;
         self.held = Some(Arc::new(Held::new(snapshot, cluster_id, proof, bound, max)));
+        self.adopt_visibility();
         self.full_wanted = false;
         self.saves.changed();
         if let Some(hello) = self.hello() {
@@ -220,6 +221,7 @@ impl Session {
                 return Err(Trouble::Full(wrong(&error))); // I4
             }
         }
+        self.adopt_visibility();
         self.receipts.changed(now);
         self.saves.changed();
         self.prove(delta.to, proof, now);
@@ -239,6 +241,7 @@ impl Session {
         };
         // I8: the stream is gapless, so nothing changed here up to this version.
         let mut changed = false;
+        let is_current = version >= held.snapshot.version();
         if version > held.snapshot.version() {
             let held = Arc::make_mut(held);
             held.snapshot = held.snapshot.with_version(version).map_err(|error| {
@@ -246,7 +249,21 @@ impl Session {
             })?;
             changed = true;
         }
+        // A node that is behind may not know that a flag has become server-only.
+        changed |= is_current && self.adopt_visibility();
         Ok(self.prove(version, proof, now) || changed)
+    }
+
+    /// Gives what is held the visibility of the stream that has just brought it up to date. Says whether that is another one.
+    fn adopt_visibility(&mut self) -> bool {
+        let (Phase::Streaming(stream), Some(held)) = (&self.phase, &mut self.held) else {
+            return false;
+        };
+        let differs = held.visibility != stream.visibility;
+        if differs {
+            Arc::make_mut(held).visibility = stream.visibility.clone();
+        }
+        differs
     }
 
     /// Keeps a proof about a version of the held cluster, if what is held includes that version.

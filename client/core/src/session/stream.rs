@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_evaluator::wire::Ages;
+use pennon_evaluator::wire::{Ages, Visibility};
 use pennon_evaluator::{AgeBound, Version};
 
 use super::Attempt;
@@ -66,6 +66,8 @@ pub(super) struct Stream {
     /// every age of this stream is too great by as much.
     pub(super) underway: Duration,
     pub(super) hello: Option<Hello>,
+    /// It holds for the snapshots, deltas and heartbeats that follow.
+    pub(super) visibility: Option<Arc<Visibility>>,
 }
 
 /// What a stream said about itself.
@@ -161,6 +163,7 @@ impl Stream {
             message: now,
             underway: Duration::MAX,
             hello: None,
+            visibility: None,
         }
     }
 

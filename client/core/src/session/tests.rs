@@ -11,6 +11,7 @@ mod receipts;
 mod restored;
 mod tokens;
 mod traces;
+mod visibility;
 mod world;
 
 use self::traces::{Trace, traces};

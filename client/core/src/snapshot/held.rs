@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use pennon_evaluator::wire::HEADER_STATE_FORMAT;
+use pennon_evaluator::wire::{HEADER_STATE_FORMAT, Visibility};
 use pennon_evaluator::{
     AgeBound, EncodedState, FlagKey, Freshness, Reason, STATE_FORMAT_MAX, Snapshot, StateKey,
     Subject, judge,
@@ -72,6 +72,8 @@ pub struct Held {
     /// None when it is not known which cluster this is a state of.
     pub cluster_id: Option<Arc<str>>,
     pub source: Source,
+    /// What browsers may see of exactly this snapshot; none unless its node has said so.
+    pub(crate) visibility: Option<Arc<Visibility>>,
     /// The process that received the proof.
     process: Process,
     proof: AgeBound,
@@ -96,6 +98,7 @@ impl Held {
             snapshot,
             cluster_id: Some(cluster_id),
             source: Source::Node,
+            visibility: None,
             proof,
             is_confirmed: true,
             environment_bound,
@@ -115,6 +118,7 @@ impl Held {
             source: restored.source,
             proof: AgeBound::new(Duration::ZERO, Duration::ZERO, AGE_UNKNOWN), // I5
             is_confirmed: false,
+            visibility: None,
             environment_bound: restored.bound,
             bound: restored.bound,
             fresh_until: None,

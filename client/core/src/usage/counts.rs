@@ -170,24 +170,29 @@ impl Counts {
             ReadResult::WrongType => "has a value of another type than the getter reads",
             _ => return key,
         };
+        let flag = &key.flag;
+        self.warn_once(flag, || {
+            format!("flag {flag:?} {problem}, so the caller's default applies")
+        });
+        key
+    }
+
+    /// Logs a warning, unless one about the same name was logged.
+    pub(crate) fn warn_once(&self, name: &str, warning: impl FnOnce() -> String) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
-        if warned.len() > WARNED_MAX || !warned.insert(Arc::clone(&key.flag)) {
-            return key;
+        if warned.len() > WARNED_MAX || !warned.insert(name.into()) {
+            return;
         }
         let warning = match warned.len() > WARNED_MAX {
             true => "further warnings about flags that give the caller's default are suppressed"
                 .to_owned(),
-            false => format!(
-                "flag {:?} {problem}, so the caller's default applies",
-                key.flag
-            ),
+            false => warning(),
         };
         // A logger may evaluate flags.
         drop(warned);
         if let Some(warn) = self.warn.get() {
             warn(&warning);
         }
-        key
     }
 
     /// Moves all counts to `totals`, and returns the number of reads that found no counter.
