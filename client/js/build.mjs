@@ -1,7 +1,7 @@
-// Writes what tsc does not: the WebAssembly module, a loader for each entry of `imports` in package.json, and the provider as ESM.
+// Writes what tsc does not: the WebAssembly module, a loader for each entry of `imports` in package.json, and the providers as ESM.
 
 import { spawnSync } from 'node:child_process';
-import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import typescript from 'typescript';
 
 const line = 'build --locked -p pennon-client-wasm --profile wasm --target wasm32-unknown-unknown --message-format json-render-diagnostics';
@@ -28,7 +28,10 @@ writeFileSync('dist/wasm-absent.js', `exports.load = () => {
 
 // The CommonJS build of the OpenFeature SDK fails in an ESM bundle, so `import` gets a provider that imports the other build.
 const compilerOptions = { module: 'esnext', target: 'es2022' };
-const provider = typescript.transpileModule(readFileSync('src/openfeature.ts', 'utf8'), { compilerOptions }).outputText;
-writeFileSync('dist/openfeature.mjs', `${provider}export default { PennonProvider };\n`);
+const asModule = (source) => typescript.transpileModule(readFileSync(source, 'utf8'), { compilerOptions }).outputText;
+writeFileSync('dist/openfeature.mjs', `${asModule('src/openfeature.ts')}export default { PennonProvider };\n`);
+mkdirSync('dist/web-esm', { recursive: true });
+writeFileSync('dist/web-esm/package.json', '{ "type": "module", "sideEffects": false }\n');
+for (const name of readdirSync('src/web')) writeFileSync(`dist/web-esm/${name.replace(/ts$/, 'js')}`, asModule(`src/web/${name}`));
 
 for (const name of ['LICENSE-MIT', 'LICENSE-APACHE']) copyFileSync(`../../${name}`, `dist/${name}`);

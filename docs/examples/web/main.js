@@ -1,15 +1,17 @@
-// Shows a flag in a web page, and follows its changes without polling.
+// Shows a flag, follows its changes, and records a purchase.
 
-import { OFREPWebProvider } from '@openfeature/ofrep-web-provider';
 import { OpenFeature, ProviderEvents } from '@openfeature/web-sdk';
+import { PennonWebProvider } from 'pennon/web';
 
-const { baseUrl, token } = document.body.dataset;
-const provider = new OFREPWebProvider({ baseUrl, headers: [['Authorization', `Bearer ${token}`]] });
-await OpenFeature.setProviderAndWait(provider, { targetingKey: 'user-42', country: 'DE' });
-
+const { url, token, user } = document.body.dataset;
 const flags = OpenFeature.getClient();
+const button = document.querySelector('button');
+button.onclick = () => flags.track('purchase');
+
 const render = () => {
-  document.body.textContent = flags.getBooleanValue('checkout.new-ui', false) ? 'New checkout' : 'Old checkout';
+  button.textContent = flags.getBooleanValue('checkout.new-ui', false) ? 'New checkout' : 'Old checkout';
 };
-flags.addHandler(ProviderEvents.ConfigurationChanged, render);
-render();
+for (const event of [ProviderEvents.Ready, ProviderEvents.Error, ProviderEvents.ConfigurationChanged, ProviderEvents.ContextChanged]) {
+  flags.addHandler(event, render);
+}
+OpenFeature.setProvider(new PennonWebProvider({ url, environment: 'production', token }), { targetingKey: user, country: 'DE' });

@@ -1,0 +1,53 @@
+// Requests to the nodes of one environment.
+
+export class Nodes {
+  /** Tabs with the same name share a stream and a store. */
+  readonly name: string;
+  readonly #bases: string[];
+  readonly #headers: Record<string, string>;
+  #current = 0;
+
+  constructor(urls: string | readonly string[], environment: string, token?: string) {
+    this.#bases = [urls].flat().map((url) => `${url.replace(/\/+$/, '')}/v1/environments/${encodeURIComponent(environment)}/`);
+    // `pennon-usage` says that reads are reported, so a bulk evaluation makes no flag look used.
+    this.#headers = { 'content-type': 'application/json', 'pennon-usage': '2', ...(token && { authorization: `Bearer ${token}` }) };
+    this.name = `pennon:${this.#bases[0]}:${token?.slice(-8) ?? ''}`;
+  }
+
+  get count(): number {
+    return this.#bases.length;
+  }
+
+  /** Rejects unless the status is 200. After a failure, the next request goes to the next node. */
+  async fetch(path: string, { headers, ...init }: RequestInit & { headers?: Record<string, string> }): Promise<Response> {
+    const node = this.#current;
+    try {
+      const response = await fetch(this.#bases[node] + path, { ...init, headers: { ...this.#headers, ...headers }, cache: 'no-store' });
+      if (response.ok) return response;
+      const problem = (await response.json().catch(() => ({}))) as { detail?: string };
+      throw new HttpError(response.status, problem.detail);
+    } catch (error) {
+      if (node === this.#current && (error as Error).name !== 'AbortError') this.skip();
+      throw error;
+    }
+  }
+
+  skip(): void {
+    this.#current = (this.#current + 1) % this.#bases.length;
+  }
+}
+
+export class HttpError extends Error {
+  constructor(readonly status: number, detail = 'no details') {
+    super(`status ${status}: ${detail}`);
+  }
+}
+
+/** The pause after so many failures in a row: from about a quarter of a second up to five. */
+export function backoffMs(failures: number): number {
+  return Math.min(200 * 2 ** failures, 5000) * (0.5 + Math.random() / 2);
+}
+
+export function warn(message: string): void {
+  console.warn(`pennon: ${message}`);
+}

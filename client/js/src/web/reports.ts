@@ -1,0 +1,147 @@
+// Sends what a page reads and tracks. Events have ids, so a report is repeated until a node takes it.
+
+import type { EvaluationContext } from '@openfeature/web-sdk';
+import { backoffMs, HttpError, type Nodes, warn } from './nodes.js';
+
+const GATHER_MS = 1000;
+/** How long counts wait for an event to travel with. */
+const COUNTS_MS = 60_000;
+const TIMEOUT_MS = 10_000;
+/** A browser keeps only 64 KiB of requests alive after a tab has closed. */
+const ITEMS_MAX = 200;
+const KEEPALIVE_LEN_MAX = 60_000;
+const UNSENT_MAX = 50;
+const AGE_MAX_MS = 86_400_000;
+/** The same report would be refused again. */
+const FINAL_STATUSES = [400, 413, 422];
+
+type PageEvent = { flag: string; variant: string } | { metric: string; value?: number };
+
+interface Count {
+  flag: string;
+  result: 'variant' | 'default' | 'not_found' | 'wrong_type';
+  name?: string;
+}
+
+interface Report {
+  context: EvaluationContext;
+  events: (PageEvent & { id: string; at: number })[];
+  counts: Record<string, Count & { count: number }>;
+}
+
+export class Reports {
+  /** The report that still grows. */
+  #open?: Report;
+  /** Reports that no node has taken, and whether each is in flight. */
+  readonly #unsent = new Map<Report, boolean>();
+  readonly #id = Array.from(crypto.getRandomValues(new Uint32Array(3)), (part) => part.toString(36)).join('-');
+  #events = 0;
+  #failures = 0;
+  #timer?: ReturnType<typeof setTimeout>;
+  #dueAt = Infinity;
+
+  constructor(private readonly nodes: Nodes) {}
+
+  event(context: EvaluationContext, event: PageEvent): void {
+    this.#report(context).events.push({ ...event, id: `${this.#id}-${this.#events++}`, at: Date.now() });
+    this.#sendWithin(GATHER_MS);
+  }
+
+  count(context: EvaluationContext, count: Count): void {
+    const key = `${count.flag} ${count.result} ${count.name}`;
+    const { counts } = this.#open?.counts[key] ? this.#open : this.#report(context);
+    (counts[key] ??= { ...count, count: 0 }).count++;
+    this.#sendWithin(COUNTS_MS);
+  }
+
+  /** Sends everything now. The requests outlive the tab. */
+  async flush(): Promise<void> {
+    clearTimeout(this.#timer);
+    this.#dueAt = Infinity;
+    this.#seal();
+    const waiting = [...this.#unsent].filter(([, isInFlight]) => !isInFlight);
+    await Promise.all(waiting.map(([report]) => this.#send(report)));
+  }
+
+  /** The tab may be about to close. During an outage, the next page of this origin sends the events. */
+  async leave(isOutage: boolean): Promise<void> {
+    const sent = this.flush();
+    if ((isOutage || this.#failures > 0) && this.#unsent.size > 0) {
+      const reports = [...this.#unsent.keys()].map((report) => ({ ...report, counts: {} }));
+      this.#withStorage((storage) => storage.setItem(`${this.nodes.name}:${this.#id}`, JSON.stringify(reports)));
+    }
+    await sent;
+  }
+
+  /** Takes over what earlier pages have left. */
+  resume(): void {
+    this.#withStorage((storage) => {
+      for (const key of Object.keys(storage).filter((one) => one.startsWith(`${this.nodes.name}:`))) {
+        const stored = storage.getItem(key);
+        storage.removeItem(key);
+        for (const report of JSON.parse(stored ?? '[]') as Report[]) this.#queue(report);
+        this.#sendWithin(GATHER_MS);
+      }
+    });
+  }
+
+  #report(context: EvaluationContext): Report {
+    const open = this.#open;
+    if (open && (open.context !== context || open.events.length + Object.keys(open.counts).length >= ITEMS_MAX)) this.#seal();
+    return (this.#open ??= { context, events: [], counts: {} });
+  }
+
+  #seal(): void {
+    if (this.#open) this.#queue(this.#open);
+    this.#open = undefined;
+  }
+
+  #queue(report: Report): void {
+    if (this.#unsent.size < UNSENT_MAX) this.#unsent.set(report, false);
+    else warn(`dropped ${report.events.length} events: too many are waiting for a node`);
+  }
+
+  #sendWithin(ms: number): void {
+    // During an outage, events gather in one report while earlier ones wait.
+    const dueAt = Date.now() + Math.max(ms, this.#failures > 0 ? backoffMs(this.#failures) * this.#unsent.size : 0);
+    if (dueAt >= this.#dueAt) return;
+    clearTimeout(this.#timer);
+    this.#dueAt = dueAt;
+    this.#timer = setTimeout(() => void this.flush(), dueAt - Date.now());
+  }
+
+  async #send(report: Report): Promise<void> {
+    this.#unsent.set(report, true);
+    const events = report.events.map(({ at, ...event }) => ({ ...event, ago_ms: Math.max(0, Date.now() - at) }));
+    const body = JSON.stringify({ context: report.context, events, counts: Object.values(report.counts) });
+    try {
+      const keepalive = body.length < KEEPALIVE_LEN_MAX;
+      const response = await this.nodes.fetch('page-reports', { method: 'POST', body, keepalive, signal: AbortSignal.timeout(TIMEOUT_MS) });
+      const { rejected } = (await response.json()) as { rejected: { id: string; detail: string }[] };
+      for (const { id, detail } of rejected) warn(`not recorded: ${JSON.stringify(events.find((event) => event.id === id))}: ${detail}`);
+      this.#failures = 0;
+    } catch (error) {
+      const isFinal = error instanceof HttpError && FINAL_STATUSES.includes(error.status);
+      if (!isFinal && events.every(({ ago_ms }) => ago_ms < AGE_MAX_MS)) return this.#retry(report, error);
+      warn(`dropped ${events.length} events: ${(error as Error).message}`);
+    }
+    this.#unsent.delete(report);
+    if (this.#unsent.size === 0) this.#withStorage((storage) => storage.removeItem(`${this.nodes.name}:${this.#id}`));
+  }
+
+  #retry(report: Report, error: unknown): void {
+    // Counts have no ids, and a request without a response may have arrived. A count of 0 still marks the flag as used.
+    if (!(error instanceof HttpError)) for (const entry of Object.values(report.counts)) entry.count = 0;
+    this.#unsent.set(report, false);
+    this.#failures++;
+    this.#sendWithin(GATHER_MS);
+  }
+
+  #withStorage(use: (storage: Storage) => void): void {
+    try {
+      use(localStorage);
+    } catch {
+      // Storage is blocked or full, so events last only as long as the page.
+    }
+  }
+}

@@ -1,0 +1,62 @@
+// Evaluated flags, as OFREP and `browserFlags` give them, and how one is read.
+
+import { ErrorCode, type FlagMetadata, type JsonValue, type ResolutionDetails } from '@openfeature/web-sdk';
+
+export interface FlagResult {
+  key: string;
+  reason: string;
+  variant: string | null;
+  metadata: FlagMetadata;
+  /** Absent if the default in the code applies. */
+  value?: JsonValue;
+}
+
+/** The parsed result of a server client's `browserFlags`. */
+export interface InitialFlags {
+  version: number;
+  subject_key: string;
+  flags: FlagResult[];
+}
+
+export type ValueType = 'boolean' | 'string' | 'number' | 'object';
+
+/** What is the same for both providers. */
+export abstract class Resolver {
+  readonly metadata = { name: 'pennon' };
+  readonly runsOn = 'client';
+
+  protected abstract resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T>;
+
+  resolveBooleanEvaluation(flag: string, defaultValue: boolean): ResolutionDetails<boolean> {
+    return this.resolve('boolean', flag, defaultValue);
+  }
+
+  resolveStringEvaluation(flag: string, defaultValue: string): ResolutionDetails<string> {
+    return this.resolve('string', flag, defaultValue);
+  }
+
+  resolveNumberEvaluation(flag: string, defaultValue: number): ResolutionDetails<number> {
+    return this.resolve('number', flag, defaultValue);
+  }
+
+  resolveObjectEvaluation<T extends JsonValue>(flag: string, defaultValue: T): ResolutionDetails<T> {
+    return this.resolve('object', flag, defaultValue);
+  }
+}
+
+export function failure<T>(errorCode: ErrorCode, flag: string, defaultValue: T): ResolutionDetails<T> {
+  return { value: defaultValue, reason: 'ERROR', errorCode, errorMessage: `flag ${flag}: ${errorCode}` };
+}
+
+export function detailsOf<T>(found: FlagResult | undefined, type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+  if (!found) return failure(ErrorCode.FLAG_NOT_FOUND, flag, defaultValue);
+  const { value, variant, reason, metadata } = found;
+  if (value !== undefined && typeof value !== type) return failure(ErrorCode.TYPE_MISMATCH, flag, defaultValue);
+  const flagMetadata = { ...metadata, version: String(metadata.config_version) };
+  return { value: (value ?? defaultValue) as T, variant: variant ?? undefined, reason, flagMetadata };
+}
+
+/** A result that no node has confirmed for too long. */
+export function asStale(found: FlagResult): FlagResult {
+  return { ...found, reason: 'STALE', value: found.metadata.on_stale ? undefined : found.value };
+}
