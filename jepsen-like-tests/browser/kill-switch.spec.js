@@ -174,3 +174,14 @@ test('a note is a hint, not a warning', async ({ page, ui, cluster }) => {
   await expect(page.locator('dialog .notice', { hasText: 'ahead of that' })).toHaveCount(0);
   await ui.inspect('note');
 });
+
+test('ten tabs follow a kill switch', async ({ page, context, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', ON));
+  await ui.open('flags/checkout/test');
+  const tabs = [page];
+  while (tabs.length < 10) await tabs[tabs.push(await context.newPage()) - 1].goto(page.url());
+  for (const tab of tabs) await expect(tab.getByRole('switch')).toBeChecked();
+  await cluster.call('environments/staging/flags/checkout:disable', {});
+  for (const tab of tabs) await expect(tab.getByRole('switch')).not.toBeChecked();
+});

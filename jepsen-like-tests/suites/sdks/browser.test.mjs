@@ -1,57 +1,230 @@
-// docs/examples/web in Chromium. test_ofrep.py starts the nodes, which allow the origin localhost:$PORT.
+// docs/examples/web in Chromium.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import { test } from 'node:test';
-import { buildSync } from 'esbuild';
-import { chromium } from 'playwright-core';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { after, test } from 'node:test';
+import { gzipSync } from 'node:zlib';
+import { Client } from 'pennon';
+import { ADMIN_TOKEN, api, BROWSER_TOKEN, bundle, disable, EXAMPLES, FLAG, NODE_URL, PORT, putFlag, sees, startSite, until } from './site.mjs';
 
-const { PENNON_URL, PENNON_TOKEN, ADMIN_TOKEN, PORT, CHROMIUM } = process.env;
-const base = `${PENNON_URL}/v1/environments/production`;
+const { SERVER_TOKEN, GHERKIN, TLS_URL } = process.env;
+const VISITORS = Number(process.env.VISITORS ?? 20);
 
-test('a kill switch reaches the page without polling', async (t) => {
-  const [bundle] = buildSync({ entryPoints: [`${import.meta.dirname}/../examples/web/main.js`], bundle: true, format: 'esm', write: false }).outputFiles;
-  const server = createServer((request, response) => {
-    const isScript = request.url === '/main.js';
-    response.setHeader('content-type', isScript ? 'text/javascript' : 'text/html');
-    response.end(isScript ? bundle.text : `<body data-base-url="${base}" data-token="${PENNON_TOKEN}"><script type="module" src="/main.js"></script>`);
-  }).listen(PORT, '127.0.0.1');
-  t.after(() => server.close());
-  await once(server, 'listening');
-  const browser = await chromium.launch({ executablePath: CHROMIUM });
-  t.after(() => browser.close());
-  const page = await browser.newPage();
-  const fetches = [];
-  page.on('request', (request) => request.method() === 'POST' && fetches.push(new URL(request.url()).searchParams.get('flagConfigEtag')));
+const withSdk = (example) => bundle({ stdin: { resolveDir: EXAMPLES, contents: `import './${example}';
+  import { OpenFeature } from '@openfeature/web-sdk';
+  Object.assign(window, { OpenFeature, flags: OpenFeature.getClient() });` } });
+const renderer = `${import.meta.dirname}/rendered.mjs`;
+writeFileSync(renderer, bundle({ entryPoints: [`${EXAMPLES}/react/server.jsx`], platform: 'node', packages: 'external' }));
+const { renderBody } = await import(renderer);
+const client = await Client.connect(NODE_URL, { environment: 'production', token: SERVER_TOKEN });
+const site = await startSite({
+  main: { script: withSdk('main.js') },
+  ofrep: { script: withSdk('ofrep.js') },
+  react: { script: withSdk('react/browser.jsx'), body: (user) => renderBody(client, user) },
+});
+after(() => Promise.all([site.close(), client.close()]));
 
-  // The stream's first event causes one conditional request.
-  const confirmed = page.waitForResponse((response) => response.status() === 304);
-  await page.goto(`http://localhost:${PORT}`);
-  await page.getByText('New checkout').waitFor();
-  await confirmed;
-  const disabled = await fetch(`${base}/flags/checkout.new-ui:disable`, { method: 'POST', headers: { 'x-api-key': ADMIN_TOKEN } });
-  await page.getByText('Old checkout').waitFor();
-  assert.equal(fetches.at(-1), disabled.headers.get('pennon-version'));
-  assert.deepEqual(fetches.filter((etag) => etag === null), [null], 'an event caused every request but the first');
+const hasStatus = (page, status) => page.waitForFunction(`window.flags?.providerStatus === '${status}'`);
+const events = async (user) => (await api('GET', 'environments/production/events?limit=10000')).items.filter((event) => event.subject_key === user);
 
-  // The example's default is false. Only another off value shows that the provider uses it.
-  const inverted = await fetch(`${PENNON_URL}/v1/flags/checkout.new-ui`, {
-    method: 'PUT',
-    headers: { 'x-api-key': ADMIN_TOKEN, 'content-type': 'application/json', 'if-match': '*' },
-    body: JSON.stringify({ type: 'boolean', variants: { on: true, off: false }, off_variant: 'on' }),
+for (const example of ['main', 'ofrep']) {
+  test(`${example}: ten tabs get a kill switch`, async (t) => {
+    const { open } = await site.visitor(t);
+    const pages = [];
+    while (pages.length < 10) await sees(pages[pages.push(await open(`/${example}?url=${NODE_URL}`)) - 1], 'New');
+    const began = Date.now();
+    await disable();
+    await Promise.all(pages.map((page) => sees(page, 'Old')));
+    t.diagnostic(`after ${Date.now() - began} ms`);
   });
-  assert.equal(inverted.status, 200);
-  await page.getByText('New checkout').waitFor();
 
+  test(`${example}: a disable during an outage arrives after it`, async (t) => {
+    const page = await (await site.visitor(t)).open(`/${example}`);
+    await sees(page, 'New');
+    site.proxy.set('502');
+    await hasStatus(page, 'STALE');
+    await disable();
+    site.proxy.set('open');
+    await sees(page, 'Old');
+  });
+
+  test(`${example}: a page that is opened during an outage recovers`, async (t) => {
+    const { open } = await site.visitor(t);
+    site.proxy.set('502');
+    const page = await open(`/${example}`);
+    await sees(page, 'Old');
+    site.proxy.set('open');
+    await sees(page, 'New');
+    await hasStatus(page, 'READY');
+  });
+
+  test(`${example}: a returning visitor never sees a disabled feature`, async (t) => {
+    const page = await (await site.visitor(t)).open(`/${example}`);
+    await sees(page, 'New');
+    await page.goto('about:blank');
+    await disable();
+    await page.goto(`/${example}`);
+    await hasStatus(page, 'READY');
+    assert.deepEqual(await page.evaluate('shown'), ['Old checkout']);
+  });
+}
+
+test('tabs share one stream, which moves when its tab closes', async (t) => {
+  const { context, open } = await site.visitor(t);
+  let streams = 0;
+  context.on('request', (request) => (streams += request.url().endsWith('/stream')));
+  const [first, second] = [await open('/main'), await open('/main')];
+  await sees(second, 'New');
+  await until(() => streams === 1);
+  await first.close();
+  await until(() => streams === 2);
+  await disable();
+  await sees(second, 'Old');
+});
+
+test('a hidden tab is current when it returns', async (t) => {
+  const page = await (await site.visitor(t)).open('/main');
+  await sees(page, 'New');
+  const show = (state) => page.evaluate(`Object.defineProperties(document, {
+    hidden: { value: ${state === 'hidden'}, configurable: true }, visibilityState: { value: '${state}', configurable: true },
+  }).dispatchEvent(new Event('visibilitychange', { bubbles: true }))`);
+  await show('hidden');
+  await until(async () => (await page.evaluate('navigator.locks.query()')).held.length === 0);
+  await disable();
+  await show('visible');
+  await sees(page, 'Old');
+});
+
+test('a silent network makes results stale, and a flag that must not be stale gives the default', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, {}, { on_stale: 'default' });
+  const page = await open('/main');
+  await sees(page, 'New');
+  site.proxy.set('silent');
+  await hasStatus(page, 'STALE');
+  await sees(page, 'Old');
+  site.proxy.set('open');
+  await hasStatus(page, 'READY');
+  await sees(page, 'New');
+});
+
+test('a login never shows the earlier values, even during an outage', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag('killed', { enabled: false });
+  await client.waitFor((await putFlag(FLAG, { targets: [{ variant: 'on', subjects: ['ada', 'cy'] }], default: { variant: 'off' } })).version);
+  const page = await open('/react?user=ada');
+  await page.waitForFunction('window.flags?.getBooleanDetails("killed", true).reason === "DISABLED"');
+  await sees(page, 'New');
+  site.proxy.set('502');
+  const read = `OpenFeature.setContext({ targetingKey: 'cy' }), [flags.getBooleanValue('${FLAG}', false), flags.getBooleanValue('killed', true)]`;
+  assert.deepEqual(await page.evaluate(read), [false, false]);
+  await sees(page, 'Old');
+  site.proxy.set('open');
+  await sees(page, 'New');
+  await page.evaluate('Promise.all(["ada", "bob"].map((targetingKey) => OpenFeature.setContext({ targetingKey })))');
+  assert.equal(await page.evaluate(`flags.getBooleanValue('${FLAG}', true)`), false);
+});
+
+test('a server-rendered page hydrates without flicker, errors or secrets', async (t) => {
+  const { context, open } = await site.visitor(t);
+  await putFlag('secret', {}, { type: 'string', variants: { on: 'hunter2', off: '' }, server_only: true });
+  const banner = '</script><script>window.injected = true</script><!--\u2028';
+  await client.waitFor((await putFlag('banner', {}, { type: 'string', variants: { on: banner, off: '' } })).version);
+  const problems = [];
+  context.on('weberror', (error) => problems.push(error.error()));
+  context.on('console', (message) => ['error', 'warning'].includes(message.type()) && problems.push(message.text()));
+  const refreshed = context.waitForEvent('response', (response) => response.url().endsWith('/evaluate/flags'));
+  const page = await open('/react?user=hydrated');
+  await refreshed;
+  await until(async () => {
+    await page.click('button');
+    return (await events('hydrated')).length > 0;
+  });
+  assert.deepEqual(await page.evaluate('[shown, window.injected, flags.getStringValue("banner", "")]'), [['New checkout'], undefined, banner]);
+  assert.deepEqual(problems, []);
+  assert.doesNotMatch(await page.content(), /hunter2|secret/);
+});
+
+test('events of a tab that closes during an outage are sent by the next page', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, {}, { track: true });
+  const page = await open('/main?user=unlucky');
+  await sees(page, 'New');
+  site.proxy.set('502');
+  await hasStatus(page, 'STALE');
+  await page.click('button');
+  await page.goto('about:blank');
+  site.proxy.set('open');
+  const next = await open('/main?user=next');
+  await until(async () => (await events('unlucky')).length === 2);
+  await next.waitForFunction('localStorage.length === 0');
+});
+
+test('visitors who close their tabs at once give exactly their exposures, purchases and counts', async (t) => {
+  const { open } = await site.visitor(t);
+  const weights = ['on', 'off'].map((variant) => ({ variant, weight: 1 }));
+  await putFlag('unread', { default: { rollout: { weights, experiment: { key: 'unread' } } } });
+  await api('POST', 'environments/production/experiments/web:start', { flag: FLAG, control: 'off', metrics: ['purchase'] });
+  const expected = { on: [0, 0], off: [0, 0] };
+  for (let n = 0; n < VISITORS; n++) {
+    const page = await open(`/main?user=visitor-${n}&url=${NODE_URL}`);
+    const group = expected[(await page.locator('button:not(:empty)').textContent()).startsWith('New') ? 'on' : 'off'];
+    group[0]++;
+    if (n % 3 === 0) group[1] += await page.evaluate('document.querySelector("button").click(), 1');
+    await page.close({ runBeforeUnload: true });
+  }
+  const counted = async () => {
+    const { variants } = (await api('GET', 'environments/production/experiments/web/results')).metrics[0];
+    return Object.fromEntries(variants.map(({ variant, subjects, mean }) => [variant, [subjects, Math.round(subjects * mean)]]));
+  };
+  const total = (groups) => Object.values(groups).flat().reduce((sum, count) => sum + count, 0);
+  await until(async () => total(await counted()) >= total(expected));
+  assert.deepEqual(await counted(), expected);
+  t.diagnostic(JSON.stringify(expected));
+  assert.deepEqual((await events('visitor-1')).map((event) => event.flag), [FLAG]);
+  const { items } = await api('GET', 'environments/production/usage');
+  assert.equal(items.find(({ key }) => key === FLAG).status, 'used');
+  await api('POST', 'environments/production/experiments/web:stop', {});
+});
+
+test('the gherkin scenarios pass', async (t) => {
+  const { open } = await site.visitor(t);
+  const { flags, cases } = JSON.parse(readFileSync(GHERKIN, 'utf8'));
+  for (const [key, { config, policy }] of Object.entries(flags)) await putFlag(key, policy, config);
+  const page = await open('/main');
+  await hasStatus(page, 'READY');
+  for (const { type, flag, default: fallback, context, expect } of cases) {
+    const getter = { boolean: 'Boolean', string: 'String', object: 'Object' }[type] ?? 'Number';
+    const found = await page.evaluate(`OpenFeature.setContext(${JSON.stringify(context)})
+      .then(() => flags.get${getter}Details('${flag}', ${JSON.stringify(fallback)}))`);
+    const result = { ...found, error_code: found.errorCode, flag_key: found.flagKey };
+    for (const field in expect) assert.deepEqual(result[field], expect[field], `${flag}: ${field}`);
+  }
+});
+
+test('pages get no rules, and other origins nothing', async (t) => {
+  const page = await (await site.visitor(t)).open('/main');
   const status = (path, token, body) => page.evaluate(
     ([url, options]) => fetch(url, options).then((response) => response.status, () => 'blocked'),
-    [`${base}/${path}`, { method: body ? 'POST' : 'GET', headers: { 'x-api-key': token, 'content-type': 'application/json' }, body: JSON.stringify(body) }],
+    [`${NODE_URL}/v1/environments/production/${path}`, { method: body ? 'POST' : 'GET', headers: { 'x-api-key': token, 'content-type': 'application/json' }, body: JSON.stringify(body) }],
   );
-  assert.equal(await status('events', PENNON_TOKEN, { events: [{ id: 'e1', metric: 'purchase', subject_key: 'user-42' }] }), 200);
+  assert.equal(await status('events', BROWSER_TOKEN, { events: [{ id: 'e1', metric: 'purchase', subject_key: 'user-42' }] }), 200);
   assert.equal(await status('ofrep/v1/evaluate/flags', 'wrong', {}), 401);
   for (const path of ['snapshot', 'stream', 'policies']) assert.equal(await status(path, ADMIN_TOKEN), 'blocked', path);
+  await page.goto(`http://127.0.0.1:${PORT}/main`);
+  assert.equal(await status('ofrep/v1/evaluate/flags', BROWSER_TOKEN, {}), 'blocked');
+});
 
-  await page.goto(`http://127.0.0.1:${PORT}`);
-  assert.equal(await status('ofrep/v1/evaluate/flags', PENNON_TOKEN, {}), 'blocked');
+test('with TLS, a browser uses HTTP/2, and ten streams leave room for a request', async (t) => {
+  const page = await (await site.visitor(t)).open(`${TLS_URL}/console/`);
+  const statuses = await page.evaluate(`Promise.all([...Array(10).fill('/ofrep/v1/stream'), ''].map(
+    (path) => fetch('/v1/environments/production' + path, { cache: 'no-store' }).then((response) => response.status)))`);
+  assert.deepEqual(statuses, Array(11).fill(200));
+  assert.equal(await page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'h2');
+});
+
+test('pennon/web has at most 6 KB and no WebAssembly', (t) => {
+  const code = bundle({ stdin: { resolveDir: EXAMPLES, contents: "export * from 'pennon/web'" }, minify: true, external: ['@openfeature/*'] });
+  t.diagnostic(`${gzipSync(code).length} bytes gzipped`);
+  assert.ok(gzipSync(code).length <= 6000 && !code.includes('WebAssembly'));
 });

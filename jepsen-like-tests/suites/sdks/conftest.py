@@ -7,6 +7,9 @@ from pathlib import Path
 
 import pennon
 import pytest
+from openfeature import api
+from openfeature.evaluation_context import EvaluationContext
+from pennon.openfeature import PennonProvider
 from rig.processes import WORK
 
 
@@ -32,6 +35,13 @@ class PythonClient:
     def all_flags(self, *arguments):
         found = self.client.all_flags(*arguments)
         return {flag: details._asdict() for flag, details in found.items()}
+
+    def provider_details(self, kind, flag, default, context):
+        api.set_provider_and_wait(PennonProvider(self.client))
+        read = getattr(api.get_client(), f"get_{kind}_details")
+        found = vars(read(flag, default, EvaluationContext(attributes=context)))
+        api.clear_providers()
+        return found | {"error_code": found["error_code"] and found["error_code"].value}
 
     def evaluate_many(self, flag, count):
         for n in range(count):

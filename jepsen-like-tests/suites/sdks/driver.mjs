@@ -1,7 +1,9 @@
 // Calls the client for conftest.py: a line `[method, ...arguments]` in, a line of JSON out.
 
 import { createInterface } from 'node:readline';
+import { OpenFeature } from '@openfeature/server-sdk';
 import { Client } from 'pennon';
+import { PennonProvider } from 'pennon/openfeature';
 
 let client;
 const changed = [];
@@ -11,6 +13,11 @@ const own = {
     client.onChange(({ flags }) => changed.push(...flags));
   },
   changed: () => changed,
+  async providerDetails(type, flag, fallback, context) {
+    await OpenFeature.setProviderAndWait(new PennonProvider(client));
+    const getter = { boolean: 'Boolean', string: 'String', object: 'Object' }[type] ?? 'Number';
+    return OpenFeature.getClient()[`get${getter}Details`](flag, fallback, context);
+  },
   evaluateMany(flag, count) {
     for (let n = 0; n < count; n++) client.isEnabled(flag, `user-${n}`);
   },

@@ -1,6 +1,7 @@
 """The installed npm package in bundlers, test runners and the TypeScript compiler."""
 
 import json
+import shutil
 from pathlib import Path
 
 import pytest
@@ -77,7 +78,9 @@ def test_typescript_finds_every_subpath(project: Path, module: str) -> None:
         import { EdgeClient } from 'pennon/edge';
         import { PennonProvider } from 'pennon/openfeature';
         import { TestClient } from 'pennon/testing';
+        import { PennonWebProvider } from 'pennon/web';
 
+        new PennonWebProvider({ url: 'http://127.0.0.1:1', environment: 'production' });
         const client: Client = new TestClient({ id: 7n });
         // As written for release 0.2.0.
         const flushed: Promise<void> = client.flush();
@@ -94,3 +97,28 @@ def test_typescript_finds_every_subpath(project: Path, module: str) -> None:
     (project / "tsconfig.json").write_text(json.dumps(config))
     run(TOOLS / "tsc", cwd=project, timeout=300)
     assert run("node", "app.js", cwd=project, timeout=120).stdout == "pennon 0 7\n"
+
+
+def test_the_providers_work_with_the_oldest_supported_sdks(tmp_path: Path) -> None:
+    installed = WORK / "node_modules/pennon"
+    peers = json.loads((installed / "package.json").read_text())["peerDependencies"]
+    oldest = [f"{name}@{version.lstrip('^')}" for name, version in peers.items()]
+    (tmp_path / "package.json").write_text("{}")
+    run("npm", "install", "--ignore-scripts", "--no-audit", *oldest, cwd=tmp_path)
+    shutil.copytree(installed, tmp_path / "node_modules/pennon")
+    (tmp_path / "app.cjs").write_text("""
+        const server = require('@openfeature/server-sdk').OpenFeature;
+        const web = require('@openfeature/web-sdk').OpenFeature;
+        const { PennonProvider } = require('pennon/openfeature');
+        const { TestClient } = require('pennon/testing');
+        const { PennonRenderProvider } = require('pennon/web');
+
+        const flags = new TestClient({ a: true });
+        web.setProvider(new PennonRenderProvider(() => JSON.parse(flags.browserFlags('u'))));
+        server.setProviderAndWait(new PennonProvider(flags)).then(async () => {
+          const sdk = server.getClient();
+          sdk.track('purchase', { targetingKey: 'u' });
+          console.log(await sdk.getBooleanValue('a', false), web.getClient().getBooleanValue('a', false), flags.outcomes.length);
+          await server.close();
+        });""")
+    assert run("node", "app.cjs", cwd=tmp_path, timeout=120).stdout == "true true 1\n"

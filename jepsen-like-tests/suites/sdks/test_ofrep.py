@@ -7,18 +7,15 @@ from pathlib import Path
 import pytest
 from rig.cluster import Cluster
 from rig.documents import OFF, ON, when
-from rig.processes import ROOT, WORK, free_addresses, run
+from rig.processes import ROOT, run
 
 FLAG = "checkout.new-ui"
-# To a browser, localhost is another site than the nodes' 127.0.0.1.
-PORT = free_addresses(1)[0].split(":")[1]
-ORIGIN = f"http://localhost:{PORT}"
 
 
 @pytest.fixture(scope="module")
 def nodes(tmp_path_factory):
     folder = tmp_path_factory.mktemp("ofrep")
-    with Cluster(folder, size=3, options=f"--cors-origin {ORIGIN}") as cluster:
+    with Cluster(folder, size=3) as cluster:
         yield cluster
 
 
@@ -85,14 +82,3 @@ def test_the_php_example_sees_a_kill_switch_and_reports_an_exposure(
         assert output() == "true SPLIT\n"
         (event,) = node.events()
         assert (event["subject_key"], event["experiment"]) == ("user-42", "checkout")
-
-
-def test_a_page_on_another_origin_sees_a_kill_switch(nodes):
-    nodes.metric("purchase")
-    variables = environ(nodes, "browser") | {
-        "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),
-        "PORT": PORT,
-        "ADMIN_TOKEN": nodes.environ["PENNON_TOKEN"],
-    }
-    run("node", WORK / "sdks/browser.test.mjs", env=variables, timeout=180)
-    assert [event["metric"] for event in nodes.events()] == ["purchase"]

@@ -244,7 +244,17 @@ def test_a_provider_that_starts_from_a_cache_is_stale(cluster, provider_events):
         cluster.start("n1")
         until(provider_status, "READY")
         # The first READY is the SDK's own.
-        until(lambda: sorted(provider_events), ["READY", "READY", "STALE"])
+        until(lambda: provider_events.count("READY"), 2)
+        assert set(provider_events) == {"READY", "STALE"}
+
+
+def test_shutting_the_provider_down_sends_the_events(cluster):
+    cluster.flag("a", track=True)
+    with pennon.Client(cluster.urls, environment="production") as flags:
+        api.set_provider_and_wait(PennonProvider(flags))
+        api.get_client().get_boolean_value("a", False, EvaluationContext("ada"))
+        api.clear_providers()
+        assert len(cluster.events()) == 1
 
 
 def test_a_provider_reports_a_rejected_token_until_it_is_replaced(

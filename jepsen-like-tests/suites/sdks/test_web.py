@@ -1,0 +1,100 @@
+"""Web pages, what server clients give them, and every provider against OpenFeature's gherkin suite."""
+
+import json
+import os
+import shutil
+
+import pytest
+from rig.cluster import Cluster
+from rig.documents import OFF, ON, put, when
+from rig.processes import ROOT, WORK, free_addresses, run, until
+
+GHERKIN = ROOT / "client/conformance/openfeature.json"
+
+
+def test_pages_in_chromium(tmp_path):
+    # To a browser, localhost is another site than the nodes' 127.0.0.1.
+    port = free_addresses(1)[0].split(":")[1]
+    options = f"--cors-origin http://localhost:{port}"
+    (tmp_path / "tls").mkdir()
+    with (
+        Cluster(tmp_path, options=options) as cluster,
+        Cluster(tmp_path / "tls", tls=True) as encrypted,
+    ):
+        cluster.metric("purchase")
+        variables = {
+            "NODE_URL": cluster.urls[0],
+            "TLS_URL": encrypted.urls[0],
+            "BROWSER_TOKEN": cluster.token("browser"),
+            "SERVER_TOKEN": cluster.token("server"),
+            "ADMIN_TOKEN": cluster.environ["PENNON_TOKEN"],
+            "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),
+            "PORT": port,
+            "GHERKIN": str(GHERKIN),
+        }
+        script = WORK / "sdks/browser.test.mjs"
+        print(run("node", script, env=os.environ | variables, timeout=900).stdout)
+
+
+@pytest.mark.parametrize("polling", ["never", "only"])
+def test_browser_flags_are_what_a_browser_token_gets(cluster, connect, polling):
+    weights = [{"variant": variant, "weight": 1} for variant in ("on", "off")]
+    split = {"rollout": {"weights": weights, "experiment": {"key": "test"}}}
+    cluster.flag("split", ON | {"default": split}, tags=["shop"])
+    cluster.flag("german", when("country", "in", "DE"), on_stale="default")
+    cluster.flag("canary", when("$host", "exists"))
+    cluster.flag("killed", OFF, tags=["shop"])
+    cluster.flag("archived", OFF, archived=True)
+    cluster.flag("secret", server_only=True, tags=["shop"])
+    cluster.flag("none", type="string", variants={"on": None, "off": ""})
+    cluster.flag("text", type="string", variants={"on": "</script>&\u2028", "off": ""})
+    cluster.write(put("application", "shop", {"tags": ["shop"]}))
+    tokens = {None: cluster.token("browser")}
+    tokens["shop"] = cluster.cli("token create --kind browser -e production --app shop")
+    client = connect(cluster.urls, token=cluster.token("server"), polling=polling)
+
+    def bulk(application):
+        path = "/v1/environments/production/ofrep/v1/evaluate/flags"
+        body = {"context": {"targetingKey": "ada", "country": "DE"}}
+        headers = {"Authorization": f"Bearer {tokens[application]}"}
+        return cluster.request("POST", path, body, headers)[1]["flags"]
+
+    def embedded(application):
+        text = client.browser_flags("ada", {"country": "DE"}, application)
+        assert not set(text) & set("<>&\u2028")
+        assert json.loads(text)["subject_key"] == "ada"
+        return json.loads(text)["flags"]
+
+    assert [flag["key"] for flag in bulk("shop")] == ["killed", "split"]
+    for application in tokens:
+        until(lambda: embedded(application), bulk(application))  # noqa: B023
+    assert embedded("unknown") == []
+    cluster.flag("killed", OFF, server_only=True)
+    until(lambda: embedded(None), bulk(None))
+    client.flush()
+    assert cluster.events() == []
+
+
+def test_browser_flags_are_null_until_a_node_confirms_a_cache(cluster, connect):
+    cluster.flag("a")
+    options = {"cache_file": str(cluster.folder / "cache")}
+    connect(cluster.urls, **options).close()
+    cluster.stop("n1")
+    client = connect(cluster.urls, **options)
+    assert client.is_enabled("a", "ada")
+    assert client.browser_flags("ada", {}, None) == "null"
+    cluster.start("n1")
+    until(lambda: '"key":"a"' in client.browser_flags("ada", {}, None))
+
+
+def test_the_provider_passes_the_gherkin_scenarios(cluster, connect):
+    kit = json.loads(GHERKIN.read_text())
+    for key, flag in kit["flags"].items():
+        cluster.flag(key, flag["policy"], **flag["config"])
+    client = connect(cluster.urls)
+    for case in kit["cases"]:
+        arguments = [case[name] for name in ("type", "flag", "default", "context")]
+        found = client.provider_details(*arguments)
+        assert {name: found.get(name) for name in case["expect"]} == case["expect"], (
+            case
+        )
