@@ -3,6 +3,7 @@ package pennon
 // These tests script responses that a current node does not give. jepsen-like-tests/suites/sdks uses real nodes.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -77,7 +78,7 @@ func (n scriptedNode) next(resource string) exchange {
 
 func startScripted(t *testing.T, config Config) (*Client, scriptedNode, *logs) {
 	node, log, ended := scriptedNode{t, map[string]chan exchange{}}, &logs{}, make(chan struct{})
-	for _, resource := range []string{"stream", "receipts", "events", "exposures", "usage"} {
+	for _, resource := range []string{"stream", "snapshot", "receipts", "events", "exposures", "usage"} {
 		node.requests[resource] = make(chan exchange)
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +93,7 @@ func startScripted(t *testing.T, config Config) (*Client, scriptedNode, *logs) {
 		case <-ended:
 		}
 	}))
-	config.URLs, config.Environment, config.Polling, config.Logger = []string{server.URL}, "production", PollingNever, log.logger()
+	config.URLs, config.Environment, config.Polling, config.Logger = []string{server.URL}, "production", cmp.Or(config.Polling, PollingNever), log.logger()
 	c := must(Start(config))
 	t.Cleanup(func() {
 		c.Close()

@@ -17,6 +17,7 @@ import (
 	"pennon/internal/live"
 	"pennon/internal/rawjson"
 	"pennon/internal/session"
+	"pennon/internal/wire"
 )
 
 // Flag is a flag with more than one value, or with options.
@@ -172,7 +173,9 @@ func (c *Client) publish(change func() error) error {
 	}
 	snapshot, err := eval.Load(c.version, states)
 	if err == nil {
-		c.shared.Held.Store(session.Fixed(snapshot, !c.isStale, clock.Now()))
+		held := session.Fixed(snapshot, !c.isStale, clock.Now())
+		held.Visibility = &wire.Visibility{HasAnyApplication: true}
+		c.shared.Held.Store(held)
 	}
 	return err
 }

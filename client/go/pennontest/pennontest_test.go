@@ -80,3 +80,13 @@ func TestAnInvalidFlagFailsTheTest(t *testing.T) {
 	flags.Set("f", func() {})
 	expect(t, []int{failed.count, len(flags.AllFlags(ada))}, []int{2, 0})
 }
+
+func TestEveryFlagIsVisibleToBrowsers(t *testing.T) {
+	flags := pennontest.New(t, map[string]any{"rows": 50})
+	want := `{"version":1,"subject_key":"ada","flags":[{"key":"rows","reason":"STATIC","variant":"value","metadata":{"config_version":1},"value":50}]}`
+	for _, application := range []string{"", "shop"} {
+		if got := flags.BrowserFlags(pennon.Subject{Key: "ada"}, application); got != want {
+			t.Errorf("application %q: got %s", application, got)
+		}
+	}
+}

@@ -16,7 +16,7 @@ import (
 	"pennon/internal/usage"
 )
 
-// loggedNamesMax bounds the warnings about attributes, and those about flags.
+// loggedNamesMax bounds the warnings about attributes, and those about flags and applications.
 const loggedNamesMax = 256
 
 // Status is what the background goroutines report.
@@ -33,9 +33,10 @@ type Shared struct {
 	Counts   *usage.Counts
 	Logger   *slog.Logger
 
-	env, envWithHost eval.Env
-	loggedAttributes loggedNames
-	loggedFlags      loggedNames
+	env, envWithHost   eval.Env
+	loggedAttributes   loggedNames
+	loggedFlags        loggedNames
+	loggedApplications loggedNames
 
 	Status atomic.Pointer[Status]
 	// Changed is notified after Held or Status changes, and when the snapshot turns stale.
@@ -49,6 +50,7 @@ func NewShared(capacity int, logger *slog.Logger) *Shared {
 	s.envWithHost = s.env
 	s.loggedAttributes.Store(&map[string]bool{})
 	s.loggedFlags.Store(&map[string]bool{})
+	s.loggedApplications.Store(&map[string]bool{})
 	s.Status.Store(&Status{})
 	return s
 }
@@ -60,6 +62,16 @@ func (s *Shared) Env(held *session.Held) *eval.Env {
 		return &s.envWithHost
 	}
 	return &s.env
+}
+
+// EnvWithoutHost is for evaluations on behalf of a browser.
+func (s *Shared) EnvWithoutHost() *eval.Env { return &s.env }
+
+// WarnOfApplication logs, once per name, that a page gets no flags.
+func (s *Shared) WarnOfApplication(name string) {
+	if name = usage.Cut(name); s.loggedApplications.add(name) {
+		s.Logger.Warn(fmt.Sprintf("returning no browser flags: no browser token of this environment has the application %q", name))
+	}
 }
 
 // WarnOfDefault logs, once per flag, that an error gave the caller its default.

@@ -44,6 +44,8 @@ type Held struct {
 	EnvironmentBound time.Duration
 	// Readable is the last version at which no flag was blocked.
 	Readable uint64
+	// Visibility is nil while it is unknown.
+	Visibility *wire.Visibility
 
 	bound time.Duration
 	proof proof
@@ -72,6 +74,11 @@ func (h Held) withSnapshot(snapshot *eval.Snapshot) *Held {
 	if h.Snapshot = snapshot; len(snapshot.Blocked) == 0 {
 		h.Readable = snapshot.Version
 	}
+	return &h
+}
+
+func (h Held) withVisibility(visibility *wire.Visibility) *Held {
+	h.Visibility = visibility
 	return &h
 }
 

@@ -19,6 +19,10 @@ func (s *Session) onMessage(m *wire.Message, now time.Duration) []Effect {
 	if m.Name == wire.Goodbye {
 		return s.part(m.Retry, now)
 	}
+	if m.Name == wire.VisibilityEvent {
+		s.stream.visibility = m.Visibility
+		return nil
+	}
 	changed, err := s.take(m, s.stream.proof(m, now), now)
 	if err != nil {
 		s.polls.streamCame()
@@ -30,6 +34,7 @@ func (s *Session) onMessage(m *wire.Message, now time.Duration) []Effect {
 // onPolled treats a response as a stream that sends a hello and one message, and ends.
 func (s *Session) onPolled(m *wire.Message, now time.Duration) []Effect {
 	s.status.TokenRejected = false
+	s.stream.visibility = m.Visibility
 	greeting := *m
 	greeting.Name, greeting.Heartbeat = wire.Hello, min(m.Bound/4, pollHeartbeatMax).Truncate(time.Millisecond)
 	changed := false
@@ -148,7 +153,7 @@ func (s *Session) onSnapshot(m *wire.Message, p proof, now time.Duration) error 
 	if err := s.checkCluster(h.clusterID, m.Version); err != nil {
 		return err
 	}
-	next := Held{ClusterID: h.clusterID, proof: p}
+	next := Held{ClusterID: h.clusterID, Visibility: s.stream.visibility, proof: p}
 	if s.held != nil && m.Version < s.held.Version {
 		return fmt.Errorf("the node offers version %d, older than %d", m.Version, s.held.Version)
 	}
@@ -181,7 +186,7 @@ func (s *Session) onDelta(delta *eval.Delta, p proof, now time.Duration) error {
 		s.wantsFull = s.wantsFull || !errors.Is(err, eval.ErrGap)
 		return fmt.Errorf("invalid delta: %w", err)
 	}
-	s.held = s.held.withSnapshot(snapshot)
+	s.held = s.held.withSnapshot(snapshot).withVisibility(s.stream.visibility)
 	s.changed(now)
 	s.prove(delta.To, p, now)
 	return nil
@@ -196,7 +201,12 @@ func (s *Session) onHeartbeat(version uint64, p proof, now time.Duration) bool {
 	if advances {
 		s.held = s.held.withSnapshot(s.held.WithVersion(version))
 	}
-	return s.prove(version, p, now) || advances
+	// A node that lags does not know the visibility of the held flags.
+	hasNewVisibility := version == s.held.Version && s.held.Visibility != s.stream.visibility
+	if hasNewVisibility {
+		s.held = s.held.withVisibility(s.stream.visibility)
+	}
+	return s.prove(version, p, now) || advances || hasNewVisibility
 }
 
 func (s *Session) changed(now time.Duration) {

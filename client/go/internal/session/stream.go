@@ -34,6 +34,8 @@ type stream struct {
 	// underway is the shortest known transit time of request and message. Every age includes it.
 	underway time.Duration
 	hello    *hello
+	// visibility is published with each snapshot, delta or heartbeat, so that it describes the held flags.
+	visibility *wire.Visibility
 }
 
 type hello struct {
@@ -110,6 +112,9 @@ func (s *stream) proof(m *wire.Message, now time.Duration) proof {
 
 func (s *stream) note(m *wire.Message, now time.Duration) {
 	s.heardAt, s.messageAt = now, now
+	if m.Name == wire.VisibilityEvent {
+		return // It has no times, and a buffering proxy may pass it on with the hello.
+	}
 	s.underway = clamp(now-s.started-m.Open, 0, s.underway)
 	s.works = s.works || m.Name != wire.Hello || m.Intent == wire.IntentNone
 }

@@ -51,7 +51,7 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 
 func (t *Transport) subscription(effect session.Effect, needsUpgrade bool) request {
 	r := request{endpoint: effect.Endpoint, query: url.Values{"client": {t.ClientID}}, header: t.usageHeader()}
-	r.header.Set(headerEncodings, "tables, edits")
+	r.header.Set(headerEncodings, "tables, edits, visibility")
 	if t.Application != "" {
 		r.query.Set("app", t.Application)
 	}

@@ -27,6 +27,8 @@ const (
 	Goodbye     = "goodbye"
 	Reset       = "reset"
 	Acknowledge = "acknowledge"
+	// VisibilityEvent has no times, because it proves nothing about freshness.
+	VisibilityEvent = "visibility"
 )
 
 // The intents of a hello.
@@ -53,6 +55,8 @@ type Message struct {
 	Digest eval.Digest
 	Delta  *eval.Delta
 	Retry  time.Duration
+
+	Visibility *Visibility // also in a poll's response
 }
 
 // Millis converts milliseconds with saturation.
@@ -117,10 +121,14 @@ var namesByIntent = map[string]string{IntentNone: Heartbeat, IntentChanges: Delt
 // DecodeEvent returns nil without an error for an event of a later release.
 func DecodeEvent(name string, data []byte) (*Message, error) {
 	d, m := newDecoder(data), &Message{Name: name}
-	if !d.body(m) {
+	switch {
+	case name == VisibilityEvent:
+		m.Visibility = d.visibility(d.fields)
+	case d.body(m):
+		m.Open, m.FreshAge = d.millis(d.fields.Take("open_ms")), d.millis(d.fields.Take("fresh_age_ms"))
+	default:
 		return nil, nil
 	}
-	m.Open, m.FreshAge = d.millis(d.fields.Take("open_ms")), d.millis(d.fields.Take("fresh_age_ms"))
 	if d.Err != nil {
 		return nil, fmt.Errorf("invalid %s: %w", name, d.Err)
 	}
@@ -138,6 +146,9 @@ func DecodeSnapshot(body []byte, environment string) (*Message, error) {
 	}
 	if m.Name = namesByIntent[m.Intent]; !d.body(m) {
 		d.Fail("unsupported intent %.40q", m.Intent)
+	}
+	if visibility := d.fields.Take("visibility"); visibility.Value != "" {
+		m.Visibility = d.visibility(d.Object(visibility))
 	}
 	if d.Err != nil {
 		return nil, fmt.Errorf("invalid JSON snapshot: %w", d.Err)
