@@ -261,3 +261,23 @@ func TestGoValues(t *testing.T) {
 		}
 	}
 }
+
+// message has the methods of a generated protobuf message.
+type message struct {
+	Value string `json:"value,omitempty"`
+}
+
+func (*message) ProtoMessage()    {}
+func (m *message) String() string { return fmt.Sprintf("value:%q", m.Value) }
+
+func TestAProtobufMessageIsNotItsDebugText(t *testing.T) {
+	c, log := offline(t,
+		flagState("whole", 1, when(object{"attribute": "plan", "op": "exists"})),
+		flagState("field", 1, when(clause("plan.value", "in", "pro"))),
+	)
+	subject := Subject{Attributes: object{"plan": &message{"pro"}}}
+	expect(t, []bool{c.IsEnabled("whole", subject), c.IsEnabled("field", subject)}, []bool{false, true})
+	expect(t, log.count("attribute=plan\n"), 1)
+	_, err := KeyOf(&message{"ada"})
+	expect(t, err != nil, true)
+}

@@ -253,6 +253,7 @@ func ownForm(raw any) (form any) {
 		if text, err := typed.MarshalText(); err == nil {
 			return text
 		}
+	case interface{ ProtoMessage() }: // Its String method returns debug text.
 	case fmt.Stringer:
 		return typed.String()
 	case driver.Valuer:
