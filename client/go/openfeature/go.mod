@@ -10,6 +10,7 @@ require (
 require (
 	github.com/go-logr/logr v1.4.3 // indirect
 	go.uber.org/mock v0.6.0 // indirect
+	golang.org/x/sync v0.20.0 // indirect
 )
 
 replace pennon => ../

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/open-feature/go-sdk/openfeature"
+	"github.com/open-feature/go-sdk/openfeature/multi"
 
 	"pennon"
 	"pennon/internal/kit"
@@ -142,10 +143,57 @@ func TestEventsFollowTheClient(t *testing.T) {
 	awaitState(t, client, openfeature.ReadyState)
 }
 
-func TestAClientThatStartsStaleIsReportedAsStale(t *testing.T) {
+func staleFlags(t *testing.T) *pennontest.Client {
 	flags := pennontest.New(t, nil)
 	flags.SetStale(true)
-	awaitState(t, connect(t, flags), openfeature.StaleState)
+	return flags
+}
+
+func TestAClientThatStartsStaleIsReportedAsStale(t *testing.T) {
+	awaitState(t, connect(t, staleFlags(t)), openfeature.StaleState)
+}
+
+func TestAMultiProviderIsStale(t *testing.T) {
+	flags := staleFlags(t)
+	provider, err := multi.NewProvider(multi.StrategyFirstMatch, multi.WithProvider("flags", pennonprovider.New(flags.Client)))
+	expect(t, err, nil)
+	expect(t, openfeature.SetNamedProviderAndWait(t.Name(), provider), nil)
+	client := openfeature.NewClient(t.Name())
+	awaitState(t, client, openfeature.StaleState)
+	flags.SetStale(false)
+	awaitState(t, client, openfeature.ReadyState)
+}
+
+func TestShutdownSendsExposuresAndOutcomes(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var upload map[string][]struct{ ID string }
+		if json.NewDecoder(r.Body).Decode(&upload) != nil {
+			http.NotFound(w, r)
+			return
+		}
+		var results []map[string]string
+		for _, event := range append(upload["events"], upload["exposures"]...) {
+			results = append(results, map[string]string{"id": event.ID, "outcome": "accepted"})
+		}
+		json.NewEncoder(w).Encode(map[string]any{"results": results})
+	}))
+	defer node.Close()
+	snapshot := kit.Load[struct{ Snapshot json.RawMessage }](t, "usage.json").Snapshot
+	flags, err := pennon.Start(pennon.Config{
+		URLs: []string{node.URL}, Environment: "production", Bootstrap: snapshot, Logger: slog.New(slog.DiscardHandler),
+	})
+	expect(t, err, nil)
+	defer flags.Close()
+	client, err := register(t, flags)
+	expect(t, err, nil)
+	for flag := range flags.AllFlags(pennon.Subject{}) {
+		flags.RecordExposure(flag, pennon.Subject{Key: "ada"})
+	}
+	client.Track(ctx, "signup", ada, openfeature.TrackingEventDetails{})
+	openfeature.Shutdown()
+	status := flags.Status()
+	expect(t, status.EventsRecorded > 1, true)
+	expect(t, status.EventsSent, status.EventsRecorded)
 }
 
 func TestARejectedTokenIsAnError(t *testing.T) {

@@ -11,9 +11,12 @@ import (
 )
 
 const (
-	initTimeMax = 10 * time.Second
-	// ownEvent is a key in the metadata of the provider's events, which tells them from those that the SDK makes up.
-	ownEvent = "version"
+	initTimeMax  = 10 * time.Second
+	flushTimeMax = 5 * time.Second
+	// The SDK announces READY or ERROR itself after Init returns, and does not say when. Another state must follow that,
+	// so it is emitted after a pause, and repeated in case the SDK was slow.
+	announcePause = 50 * time.Millisecond
+	repeatPause   = time.Second
 )
 
 // EventChannel implements openfeature.EventHandler.
@@ -26,29 +29,30 @@ func (p *Provider) Init(openfeature.EvaluationContext) error {
 	p.stop()
 	err := p.awaitSnapshot()
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &watcher{
-		provider: p, ctx: ctx, reported: openfeature.ProviderReady,
-		statuses: make(chan struct{}), changes: make(chan pennon.Change), assumed: make(chan openfeature.EventType),
-	}
+	w := &watcher{provider: p, ctx: ctx, reported: openfeature.ProviderReady, statuses: make(chan struct{}), changes: make(chan pennon.Change)}
 	if err != nil {
 		w.reported = openfeature.ProviderError
 	}
-	assumed := w.reported
-	go w.run() // It must run before a handler can be called.
-	unsubscribe := w.subscribe(assumed)
+	go w.run()
+	stopStatuses := p.client.OnStatus(func(pennon.Status) { send(ctx, w.statuses, struct{}{}) })
+	stopChanges := p.client.OnChange(func(change pennon.Change) { send(ctx, w.changes, change) })
 	p.stop = func() {
 		cancel()
-		unsubscribe()
+		stopChanges()
+		stopStatuses()
 	}
 	return err
 }
 
-// Shutdown implements openfeature.StateHandler.
+// Shutdown implements openfeature.StateHandler. It waits up to 5 seconds for the queued exposures and outcomes to be sent.
 func (p *Provider) Shutdown() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.stop()
 	p.stop = func() {}
+	ctx, cancel := context.WithTimeout(context.Background(), flushTimeMax)
+	defer cancel()
+	_, _ = p.client.Flush(ctx) // The client logs losses and failed uploads, and keeps what was not sent.
 }
 
 func (p *Provider) awaitSnapshot() error {
@@ -71,14 +75,13 @@ func (p *Provider) awaitSnapshot() error {
 	return nil
 }
 
-// watcher keeps the SDK's state equal to the client's, with one event per transition.
+// watcher keeps the SDK's state equal to the client's.
 type watcher struct {
 	provider *Provider
 	ctx      context.Context
-	reported openfeature.EventType // the state that the SDK has, or will have after Init
+	reported openfeature.EventType // the state that the SDK has, or will have after Init; "" if that is uncertain
 	statuses chan struct{}
 	changes  chan pennon.Change
-	assumed  chan openfeature.EventType
 }
 
 func send[T any](ctx context.Context, to chan<- T, value T) {
@@ -88,36 +91,31 @@ func send[T any](ctx context.Context, to chan<- T, value T) {
 	}
 }
 
-func (w *watcher) subscribe(assumed openfeature.EventType) (unsubscribe func()) {
-	// The SDK announces READY or ERROR itself after Init returns. A correction, such as STALE, must follow that.
-	handler := func(event openfeature.EventDetails) {
-		if event.ProviderName == name && event.EventMetadata[ownEvent] == nil {
-			send(w.ctx, w.assumed, assumed)
-		}
-	}
-	openfeature.AddHandler(assumed, &handler)
-	stopStatuses := w.provider.client.OnStatus(func(pennon.Status) { send(w.ctx, w.statuses, struct{}{}) })
-	stopChanges := w.provider.client.OnChange(func(change pennon.Change) { send(w.ctx, w.changes, change) })
-	return func() {
-		stopChanges()
-		stopStatuses()
-		openfeature.RemoveHandler(assumed, &handler)
-	}
-}
-
 func (w *watcher) run() {
+	initial := w.reported
+	announce, repeat := time.After(announcePause), time.After(repeatPause)
 	for {
 		select {
 		case <-w.statuses:
-		case w.reported = <-w.assumed:
+		case <-announce:
+			w.mayHaveBecome(initial)
+		case <-repeat:
+			w.mayHaveBecome(initial)
 		case change := <-w.changes:
 			w.reportState()
 			w.emit(openfeature.ProviderConfigChange, change.Version, openfeature.ProviderEventDetails{FlagChanges: change.Flags})
-			w.reported = openfeature.ProviderReady // The SDK takes a change to mean this.
+			w.mayHaveBecome(openfeature.ProviderReady) // Older SDKs take a change to mean this.
 		case <-w.ctx.Done():
 			return
 		}
 		w.reportState()
+	}
+}
+
+// mayHaveBecome notes that the SDK may have set this state by itself.
+func (w *watcher) mayHaveBecome(state openfeature.EventType) {
+	if w.reported != state {
+		w.reported = ""
 	}
 }
 
@@ -140,6 +138,6 @@ func (w *watcher) reportState() {
 }
 
 func (w *watcher) emit(kind openfeature.EventType, version uint64, details openfeature.ProviderEventDetails) {
-	details.EventMetadata = map[string]any{ownEvent: int64(version)}
+	details.EventMetadata = map[string]any{"version": int64(version)}
 	send(w.ctx, w.provider.events, openfeature.Event{ProviderName: name, EventType: kind, ProviderEventDetails: details})
 }
