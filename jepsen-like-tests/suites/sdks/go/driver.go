@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/open-feature/go-sdk/openfeature"
+
 	"pennon"
 )
 
@@ -81,9 +83,10 @@ func within(timeout float64, wait func(context.Context) error) error {
 }
 
 type driver struct {
-	client  *pennon.Client
-	mu      sync.Mutex
-	changed []string
+	client      *pennon.Client
+	openFeature *openfeature.Client // made at its first use
+	mu          sync.Mutex
+	changed     []string
 }
 
 func (d *driver) call(method string, a arguments) (result any, err error) {
@@ -102,6 +105,10 @@ func (d *driver) call(method string, a arguments) (result any, err error) {
 			all[flag] = detailsFields(details)
 		}
 		result = all
+	case "browser_flags":
+		result = d.client.BrowserFlags(a.subject(0), argument(a, 2, ""))
+	case "provider_details":
+		return d.providerDetails(a)
 	case "track":
 		if value := argument[*float64](a, 2, nil); value != nil {
 			d.client.TrackValue(argument(a, 0, ""), a.key(1), *value)
