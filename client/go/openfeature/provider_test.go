@@ -153,6 +153,15 @@ func TestAClientThatStartsStaleIsReportedAsStale(t *testing.T) {
 	awaitState(t, connect(t, staleFlags(t)), openfeature.StaleState)
 }
 
+func TestTheStateIsRepeatedAfterInitialization(t *testing.T) {
+	provider := pennonprovider.New(staleFlags(t).Client)
+	expect(t, provider.Init(ada), nil)
+	defer provider.Shutdown()
+	for range 2 {
+		expect(t, (<-provider.EventChannel()).EventType, openfeature.ProviderStale)
+	}
+}
+
 func TestAMultiProviderIsStale(t *testing.T) {
 	flags := staleFlags(t)
 	provider, err := multi.NewProvider(multi.StrategyFirstMatch, multi.WithProvider("flags", pennonprovider.New(flags.Client)))
