@@ -1,6 +1,5 @@
 /** Evaluates Pennon's feature flags locally. Start with {@link pennon.Client}. */
 module pennon {
-  requires com.fasterxml.jackson.core;
   requires java.net.http;
 
   exports pennon;

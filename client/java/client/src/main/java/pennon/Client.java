@@ -200,10 +200,20 @@ public class Client extends Flags implements AutoCloseable {
     backend.close();
   }
 
-  /** Waits for the first snapshot, or until every endpoint has refused the client. */
+  /**
+   * Waits for the first snapshot, or until every endpoint has refused the client or its thread has
+   * failed.
+   */
   final void awaitStart(Duration timeout, int endpoints) throws IOException, InterruptedException {
     boolean isRestored = held() != null;
-    current.await(() -> held() != null || isRefusedBy(endpoints), Nanos.of(timeout));
+    current.await(
+        () -> held() != null || isRefusedBy(endpoints) || current.crash() != null,
+        Nanos.of(timeout));
+    Throwable crash = current.crash();
+    if (held() == null && crash != null) {
+      throw new IOException(
+          "cannot get flags from Pennon: the client's thread failed: " + crash, crash);
+    }
     if (held() == null) {
       String why =
           status()

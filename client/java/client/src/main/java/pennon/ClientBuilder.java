@@ -12,7 +12,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.Executors;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Function;
 import java.util.function.Supplier;
@@ -211,8 +210,8 @@ public final class ClientBuilder {
   /**
    * Starts the client and waits for a snapshot from a node, the cache or the bootstrap bytes.
    *
-   * @throws IOException with the reason, after the connect timeout; at once for a rejected token or
-   *     an unknown environment
+   * @throws IOException with the reason, after the connect timeout; at once for a rejected token,
+   *     an unknown environment or a failure of the client's own thread
    */
   public Client connect() throws IOException, InterruptedException {
     Client client = start();
@@ -253,7 +252,7 @@ public final class ClientBuilder {
         bootstrap == null ? null : new CacheFormat(environment, application).bootstrap(bootstrap);
     Clock clock = new Clock();
     Recorder recorder = new Recorder(exposures, exposureCapacity, Counts.cut(config.host()));
-    Current current = new Current(Executors.newCachedThreadPool(Threads.named("callback")));
+    Current current = new Current(Threads.pool("callback"));
     LiveBackend backend = new LiveBackend(config, clock, current, recorder);
     backend.start(restored);
     return new Client(environment, clock, stalePolicy, recorder, current, backend);

@@ -1,5 +1,7 @@
 package pennon;
 
+import java.util.List;
+import java.util.Map;
 import java.util.OptionalLong;
 import java.util.SortedMap;
 import java.util.TreeMap;
@@ -118,7 +120,8 @@ public abstract class Flags {
 
   /**
    * Evaluates every flag that is not archived, at one version. It records no exposures, and counts
-   * as one bulk read instead of a read of each flag. Empty before the first snapshot.
+   * as one bulk read instead of a read of each flag. Empty before the first snapshot. It includes
+   * server-only flags, so use {@link #browserFlags} for a page.
    */
   public SortedMap<String, Details> allFlags(Subject subject) {
     recorder.counts().addBulk();
@@ -141,6 +144,43 @@ public abstract class Flags {
       }
     }
     return all;
+  }
+
+  /** As {@link #browserFlags(Subject, String)}, for a browser token without an application. */
+  public String browserFlags(Subject subject) {
+    return browserFlags(subject, null);
+  }
+
+  /**
+   * What a node would give this subject's browser, as JSON that is safe inside a script element. It
+   * is the text {@code null} until a node has said which flags browsers may see. It records no
+   * exposures and counts no reads, because the page reports its own.
+   *
+   * @param application that of the page's browser token, or null
+   */
+  public String browserFlags(Subject subject, String application) {
+    Held held = held();
+    if (held == null || held.visibility() == null) {
+      return "null";
+    }
+    if (!held.visibility().knows(application)) {
+      BrowserFlags.warnOfUnknown(application);
+    }
+    boolean isFresh = held.isFresh(clock.now());
+    long unixMillis = clock.wallMillis().getAsLong();
+    Attributes attributes = attributes(subject).inBrowser();
+    SortedMap<String, Map<String, Object>> items = new TreeMap<>();
+    for (Node node : held.snapshot().flags()) {
+      if (!held.visibility().shows(node.key(), application)) {
+        continue;
+      }
+      Outcome outcome = new Evaluation(held.snapshot(), attributes, () -> unixMillis).decide(node);
+      if (outcome.reason() != Reason.FLAG_NOT_FOUND) {
+        boolean isServed = isFresh || !isDefaultWhenStale(node);
+        items.put(node.key(), BrowserFlags.item(node, outcome, isFresh, isServed));
+      }
+    }
+    return BrowserFlags.text(held.version(), attributes.key(), List.copyOf(items.values()));
   }
 
   /** The version of the snapshot; empty before the first one. */

@@ -2,6 +2,8 @@ package pennon;
 
 import java.time.Duration;
 import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
@@ -139,6 +141,33 @@ public final class Status {
   /** Events that were invalid, did not fit in the queue, or could not be delivered. */
   public long eventsDropped() {
     return eventsDropped;
+  }
+
+  /**
+   * All of the above as plain values that any JSON library can write, for a health endpoint. Names
+   * are in snake case, {@code age} is in seconds, and an empty value is left out.
+   */
+  public Map<String, Object> toMap() {
+    Map<String, Object> fields = new LinkedHashMap<>();
+    fields.put("health", health.name());
+    version().ifPresent(version -> fields.put("version", version));
+    fields.put("fresh", fresh());
+    age().ifPresent(age -> fields.put("age", age.toNanos() / 1e9));
+    fields.put("needs_upgrade", new LinkedHashMap<>(needsUpgrade()));
+    fields.put("endpoint", endpoint());
+    fields.put("connected", connected());
+    fields.put("polling", polling());
+    fields.put("token_rejected", tokenRejected());
+    acknowledged().ifPresent(version -> fields.put("acknowledged", version));
+    fields.put("failures", failures());
+    lastError().ifPresent(error -> fields.put("last_error", error));
+    lastHttpStatus().ifPresent(status -> fields.put("last_http_status", status));
+    cacheWarning().ifPresent(warning -> fields.put("cache_warning", warning));
+    fields.put("events_recorded", eventsRecorded);
+    fields.put("events_sent", eventsSent);
+    fields.put("events_rejected", eventsRejected);
+    fields.put("events_dropped", eventsDropped);
+    return fields;
   }
 
   @Override

@@ -17,6 +17,7 @@ import pennon.internal.session.Held;
 import pennon.internal.session.Link;
 import pennon.internal.session.Nanos;
 import pennon.internal.session.Proof;
+import pennon.internal.session.Visibility;
 import pennon.internal.usage.Pending;
 
 /**
@@ -188,7 +189,13 @@ public final class TestClient extends Client {
     recorder.counts().collect(new Pending());
     // A proof from the end of time does not age.
     current.publish(
-        new Held(snapshot, "test", new Proof(Nanos.NEVER, isStale ? STALE_AGE : 0), BOUND, BOUND));
+        new Held(
+            snapshot,
+            "test",
+            new Proof(Nanos.NEVER, isStale ? STALE_AGE : 0),
+            BOUND,
+            BOUND,
+            Visibility.ALL));
     current.announce();
   }
 

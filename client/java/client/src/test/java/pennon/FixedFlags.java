@@ -8,6 +8,7 @@ import pennon.internal.session.Clock;
 import pennon.internal.session.Held;
 import pennon.internal.session.Nanos;
 import pennon.internal.session.Proof;
+import pennon.internal.session.Visibility;
 
 /** Evaluates one fresh snapshot at a given time, and keeps the exposures. */
 final class FixedFlags extends Flags {
@@ -25,7 +26,14 @@ final class FixedFlags extends Flags {
 
   FixedFlags(Snapshot snapshot, Clock clock) {
     super(clock, StalePolicy.SERVE_LAST_GOOD, new Recorder(ExposureMode.AUTOMATIC, 10_000));
-    held = new Held(snapshot, "test", new Proof(0, 0), 10 * Nanos.SECOND, 10 * Nanos.SECOND);
+    held =
+        new Held(
+            snapshot,
+            "test",
+            new Proof(0, 0),
+            10 * Nanos.SECOND,
+            10 * Nanos.SECOND,
+            Visibility.ALL);
   }
 
   @Override

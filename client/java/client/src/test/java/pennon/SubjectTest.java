@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.google.protobuf.ByteString;
+import com.google.protobuf.StringValue;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.net.InetAddress;
@@ -62,6 +64,19 @@ class SubjectTest {
   }
 
   private static final Fields VECTORS = Kit.read(Kit.CONFORMANCE.resolve("host-values.json"));
+
+  @Test
+  void aProtobufMessageIsUnusable() {
+    StringValue text = StringValue.of("DE");
+    for (Object value : List.of(text, text.toBuilder(), ByteString.copyFromUtf8("DE"))) {
+      String name = value.getClass().getName();
+      try (Logs logs = new Logs()) {
+        assertEquals(Map.of(), Subject.of("ada", Map.of(name, value)).attributes());
+        assertEquals(1, logs.count(name + "\", or part of it, cannot be used"));
+        assertEquals("", Subject.of(value).key());
+      }
+    }
+  }
 
   @Test
   void keyVectors() {

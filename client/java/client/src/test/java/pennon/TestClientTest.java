@@ -5,6 +5,8 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -18,6 +20,15 @@ class TestClientTest {
   private static final Subject ADA = Subject.of("ada");
 
   private final TestClient flags = new TestClient();
+
+  @Test
+  void theStatusCanBeSerialized() throws Exception {
+    Status status = new TestClient().set("a", true).setStale(true).status();
+    JsonNode json = new ObjectMapper().valueToTree(status.toMap());
+    assertEquals("STALE", json.get("health").asText());
+    assertEquals(1, json.get("version").asLong());
+    assertEquals(3_600.0, json.get("age").asDouble());
+  }
 
   @Test
   void gettersReturnTheDefaultForAnotherType() {

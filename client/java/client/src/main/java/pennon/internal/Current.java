@@ -3,6 +3,7 @@ package pennon.internal;
 import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.BiConsumer;
@@ -20,6 +21,7 @@ public final class Current {
   private volatile Held held;
   private volatile Link link;
   private volatile boolean isClosed;
+  private volatile Throwable crash;
 
   public Current(Executor callbacks) {
     this.callbacks = callbacks;
@@ -46,9 +48,23 @@ public final class Current {
     link = next;
   }
 
+  /** The last unexpected failure of the connection's thread, or null. */
+  public Throwable crash() {
+    return crash;
+  }
+
+  public void crashed(Throwable cause) {
+    crash = cause;
+    signal.changed();
+  }
+
+  /** Listeners still hear of it, and then their threads end. */
   public void close() {
     isClosed = true;
     announce();
+    if (callbacks instanceof ExecutorService pool) {
+      pool.shutdown();
+    }
   }
 
   /** Wakes waiting threads and listeners, which then read the newest state. */

@@ -1,5 +1,6 @@
 package pennon.internal.eval;
 
+import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.SortedMap;
@@ -41,6 +42,14 @@ public final class Attributes {
   /** The same subject in a process on this host. */
   public Attributes on(String host) {
     return new Attributes(key, entries, length, nested, host);
+  }
+
+  /** The same subject in a browser, whose {@code $host} nodes ignore. Only for evaluations. */
+  public Attributes inBrowser() {
+    Object[] masked = Arrays.copyOf(entries, length + 2);
+    masked[length] = "$host";
+    masked[length + 1] = null;
+    return new Attributes(key, masked, length + 2, nested);
   }
 
   public String key() {

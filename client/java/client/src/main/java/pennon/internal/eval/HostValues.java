@@ -66,6 +66,8 @@ public final class HostValues {
           "pennon.Subject",
           "dev.openfeature.sdk.Value",
           "dev.openfeature.sdk.Structure",
+          "com.google.protobuf.MessageLiteOrBuilder",
+          "com.google.protobuf.ByteString",
           "java.nio.Buffer");
 
   private static final Object UNUSABLE = new Object();

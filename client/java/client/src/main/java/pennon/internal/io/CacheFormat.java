@@ -104,7 +104,7 @@ public record CacheFormat(String environment, String application) {
       if (head(bytes).startsWith(MAGIC) || head(bytes).startsWith(BINARY_MAGIC)) {
         return decode(bytes);
       }
-      if (Messages.ofPoll(bytes, environment) instanceof Message.Full full) {
+      if (Messages.ofPoll(Messages.parse(bytes), environment) instanceof Message.Full full) {
         return new Event.Restored(full.load(), null, BOUND_DEFAULT);
       }
       throw new InvalidDataException("expected a full snapshot; request it without since");

@@ -17,6 +17,7 @@ import java.util.function.Function;
 import pennon.internal.Current;
 import pennon.internal.Log;
 import pennon.internal.Threads;
+import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Effect;
@@ -29,6 +30,7 @@ import pennon.internal.session.Nanos;
 import pennon.internal.session.Probes;
 import pennon.internal.session.Proof;
 import pennon.internal.session.Session;
+import pennon.internal.session.Visibility;
 
 /** Runs a session on one thread: passes it events, and carries out its effects. */
 final class Connection {
@@ -197,6 +199,7 @@ final class Connection {
     try {
       task.run();
     } catch (RuntimeException | Error e) {
+      current.crashed(e);
       Log.error("the connection's thread failed, and will retry", e);
       // Bytes may have been lost, so the stream must not continue.
       perform(new Effect.Disconnect());
@@ -330,11 +333,15 @@ final class Connection {
             .orElseThrow(() -> new InvalidDataException("the header Pennon-Cluster is missing"));
     long bound = Nanos.ofMillis(required(headers, "Pennon-Staleness-Bound-Ms"));
     long age = Nanos.ofMillis(required(headers, "Pennon-Staleness-Ms"));
-    Message message =
-        response.status() == 304
-            ? new Message.Heartbeat(required(headers, "Pennon-Version"))
-            : Messages.ofPoll(response.body(), config.environment());
-    return new Event.Polled(id, clusterId, bound, age, message);
+    if (response.status() == 304) {
+      Message unchanged = new Message.Heartbeat(required(headers, "Pennon-Version"));
+      return new Event.Polled(id, clusterId, bound, age, unchanged, null);
+    }
+    Fields body = Messages.parse(response.body());
+    Message message = Messages.ofPoll(body, config.environment());
+    Visibility visibility =
+        body.has("visibility") ? Visibility.read(body.object("visibility")) : null;
+    return new Event.Polled(id, clusterId, bound, age, message, visibility);
   }
 
   private static long required(HttpHeaders headers, String name) {

@@ -8,9 +8,11 @@ import java.net.http.HttpClient;
 import java.net.http.HttpHeaders;
 import java.nio.channels.UnresolvedAddressException;
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.List;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import javax.net.ssl.SSLHandshakeException;
 import javax.net.ssl.SSLParameters;
@@ -30,7 +32,10 @@ final class Http {
   private static final int LAST_JAVA_WITHOUT_QUIC = 25;
 
   private final Config config;
-  private final ExecutorService executor = Executors.newCachedThreadPool(Threads.named("http"));
+  private final ExecutorService executor = Threads.pool("http");
+
+  /** Before Java 21, an HttpClient can be closed only by interrupting its selector thread. */
+  private final List<Thread> selectors = new ArrayList<>();
 
   /** Streams have their own client, so that a new one never gets an idle, possibly dead, socket. */
   private HttpClient streams;
@@ -73,10 +78,26 @@ final class Http {
           ProxySelector.of(
               InetSocketAddress.createUnresolved(config.proxy().host(), config.proxy().port())));
     }
-    return client.build();
+    HttpClient built = client.build();
+    if (!(built instanceof AutoCloseable)) {
+      selectors.addAll(selectorOf(built));
+    }
+    return built;
   }
 
-  /** Before Java 21, a client's thread and idle sockets end when it is garbage collected. */
+  /**
+   * In Java 17 to 20, a client's text ends with its id in parentheses, and its thread is in the
+   * creator's group. If none is found, the thread ends when the client is garbage collected.
+   */
+  private static List<Thread> selectorOf(HttpClient client) {
+    String name =
+        client.toString().replaceFirst(".*\\((\\d+)\\)$", "HttpClient-$1-SelectorManager");
+    Thread[] threads = new Thread[Thread.activeCount() * 2];
+    return Arrays.stream(threads, 0, Thread.enumerate(threads))
+        .filter(thread -> thread.getName().equals(name))
+        .toList();
+  }
+
   synchronized void close() {
     for (HttpClient client : new HttpClient[] {streams, requests}) {
       try {
@@ -87,6 +108,8 @@ final class Http {
         Log.error("cannot close the HTTP client", e);
       }
     }
+    selectors.forEach(Thread::interrupt);
+    executor.shutdown();
     streams = null;
     requests = null;
   }

@@ -7,6 +7,8 @@ import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
@@ -83,7 +85,8 @@ public final class LiveBackend implements Backend {
 
   private List<Event> loadCache() {
     List<Event> events =
-        CompletableFuture.supplyAsync(
+        await(
+            CompletableFuture.supplyAsync(
                 () -> {
                   List<Event> found = new ArrayList<>();
                   Optional.ofNullable(cache.load()).ifPresent(found::add);
@@ -92,9 +95,8 @@ public final class LiveBackend implements Backend {
                   }
                   return found;
                 },
-                disk)
-            .completeOnTimeout(null, CACHE_MAX, TimeUnit.NANOSECONDS)
-            .join();
+                disk),
+            CACHE_MAX);
     if (events != null) {
       return events;
     }
@@ -136,17 +138,17 @@ public final class LiveBackend implements Backend {
     // An interrupt ends the wait for the nodes, but the rest must still happen.
     boolean isInterrupted = false;
     try {
-      stopped.completeOnTimeout(null, DRAIN_IDLE_MAX, TimeUnit.NANOSECONDS).join();
+      await(stopped, DRAIN_IDLE_MAX);
       drain();
     } catch (InterruptedException e) {
       isInterrupted = true;
     }
+    if (cache != null) {
+      disk.execute(cache::close);
+    }
+    disk.shutdown();
     try {
       sender.stop();
-      if (cache != null) {
-        disk.execute(cache::close);
-      }
-      disk.shutdown();
       disk.awaitTermination(CACHE_MAX, TimeUnit.NANOSECONDS);
     } catch (InterruptedException e) {
       isInterrupted = true;
@@ -191,7 +193,26 @@ public final class LiveBackend implements Backend {
       saved = CompletableFuture.runAsync(() -> cache.saveIfNewer(current.held()), disk);
     }
     sender.drain(DRAIN_IDLE_MAX, DRAIN_MAX);
-    saved.completeOnTimeout(null, CACHE_MAX, TimeUnit.NANOSECONDS).join();
+    await(saved, CACHE_MAX);
+  }
+
+  /**
+   * Null after the timeout. An interrupt does not end the wait. {@code completeOnTimeout} would
+   * start a thread that never ends.
+   */
+  private static <T> T await(CompletableFuture<T> future, long timeout) {
+    long deadline = System.nanoTime() + timeout;
+    try {
+      return future.get(timeout, TimeUnit.NANOSECONDS);
+    } catch (InterruptedException e) {
+      T result = await(future, deadline - System.nanoTime());
+      Thread.currentThread().interrupt();
+      return result;
+    } catch (ExecutionException e) {
+      throw new CompletionException(e.getCause());
+    } catch (TimeoutException e) {
+      return null;
+    }
   }
 
   /** Logging frameworks shut down in their own hooks, so a warning at exit goes to stderr. */

@@ -46,7 +46,7 @@ final class Requests {
     }
     HttpRequest.Builder request =
         identified(connect.endpoint(), resource.toString(), connect.poll() ? blocked : null);
-    withUsage(request).header("Pennon-Encodings", "tables, edits");
+    withUsage(request).header("Pennon-Encodings", "tables, edits, visibility");
     request.header("Accept", connect.poll() ? "application/json" : "text/event-stream");
     if (connect.poll()) {
       request.header("Accept-Encoding", "gzip");

@@ -1,41 +1,19 @@
 package pennon.internal.json;
 
-import com.fasterxml.jackson.core.JsonFactory;
-import com.fasterxml.jackson.core.JsonFactoryBuilder;
-import com.fasterxml.jackson.core.JsonGenerator;
-import com.fasterxml.jackson.core.JsonParser;
-import com.fasterxml.jackson.core.JsonProcessingException;
-import com.fasterxml.jackson.core.JsonToken;
-import com.fasterxml.jackson.core.StreamReadConstraints;
-import java.io.ByteArrayOutputStream;
-import java.io.IOException;
+import java.nio.charset.Charset;
 import java.nio.charset.StandardCharsets;
-import java.util.ArrayList;
-import java.util.Arrays;
 import java.util.Collection;
-import java.util.Collections;
-import java.util.LinkedHashMap;
-import java.util.List;
+import java.util.HexFormat;
 import java.util.Map;
 
 /**
  * Reads and writes JSON as unmodifiable maps and lists, strings, booleans, null, and numbers: Long,
- * BigInteger beyond that, and Double.
+ * BigInteger beyond that, and Double. A library would conflict with the application's version.
  */
 public final class Json {
-  // Callers bound the whole input. The default limit on nesting stays.
-  private static final JsonFactory FACTORY =
-      new JsonFactoryBuilder()
-          .disable(JsonFactory.Feature.INTERN_FIELD_NAMES)
-          .disable(JsonFactory.Feature.FAIL_ON_SYMBOL_HASH_OVERFLOW)
-          .streamReadConstraints(
-              StreamReadConstraints.builder()
-                  .maxStringLength(Integer.MAX_VALUE)
-                  .maxNameLength(Integer.MAX_VALUE)
-                  .build())
-          .build();
+  static final int DEPTH_MAX = 1_000;
 
-  /** Converts a list's item. Its source is its UTF-8, or null if the input has another encoding. */
+  /** Converts a list's item. Its source is its UTF-8. */
   public interface Converter {
     Object convert(Object item, byte[] source);
   }
@@ -55,121 +33,80 @@ public final class Json {
    * snapshot is never in memory as a tree.
    */
   public static Object read(byte[] bytes, Map<String, Converter> converters) {
-    try (JsonParser parser = FACTORY.createParser(bytes)) {
-      Object value =
-          parser.nextToken() == JsonToken.START_OBJECT
-              ? object(parser, bytes, converters)
-              : value(parser);
-      if (parser.nextToken() != null) {
-        throw new InvalidDataException("invalid JSON: unexpected text after the value");
-      }
-      return value;
-    } catch (JsonProcessingException e) {
-      throw new InvalidDataException("invalid JSON: " + e.getOriginalMessage());
-    } catch (IOException e) {
-      throw new InvalidDataException("invalid JSON: " + e.getMessage());
+    // PowerShell saves bootstrap data as UTF-16, and some editors add a byte order mark.
+    String head = HexFormat.of().formatHex(bytes, 0, Math.min(bytes.length, 3));
+    Charset utf16 = null;
+    if (head.startsWith("fffe") || head.startsWith("00", 2)) {
+      utf16 = StandardCharsets.UTF_16LE;
+    } else if (head.startsWith("feff") || head.startsWith("00")) {
+      utf16 = StandardCharsets.UTF_16BE;
     }
-  }
-
-  private static Object value(JsonParser parser) throws IOException {
-    JsonToken token = parser.currentToken();
-    if (token == null) {
-      throw new InvalidDataException("invalid JSON: unexpected end of input");
+    if (utf16 == null) {
+      return new Parser(bytes, head.equals("efbbbf") ? 3 : 0, converters).document();
     }
-    return switch (token) {
-      case START_OBJECT -> object(parser, null, Map.of());
-      case START_ARRAY -> list(parser);
-      case VALUE_STRING -> parser.getText();
-      case VALUE_NUMBER_INT ->
-          parser.getNumberType() == JsonParser.NumberType.BIG_INTEGER
-              ? parser.getBigIntegerValue()
-              : (Object) parser.getLongValue();
-      case VALUE_NUMBER_FLOAT -> finite(parser.getDoubleValue());
-      case VALUE_TRUE -> true;
-      case VALUE_FALSE -> false;
-      case VALUE_NULL -> null;
-      default -> throw new InvalidDataException("invalid JSON: unexpected " + token);
-    };
-  }
-
-  private static double finite(double number) {
-    if (!Double.isFinite(number)) {
-      throw new InvalidDataException("invalid JSON: number out of range");
-    }
-    return number;
-  }
-
-  private static Map<String, Object> object(
-      JsonParser parser, byte[] input, Map<String, Converter> converters) throws IOException {
-    Map<String, Object> fields = new LinkedHashMap<>();
-    while (parser.nextToken() == JsonToken.FIELD_NAME) {
-      String name = parser.currentName();
-      boolean isConverted =
-          parser.nextToken() == JsonToken.START_ARRAY && converters.containsKey(name);
-      fields.put(
-          name, isConverted ? converted(parser, input, converters.get(name)) : value(parser));
-    }
-    return Collections.unmodifiableMap(fields);
-  }
-
-  private static List<Object> converted(JsonParser parser, byte[] input, Converter converter)
-      throws IOException {
-    List<Object> items = new ArrayList<>();
-    while (parser.nextToken() != JsonToken.END_ARRAY) {
-      int start = (int) parser.currentTokenLocation().getByteOffset();
-      Object item = value(parser);
-      int end = (int) parser.currentLocation().getByteOffset();
-      items.add(converter.convert(item, start < 0 ? null : Arrays.copyOfRange(input, start, end)));
-    }
-    return Collections.unmodifiableList(items);
-  }
-
-  private static List<Object> list(JsonParser parser) throws IOException {
-    List<Object> items = new ArrayList<>();
-    while (parser.nextToken() != JsonToken.END_ARRAY) {
-      items.add(value(parser));
-    }
-    return Collections.unmodifiableList(items);
+    String text = new String(bytes, utf16);
+    int start = text.startsWith("\uFEFF") ? 3 : 0;
+    return new Parser(text.getBytes(StandardCharsets.UTF_8), start, converters).document();
   }
 
   /** Writes UTF-8. A {@code byte[]} in the value is JSON that is already encoded. */
   public static byte[] write(Object value) {
-    ByteArrayOutputStream bytes = new ByteArrayOutputStream();
-    try (JsonGenerator out = FACTORY.createGenerator(bytes)) {
-      write(value, out);
-    } catch (IOException e) {
-      throw new IllegalArgumentException("cannot write JSON: " + e.getMessage(), e);
-    }
-    return bytes.toByteArray();
+    return text(value).getBytes(StandardCharsets.UTF_8);
   }
 
-  private static void write(Object value, JsonGenerator out) throws IOException {
+  /** As {@link #write}, as a string. */
+  public static String text(Object value) {
+    StringBuilder out = new StringBuilder();
+    write(value, out, 0);
+    return out.toString();
+  }
+
+  private static void write(Object value, StringBuilder out, int depth) {
+    if (depth > DEPTH_MAX) {
+      throw new IllegalArgumentException("cannot write JSON: too deeply nested");
+    }
+    String separator = "";
     if (value instanceof String text) {
-      out.writeString(text);
+      quote(text, out);
     } else if (value instanceof Map<?, ?> fields) {
-      out.writeStartObject();
+      out.append('{');
       for (Map.Entry<?, ?> field : fields.entrySet()) {
-        out.writeFieldName(String.valueOf(field.getKey()));
-        write(field.getValue(), out);
+        quote(String.valueOf(field.getKey()), out.append(separator));
+        write(field.getValue(), out.append(':'), depth + 1);
+        separator = ",";
       }
-      out.writeEndObject();
+      out.append('}');
     } else if (value instanceof Collection<?> items) {
-      out.writeStartArray();
+      out.append('[');
       for (Object item : items) {
-        write(item, out);
+        write(item, out.append(separator), depth + 1);
+        separator = ",";
       }
-      out.writeEndArray();
-    } else if (value instanceof Number number && Double.isFinite(number.doubleValue())) {
-      out.writeNumber(number.toString());
-    } else if (value instanceof Boolean bool) {
-      out.writeBoolean(bool);
+      out.append(']');
+    } else if (value == null
+        || value instanceof Boolean
+        || (value instanceof Number number && Double.isFinite(number.doubleValue()))) {
+      out.append(value);
     } else if (value instanceof byte[] encoded) {
-      out.writeRawValue(new String(encoded, StandardCharsets.UTF_8));
-    } else if (value == null) {
-      out.writeNull();
+      out.append(new String(encoded, StandardCharsets.UTF_8));
     } else {
       throw new IllegalArgumentException(
           "not a JSON value: " + value + " (" + value.getClass().getName() + ")");
     }
+  }
+
+  private static void quote(String text, StringBuilder out) {
+    out.append('"');
+    for (int at = 0; at < text.length(); at++) {
+      char next = text.charAt(at);
+      if (next == '"' || next == '\\') {
+        out.append('\\').append(next);
+      } else if (next < ' ' || Character.isSurrogate(next)) {
+        out.append("\\u").append(HexFormat.of().toHexDigits(next));
+      } else {
+        out.append(next);
+      }
+    }
+    out.append('"');
   }
 }

@@ -1,9 +1,10 @@
 package pennon.internal.operators;
 
-import com.fasterxml.jackson.core.io.NumberOutput;
 import java.math.BigDecimal;
 import java.math.BigInteger;
 import java.math.MathContext;
+import java.math.RoundingMode;
+import java.util.List;
 
 /** Conversions between numbers and text, as the Rust evaluator makes them. */
 public final class Numbers {
@@ -72,15 +73,18 @@ public final class Numbers {
         + exponent;
   }
 
+  /** Double.toString can give more digits than necessary, especially before Java 19. */
   private static BigDecimal shortest(double number) {
-    if (Math.abs(number) < Double.MIN_NORMAL) {
-      // Java's algorithms give at least two digits, such as 4.9E-324, where one can be enough.
-      BigDecimal oneDigit = new BigDecimal(number, new MathContext(1));
-      if (oneDigit.doubleValue() == number) {
-        return oneDigit;
+    BigDecimal exact = new BigDecimal(number);
+    // A normal double has at most one decimal of up to 15 digits, and 17 always suffice.
+    for (int digits = Math.abs(number) < Double.MIN_NORMAL ? 1 : 15; ; digits++) {
+      // At a power of two the gap above is wider, so a farther decimal can be the one that fits.
+      for (RoundingMode mode : List.of(RoundingMode.HALF_EVEN, RoundingMode.UP)) {
+        BigDecimal rounded = exact.round(new MathContext(digits, mode));
+        if (rounded.doubleValue() == number) {
+          return rounded.stripTrailingZeros();
+        }
       }
     }
-    // Before Java 19, Double.toString can give more digits than necessary.
-    return new BigDecimal(NumberOutput.toString(number, true)).stripTrailingZeros();
   }
 }

@@ -70,6 +70,9 @@ final class Attempt {
   /** Null until it arrives. */
   Message.Hello hello;
 
+  /** The last one that the node sent, or null. It applies from the next message on. */
+  Visibility visibility;
+
   private long helloAt;
   private long fullAwaitedAt = NEVER;
   private Proof best = Proof.NONE;

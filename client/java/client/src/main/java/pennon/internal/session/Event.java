@@ -25,7 +25,17 @@ public sealed interface Event {
 
   record Received(long attempt, long open, long freshAge, Message message) implements Event {}
 
-  record Polled(long attempt, String clusterId, long bound, long freshAge, Message message)
+  /** A stream's visibility message, which proves nothing about freshness. */
+  record Visible(long attempt, Visibility visibility) implements Event {}
+
+  /** {@code visibility} is null if the response has none. */
+  record Polled(
+      long attempt,
+      String clusterId,
+      long bound,
+      long freshAge,
+      Message message,
+      Visibility visibility)
       implements Event {}
 
   record Failed(long attempt, Failure failure) implements Event {}

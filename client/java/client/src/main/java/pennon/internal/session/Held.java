@@ -8,9 +8,15 @@ import pennon.internal.eval.Snapshot;
  *
  * @param clusterId null for a bootstrap snapshot that does not name its cluster
  * @param bound the environment's staleness bound, or the application's if that is stricter
+ * @param visibility null while it is unknown
  */
 public record Held(
-    Snapshot snapshot, String clusterId, Proof proof, long environmentBound, long bound) {
+    Snapshot snapshot,
+    String clusterId,
+    Proof proof,
+    long environmentBound,
+    long bound,
+    Visibility visibility) {
   public long version() {
     return snapshot.version();
   }
@@ -36,10 +42,16 @@ public record Held(
   }
 
   Held with(Snapshot next) {
-    return new Held(next, clusterId, proof, environmentBound, bound);
+    return new Held(next, clusterId, proof, environmentBound, bound, visibility);
   }
 
   Held with(Proof next) {
-    return new Held(snapshot, clusterId, next, environmentBound, bound);
+    return new Held(snapshot, clusterId, next, environmentBound, bound, visibility);
+  }
+
+  Held with(Visibility next) {
+    return next == visibility
+        ? this
+        : new Held(snapshot, clusterId, proof, environmentBound, bound, next);
   }
 }

@@ -29,6 +29,9 @@ public final class Messages {
 
   /** Null for an event that this release does not know. */
   public static Event ofStream(long attempt, String event, byte[] data) {
+    if (event.equals("visibility")) {
+      return new Event.Visible(attempt, Visibility.read(parse(data)));
+    }
     if (!EVENTS.contains(event)) {
       return null;
     }
@@ -71,8 +74,7 @@ public final class Messages {
   }
 
   /** Reads the body of {@code GET …/snapshot} as the message that a stream would have sent. */
-  public static Message ofPoll(byte[] body, String environment) {
-    Fields fields = parse(body);
+  public static Message ofPoll(Fields fields, String environment) {
     if (!fields.text("environment").equals(environment)) {
       throw new InvalidDataException(
           "it is for environment " + fields.text("environment") + ", not " + environment);

@@ -107,7 +107,9 @@ final class Replica {
     receipts.open(hello.heartbeat());
     if (isOurs) {
       if (hello.bound() != held.environmentBound()) {
-        held = hold(held.snapshot(), held.clusterId(), held.proof(), hello.bound());
+        held =
+            hold(held.snapshot(), held.clusterId(), held.proof(), hello.bound())
+                .with(held.visibility());
       }
       prove(attempt, hello.version(), proof, now);
     }
@@ -133,10 +135,11 @@ final class Replica {
     unblockedVersion = isOurs ? deliveredVersion() : 0;
     held =
         hold(
-            snapshot,
-            clusterId,
-            isOurs ? held.proof().fresher(proof) : proof,
-            attempt.hello.bound());
+                snapshot,
+                clusterId,
+                isOurs ? held.proof().fresher(proof) : proof,
+                attempt.hello.bound())
+            .with(attempt.visibility);
     isFullWanted = false;
     attempt.fullArrived();
     changed(now);
@@ -161,7 +164,9 @@ final class Replica {
       unblockedVersion = deliveredVersion();
       held =
           held.with(
-              held.snapshot().apply(delta.to(), delta.upserts(), delta.removals(), delta.digest()));
+                  held.snapshot()
+                      .apply(delta.to(), delta.upserts(), delta.removals(), delta.digest()))
+              .with(attempt.visibility);
     } catch (InvalidDataException e) {
       isFullWanted = true;
       throw new RejectedException("invalid delta: " + e.getMessage());
@@ -177,6 +182,10 @@ final class Replica {
     // The stream has no gaps, so nothing changed up to this version.
     if (version > held.version()) {
       held = held.with(held.snapshot().withVersion(version));
+    }
+    // A node that is behind may not know that a flag has become server-only.
+    if (version == held.version()) {
+      held = held.with(attempt.visibility);
     }
     prove(attempt, version, proof, now);
   }
@@ -224,6 +233,7 @@ final class Replica {
   }
 
   private Held hold(Snapshot snapshot, String clusterId, Proof proof, long bound) {
-    return new Held(snapshot, clusterId, proof, bound, Math.min(bound, settings.stalenessMax()));
+    return new Held(
+        snapshot, clusterId, proof, bound, Math.min(bound, settings.stalenessMax()), null);
   }
 }

@@ -141,6 +141,9 @@ public final class Session {
       attempt.heard(now);
     } else if (event instanceof Event.Received received && isOpen(received.attempt())) {
       onReceived(received, now);
+    } else if (event instanceof Event.Visible visible && isOpen(visible.attempt())) {
+      attempt.heard(now);
+      attempt.visibility = visible.visibility();
     } else if (event instanceof Event.Polled polled && isOpen(polled.attempt()) && attempt.isPoll) {
       onPolled(polled, now);
     } else if (event instanceof Event.Failed failed && isCurrent(failed.attempt())) {
@@ -256,6 +259,7 @@ public final class Session {
   /** Treats a poll as a stream of a hello and one message. */
   private void onPolled(Event.Polled polled, long now) {
     isTokenRejected = false;
+    attempt.visibility = polled.visibility();
     Proof proof = attempt.proof(0, polled.freshAge(), now);
     try {
       boolean isGreetingNew = replica.take(attempt, helloOf(polled), proof, now);

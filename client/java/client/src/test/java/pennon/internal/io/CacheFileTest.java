@@ -53,7 +53,7 @@ class CacheFileTest {
 
   private static Held held(long version) {
     Snapshot snapshot = Kit.snapshot(List.of(Kit.flag("zoë", version, ""))).withVersion(version);
-    return new Held(snapshot, "cluster", new Proof(0, 0), 3 * SECOND, SECOND);
+    return new Held(snapshot, "cluster", new Proof(0, 0), 3 * SECOND, SECOND, null);
   }
 
   private long storedVersion() {

@@ -79,7 +79,8 @@ class DecodersTest {
   void aStateKeepsItsSourceInEveryEncoding() {
     Map<String, Object> flag = Kit.flag("zoë", 1, "");
     String json = "{\"states\": [ " + new String(Json.write(flag), StandardCharsets.UTF_8) + " ]}";
-    for (Charset charset : List.of(StandardCharsets.UTF_8, StandardCharsets.UTF_16LE)) {
+    for (Charset charset :
+        List.of(StandardCharsets.UTF_8, StandardCharsets.UTF_16LE, StandardCharsets.UTF_16BE)) {
       for (String mark : List.of("", "\uFEFF")) {
         State state =
             Messages.parse((mark + json).getBytes(charset)).list("states", State.class).get(0);
@@ -129,7 +130,7 @@ class DecodersTest {
               intact, round % 10 == 0 ? 1 + random.nextInt(intact.length) : intact.length);
       bytes[random.nextInt(bytes.length)] = (byte) random.nextInt(256);
       try {
-        evaluateAll(((Message.Full) Messages.ofPoll(bytes, "production")).load());
+        evaluateAll(((Message.Full) Messages.ofPoll(Messages.parse(bytes), "production")).load());
       } catch (InvalidDataException e) {
         rejected++;
       }

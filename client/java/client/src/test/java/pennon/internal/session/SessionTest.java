@@ -1,6 +1,7 @@
 package pennon.internal.session;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static pennon.internal.session.Nanos.NEVER;
 import static pennon.internal.session.Nanos.SECOND;
@@ -64,6 +65,17 @@ class SessionTest {
     assertEquals(2, session.link().acknowledged());
     change(5, "");
     assertEquals(List.of(new Effect.Acknowledge(3, 0, 5)), receive(new Message.Acknowledge(5)));
+  }
+
+  @Test
+  void visibilityIsPublishedOnlyWithACurrentVersion() {
+    assertEquals(List.of(), session.onEvent(new Event.Visible(1, Visibility.ALL), 0));
+    receive(new Message.Heartbeat(0));
+    assertNull(session.held().visibility());
+    assertEquals(List.of(new Effect.Publish()), receive(new Message.Heartbeat(1)));
+    assertEquals(Visibility.ALL, session.held().visibility());
+    receive(new Message.Hello("c", "production", Message.Intent.NONE, 1, 20 * SECOND, 2 * SECOND));
+    assertEquals(Visibility.ALL, session.held().visibility());
   }
 
   @Test

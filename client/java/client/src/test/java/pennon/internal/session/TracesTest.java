@@ -138,7 +138,8 @@ class TracesTest {
               step.text("cluster_id"),
               Messages.millis(step, "staleness_bound_ms"),
               Messages.millis(step, "fresh_age_ms"),
-              message);
+              message,
+              null);
       case "failed" ->
           new Event.Failed(
               step.count("attempt"),

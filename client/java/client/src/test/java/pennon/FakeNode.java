@@ -1,0 +1,77 @@
+package pennon;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.net.Socket;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
+import java.util.List;
+
+/** A node that a test scripts on its own thread. It responds only to streams and polls. */
+final class FakeNode implements AutoCloseable {
+  private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
+  private final List<Socket> sockets = new ArrayList<>();
+  private Socket current;
+
+  FakeNode() throws IOException {
+    server.setSoTimeout(60_000);
+  }
+
+  ClientBuilder client() {
+    return Client.builder("http://127.0.0.1:" + server.getLocalPort()).environment("production");
+  }
+
+  /** Waits for the next stream or poll, and returns the request's head. */
+  String accept() throws IOException {
+    while (true) {
+      current = server.accept();
+      current.setSoTimeout(60_000);
+      sockets.add(current);
+      BufferedReader in =
+          new BufferedReader(
+              new InputStreamReader(current.getInputStream(), StandardCharsets.UTF_8));
+      StringBuilder head = new StringBuilder();
+      for (String line = in.readLine(); line != null && !line.isEmpty(); line = in.readLine()) {
+        head.append(line).append('\n');
+      }
+      if (head.indexOf("GET /v1/") == 0) {
+        return head.toString();
+      }
+    }
+  }
+
+  /** Accepts a stream and sends its hello. Returns the request's head. */
+  String stream(String intent, long version) throws IOException {
+    String head = accept();
+    write("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n");
+    send(
+        "hello",
+        "'cluster_id':'c','environment':'production','staleness_bound_ms':600000,"
+            + ("'heartbeat_ms':100000,'intent':'" + intent + "','version':" + version));
+    return head;
+  }
+
+  /** The fields may use single quotes. */
+  void send(String event, String fields) throws IOException {
+    write("event: " + event + "\ndata: {'open_ms':0,'fresh_age_ms':0," + fields + "}\n\n");
+  }
+
+  void write(String text) throws IOException {
+    current.getOutputStream().write(text.replace('\'', '"').getBytes(StandardCharsets.UTF_8));
+  }
+
+  Socket socket() {
+    return current;
+  }
+
+  @Override
+  public void close() throws IOException {
+    server.close();
+    for (Socket socket : sockets) {
+      socket.close();
+    }
+  }
+}
