@@ -44,6 +44,32 @@
           </archive>
         </configuration>
       </plugin>
+      <!-- The provider is compiled with the oldest supported SDK, and tested with the newest too. -->
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <executions>
+          <execution>
+            <id>newest-sdk</id>
+            <goals>
+              <goal>test</goal>
+            </goals>
+            <configuration>
+              <classpathDependencyExcludes>dev.openfeature:sdk</classpathDependencyExcludes>
+              <additionalClasspathDependencies>
+                <dependency>
+                  <groupId>dev.openfeature</groupId>
+                  <artifactId>sdk</artifactId>
+                  <version>1.22.0</version>
+                </dependency>
+              </additionalClasspathDependencies>
+              <systemPropertyVariables>
+                <sdk>newest</sdk>
+              </systemPropertyVariables>
+              <reportNameSuffix>newest-sdk</reportNameSuffix>
+            </configuration>
+          </execution>
+        </executions>
+      </plugin>
     </plugins>
   </build>
 </project>

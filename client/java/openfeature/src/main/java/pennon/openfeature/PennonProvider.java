@@ -2,11 +2,9 @@ package pennon.openfeature;
 
 import dev.openfeature.sdk.ErrorCode;
 import dev.openfeature.sdk.EvaluationContext;
-import dev.openfeature.sdk.EventDetails;
 import dev.openfeature.sdk.EventProvider;
 import dev.openfeature.sdk.ImmutableMetadata;
 import dev.openfeature.sdk.Metadata;
-import dev.openfeature.sdk.OpenFeatureAPI;
 import dev.openfeature.sdk.ProviderEvaluation;
 import dev.openfeature.sdk.ProviderEvent;
 import dev.openfeature.sdk.ProviderEventDetails;
@@ -16,13 +14,13 @@ import dev.openfeature.sdk.Value;
 import dev.openfeature.sdk.exceptions.GeneralError;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.Objects;
 import java.util.Optional;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Consumer;
 import java.util.function.Function;
 import java.util.function.Predicate;
 import pennon.Client;
@@ -35,16 +33,18 @@ import pennon.Subscription;
 /**
  * An OpenFeature provider that evaluates locally. It is {@code READY} while results are fresh,
  * {@code STALE} while they are not, and in {@code ERROR} without a snapshot, with a rejected token
- * or with a closed client. The client stays open when the provider shuts down.
+ * or with a closed client. Shutting down flushes the client's events and leaves it open.
  */
 public final class PennonProvider extends EventProvider {
   private static final String NAME = "pennon";
   private static final long SNAPSHOT_WAIT_SECONDS = 10;
+  private static final long FIRST_EVENT_MILLIS = 50;
+  private static final long SECOND_EVENT_MILLIS = 1_000;
 
   private final Client client;
   private final List<Subscription> subscriptions = new ArrayList<>();
 
-  /** The state that the SDK has; null until it has announced the result of initialization. */
+  /** The state that the SDK has; null until shortly after initialization. */
   private ProviderEvent announced;
 
   /** Wraps a client, which may be a {@link pennon.TestClient}. */
@@ -79,43 +79,49 @@ public final class PennonProvider extends EventProvider {
       decided.await(SNAPSHOT_WAIT_SECONDS, TimeUnit.SECONDS);
     }
     Status status = client.status();
-    boolean isFailed = eventOf(status) == ProviderEvent.PROVIDER_ERROR;
-    followAfter(isFailed ? ProviderEvent.PROVIDER_ERROR : ProviderEvent.PROVIDER_READY);
+    boolean isFailed = status.version().isEmpty() || status.health() == Health.CLOSED;
+    ProviderEvent initial = isFailed ? ProviderEvent.PROVIDER_ERROR : ProviderEvent.PROVIDER_READY;
+    Thread thread = new Thread(() -> follow(initial, eventOf(status)), "pennon-provider");
+    thread.setDaemon(true);
+    synchronized (this) {
+      // A provider that was shut down meanwhile has no subscriptions.
+      if (!subscriptions.isEmpty()) {
+        subscriptions.add(thread::interrupt);
+        thread.start();
+      }
+    }
     if (isFailed) {
       throw new GeneralError(messageOf(status));
     }
   }
 
   /**
-   * When initialization ends, the SDK sets READY or ERROR and overwrites any earlier event. So a
-   * provider that starts from a cache can say STALE only after the SDK's own announcement.
+   * When initialization ends, the SDK sets {@code initial} and overwrites any earlier event. It
+   * does not tell the provider when, so a different state is emitted after a pause, and once more
+   * in case the SDK's thread was delayed.
    */
-  private void followAfter(ProviderEvent initial) {
-    OpenFeatureAPI api = OpenFeatureAPI.getInstance();
-    CompletableFuture<Void> heard = new CompletableFuture<>();
-    Consumer<EventDetails> handler =
-        details -> {
-          if (NAME.equals(details.getProviderName())) {
-            heard.complete(null);
-          }
-        };
-    api.on(initial, handler);
-    // A wrapping provider announces under its own name, hence the timeout.
-    heard
-        .completeOnTimeout(null, 1, TimeUnit.SECONDS)
-        .thenRunAsync(
-            () -> {
-              synchronized (this) {
-                announced = subscriptions.isEmpty() ? null : initial;
-                announce();
-              }
-              api.removeHandler(initial, handler);
-            },
-            task -> {
-              Thread thread = new Thread(task, "pennon-provider");
-              thread.setDaemon(true);
-              thread.start();
-            });
+  private void follow(ProviderEvent initial, ProviderEvent actual) {
+    try {
+      Thread.sleep(FIRST_EVENT_MILLIS);
+      announceAfter(initial);
+      if (actual != initial) {
+        Thread.sleep(SECOND_EVENT_MILLIS);
+        announceAfter(initial);
+      }
+    } catch (InterruptedException e) {
+      // The provider was shut down or initialized again.
+    }
+  }
+
+  private synchronized void announceAfter(ProviderEvent initial) {
+    if (Thread.currentThread().isInterrupted()) {
+      return;
+    }
+    // A return to the initial state must still be emitted, if another one was.
+    if (announced == null || announced == eventOf(client.status())) {
+      announced = initial;
+    }
+    announce();
   }
 
   private synchronized void announce() {
@@ -150,6 +156,13 @@ public final class PennonProvider extends EventProvider {
   @Override
   public void shutdown() {
     unsubscribe();
+    try {
+      client.flush();
+    } catch (TimeoutException e) {
+      System.getLogger(NAME).log(System.Logger.Level.WARNING, e.getMessage());
+    } catch (InterruptedException e) {
+      Thread.currentThread().interrupt();
+    }
     super.shutdown();
   }
 
@@ -195,6 +208,12 @@ public final class PennonProvider extends EventProvider {
                 : null);
   }
 
+  /** Overrides a method of newer SDKs, whose default is exact only up to 2^53. */
+  public ProviderEvaluation<Long> getLongEvaluation(
+      String flag, Long defaultValue, EvaluationContext context) {
+    return resolve(flag, defaultValue, context, Values::exactLong);
+  }
+
   @Override
   public ProviderEvaluation<Double> getDoubleEvaluation(
       String flag, Double defaultValue, EvaluationContext context) {
@@ -208,7 +227,11 @@ public final class PennonProvider extends EventProvider {
   @Override
   public ProviderEvaluation<Value> getObjectEvaluation(
       String flag, Value defaultValue, EvaluationContext context) {
-    return resolve(flag, defaultValue, context, Values::of);
+    return resolve(
+        flag,
+        defaultValue,
+        context,
+        value -> value instanceof Map<?, ?> || value instanceof List<?> ? Values.of(value) : null);
   }
 
   /** {@code convert} returns null for a value of another type. */

@@ -51,6 +51,16 @@ final class Values {
         : value.asObject();
   }
 
+  /** Null unless it is a whole number that fits. */
+  static Long exactLong(Object json) {
+    if (json instanceof Double number
+        && number == Math.rint(number)
+        && Math.abs(number) <= 0x1p53) {
+      return number.longValue();
+    }
+    return json instanceof Long number ? number : null;
+  }
+
   static Value of(Object json) {
     if (json instanceof Map<?, ?> map) {
       Map<String, Value> fields = new HashMap<>();

@@ -2,11 +2,13 @@ package pennon.openfeature;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTimeoutPreemptively;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.sun.net.httpserver.HttpServer;
 import dev.openfeature.sdk.ErrorCode;
 import dev.openfeature.sdk.EvaluationContext;
+import dev.openfeature.sdk.FeatureProvider;
 import dev.openfeature.sdk.FlagEvaluationDetails;
 import dev.openfeature.sdk.ImmutableContext;
 import dev.openfeature.sdk.ImmutableStructure;
@@ -17,11 +19,14 @@ import dev.openfeature.sdk.ProviderState;
 import dev.openfeature.sdk.Structure;
 import dev.openfeature.sdk.Value;
 import dev.openfeature.sdk.exceptions.GeneralError;
+import java.io.IOException;
+import java.lang.reflect.Method;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
 import java.time.Instant;
 import java.util.List;
 import java.util.Map;
@@ -29,8 +34,10 @@ import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.BooleanSupplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 import pennon.Client;
 import pennon.Exposure;
+import pennon.Health;
 import pennon.OutcomeEvent;
 import pennon.Subject;
 import pennon.TestClient;
@@ -180,7 +187,78 @@ class PennonProviderTest {
   }
 
   @Test
-  void aRejectedTokenFailsInitialization() throws Exception {
+  void onlyObjectsAndListsAreObjects() {
+    flags.set("text", "blue").set("rows", 50).set("list", List.of(1));
+    api.setProviderAndWait(new PennonProvider(flags));
+    Value fallback = new Value("fallback");
+    for (String flag : List.of("on", "text", "rows")) {
+      FlagEvaluationDetails<Value> found = features.getObjectDetails(flag, fallback);
+      assertEquals(ErrorCode.TYPE_MISMATCH, found.getErrorCode(), flag);
+      assertEquals(fallback, found.getValue());
+    }
+    assertEquals(List.of(new Value(1)), features.getObjectValue("list", fallback).asList());
+  }
+
+  @Test
+  void shutdownFlushes() throws Exception {
+    PennonProvider provider = new PennonProvider(flags.setTracked("on", true));
+    provider.initialize(ADA);
+    provider.getBooleanEvaluation("on", false, ADA);
+    assertEquals(0, flags.status().eventsSent());
+    provider.shutdown();
+    assertEquals(1, flags.status().eventsSent());
+    assertEquals(Health.FRESH, flags.status().health());
+  }
+
+  @Test
+  @EnabledIfSystemProperty(named = "sdk", matches = "newest")
+  void worksInAMultiProvider() throws Exception {
+    FeatureProvider multi =
+        (FeatureProvider)
+            Class.forName("dev.openfeature.sdk.multiprovider.MultiProvider")
+                .getConstructor(List.class)
+                .newInstance(List.of(new PennonProvider(flags.setStale(true))));
+    assertTimeoutPreemptively(Duration.ofMinutes(1), () -> api.setProviderAndWait(multi));
+    FlagEvaluationDetails<Boolean> found = features.getBooleanDetails("on", false);
+    assertEquals(List.of(true, "STALE"), List.of(found.getValue(), found.getReason()));
+  }
+
+  @Test
+  @EnabledIfSystemProperty(named = "sdk", matches = "newest")
+  void aLongIsExact() throws Exception {
+    long large = (1L << 53) + 1;
+    api.setProviderAndWait(new PennonProvider(flags.set("large", large).set("ratio", 0.5)));
+    Method getLong =
+        dev.openfeature.sdk.Client.class.getMethod("getLongValue", String.class, Long.class);
+    assertEquals(large, getLong.invoke(features, "large", 7L));
+    assertEquals(7L, getLong.invoke(features, "ratio", 7L));
+  }
+
+  @Test
+  void startsFromBootstrapDataWithARejectedToken() throws Exception {
+    HttpServer server = rejectingNode();
+    Fields kit = Fields.of(Json.read(Files.readAllBytes(Path.of("../../conformance/usage.json"))));
+    try (Client client =
+        Client.builder("http://127.0.0.1:" + server.getAddress().getPort())
+            .environment("production")
+            .bootstrap(Json.write(kit.get("snapshot")))
+            .connect()) {
+      await(() -> client.status().tokenRejected());
+      api.setProviderAndWait(new PennonProvider(client));
+      await(() -> features.getProviderState() == ProviderState.ERROR);
+      String flag =
+          kit.objects("provider").stream()
+              .filter(read -> read.text("getter").equals("string"))
+              .findFirst()
+              .orElseThrow()
+              .text("flag");
+      assertEquals("STALE", features.getStringDetails(flag, "", ADA).getReason());
+    } finally {
+      server.stop(0);
+    }
+  }
+
+  private static HttpServer rejectingNode() throws IOException {
     HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
     server.createContext(
         "/",
@@ -189,6 +267,12 @@ class PennonProviderTest {
           exchange.close();
         });
     server.start();
+    return server;
+  }
+
+  @Test
+  void aRejectedTokenFailsInitialization() throws Exception {
+    HttpServer server = rejectingNode();
     try (Client client =
         Client.builder("http://127.0.0.1:" + server.getAddress().getPort())
             .environment("production")
