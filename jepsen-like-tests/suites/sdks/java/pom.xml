@@ -24,6 +24,12 @@
       <artifactId>pennon-openfeature</artifactId>
       <version>${pennon.version}</version>
     </dependency>
+    <!-- An old release on purpose: the client must run beside any. -->
+    <dependency>
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-core</artifactId>
+      <version>2.15.4</version>
+    </dependency>
     <!-- The SDK's classes use these annotations, and javac's lint looks for them. -->
     <dependency>
       <groupId>com.github.spotbugs</groupId>

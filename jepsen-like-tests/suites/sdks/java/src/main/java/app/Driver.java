@@ -68,6 +68,8 @@ final class Driver {
       case "all_flags" ->
           client.allFlags(subject(1)).entrySet().stream()
               .collect(Collectors.toMap(Map.Entry::getKey, flag -> Results.of(flag.getValue())));
+      case "browser_flags" -> client.browserFlags(subject(1), text(3));
+      case "provider_details" -> Features.details(client, text(1), text(2), at(3), at(4));
       case "version" -> Results.orNull(client.version());
       case "status" -> Results.of(client.status());
       case "flush" -> client.flush(seconds(at(1), 5));
