@@ -39,7 +39,7 @@ func TestRandomCases(t *testing.T) {
 			if len(want.Exposures) > 0 {
 				c.shared.Recorder = events.NewRecorder(100) // It forgets what it has recorded.
 			}
-			c.shared.Env.NowMillis = func() int64 { return want.NowMillis }
+			c.shared.Env(c.held.Load()).NowMillis = func() int64 { return want.NowMillis }
 			want.check(t, c)
 			var recorded []eval.Exposure
 			for event := c.shared.Recorder.Pop(); event != nil; event = c.shared.Recorder.Pop() {
