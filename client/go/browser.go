@@ -18,6 +18,7 @@ type browserFlag struct {
 		ConfigVersion uint64 `json:"config_version"`
 		Experiment    string `json:"experiment,omitempty"`
 		Detail        string `json:"detail,omitempty"`
+		OnStale       string `json:"on_stale,omitempty"`
 	} `json:"metadata"`
 	Value json.RawMessage `json:"value,omitempty"`
 }
@@ -71,6 +72,9 @@ func (f *Flags) browserFlag(node *eval.Node, decision eval.Decision, isFresh boo
 	flag.Metadata.ConfigVersion = node.ConfigVersion
 	flag.Metadata.Experiment = decision.Experiment()
 	flag.Metadata.Detail = node.Detail(decision)
+	if node.DefaultIfStale() {
+		flag.Metadata.OnStale = "default"
+	}
 	if value := (Value{decision.Variant}); value.Exists() && (isFresh || !f.isDefaultIfStale(node)) {
 		flag.Value = json.RawMessage(value.JSON())
 	}

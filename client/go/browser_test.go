@@ -70,7 +70,7 @@ func TestStaleBrowserFlags(t *testing.T) {
 	c, _ := offline(t, flagState("careful", 1, object{"on_stale": "default"}), flagState("plain", 1, nil))
 	show(c, false, allVisible)
 	expect(t, c.BrowserFlags(ada, ""), `{"version":1,"subject_key":"ada","flags":[`+
-		`{"key":"careful","reason":"STALE","variant":"on","metadata":{"config_version":1}},`+
+		`{"key":"careful","reason":"STALE","variant":"on","metadata":{"config_version":1,"on_stale":"default"}},`+
 		`{"key":"plain","reason":"STALE","variant":"on","metadata":{"config_version":1},"value":true}]}`)
 	expect(t, strings.Contains(newClient(c.shared, ReturnDefault, ExposuresOff).BrowserFlags(ada, ""), `"value"`), false)
 }

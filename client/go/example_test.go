@@ -3,7 +3,9 @@ package pennon_test
 import (
 	"context"
 	"fmt"
+	"html/template"
 	"log"
+	"os"
 	"strings"
 	"testing"
 
@@ -11,6 +13,20 @@ import (
 	"pennon/internal/kit"
 	"pennon/pennontest"
 )
+
+func ExampleFlags_BrowserFlags() {
+	flags, err := pennon.Start(pennon.ConfigFromEnv())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer flags.Close()
+	w, user := os.Stdout, pennon.Subject{Key: "user-42"}
+	page := template.Must(template.New("").Parse(`<script id="flags" type="application/json">{{.}}</script>`))
+	pinned := flags.Pin() // Render the rest of the page from the same version.
+	if err := page.Execute(w, template.JS(pinned.BrowserFlags(user, "shop"))); err != nil {
+		log.Print(err)
+	}
+}
 
 func ExampleConnect() {
 	ctx := context.Background()
