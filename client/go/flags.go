@@ -20,8 +20,7 @@ type Subject struct {
 	// Key identifies the subject in targets, rollouts and exposures.
 	Key string
 	// Attributes are what rules compare: strings, booleans, numbers, times, and slices of them. Maps and structs have
-	// dotted names. A type with MarshalJSON, MarshalText or String has that form, but a protobuf message's String is
-	// not used. Other values are missing, and logged once.
+	// dotted names. A type with MarshalJSON, MarshalText or String has that form. Other values are missing, and logged once.
 	Attributes map[string]any
 }
 
@@ -97,9 +96,8 @@ func (f *Flags) String(flag string, subject Subject, fallback string) string {
 }
 
 // JSON decodes a flag's value into what target points to, and reports whether it did. If the flag is missing or its
-// value does not fit, the target keeps its contents, which serve as the default. A struct also keeps the fields that
-// the value lacks; maps and slices are replaced. In an `any`, an integer beyond 2^53 becomes an int64 or uint64, and
-// other numbers are float64.
+// value does not fit, the target keeps its contents, which serve as the default. In an `any`, an integer beyond 2^53
+// becomes an int64 or uint64, and other numbers are float64.
 func (f *Flags) JSON(flag string, subject Subject, target any) bool {
 	pointer := reflect.ValueOf(target)
 	return f.value(flag, subject, func(value Value) bool {
@@ -111,7 +109,7 @@ func (f *Flags) JSON(flag string, subject Subject, target any) bool {
 		if rawjson.Unmarshal(value.JSON(), decoded.Interface()) != nil {
 			return false
 		}
-		rawjson.Overlay(pointer.Elem(), decoded.Elem(), value.variant.JSON)
+		pointer.Elem().Set(decoded.Elem())
 		return true
 	}).Exists()
 }
