@@ -25,7 +25,7 @@ const site = await startSite({
 after(() => Promise.all([site.close(), client.close()]));
 
 const hasStatus = (page, status) => page.waitForFunction(`window.flags?.providerStatus === '${status}'`);
-const events = async (user) => (await api('GET', 'environments/production/events?limit=10000')).items.filter((event) => event.subject_key === user);
+const events = async (user) => (await api('GET', 'environments/production/events?limit=1000')).items.filter((event) => event.subject_key === user);
 
 for (const example of ['main', 'ofrep']) {
   test(`${example}: ten tabs get a kill switch`, async (t) => {
@@ -163,7 +163,7 @@ test('events of a tab that closes during an outage are sent by the next page', a
 test('visitors who close their tabs at once give exactly their exposures, purchases and counts', async (t) => {
   const { open } = await site.visitor(t);
   const weights = ['on', 'off'].map((variant) => ({ variant, weight: 1 }));
-  await putFlag('unread', { default: { rollout: { weights, experiment: { key: 'unread' } } } });
+  await putFlag('unread', { rules: [{ serve: { rollout: { weights, experiment: { key: 'unread' } } } }] });
   await api('POST', 'environments/production/experiments/web:start', { flag: FLAG, control: 'off', metrics: ['purchase'] });
   const expected = { on: [0, 0], off: [0, 0] };
   for (let n = 0; n < VISITORS; n++) {
@@ -174,8 +174,8 @@ test('visitors who close their tabs at once give exactly their exposures, purcha
     await page.close({ runBeforeUnload: true });
   }
   const counted = async () => {
-    const { variants } = (await api('GET', 'environments/production/experiments/web/results')).metrics[0];
-    return Object.fromEntries(variants.map(({ variant, subjects, mean }) => [variant, [subjects, Math.round(subjects * mean)]]));
+    const { variants } = await api('GET', 'environments/production/experiments/web/results');
+    return Object.fromEntries(variants.map(({ variant, subjects, metrics }) => [variant, [subjects, metrics[0].sum]]));
   };
   const total = (groups) => Object.values(groups).flat().reduce((sum, count) => sum + count, 0);
   await until(async () => total(await counted()) >= total(expected));

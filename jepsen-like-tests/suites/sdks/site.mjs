@@ -43,13 +43,14 @@ async function listen(port, handler) {
   return server;
 }
 
-/** `set('502')` cuts the streams and answers as a load balancer does; `set('silent')` lets nothing through and cuts nothing. */
+/** `set('502')` cuts the streams and answers as a load balancer does; `set('silent')` holds everything back and cuts nothing. */
 async function startProxy() {
   let mode = 'open';
   const responses = new Set();
+  const held = [];
   const server = await listen(0, (request, response) => {
     if (mode === '502') return response.writeHead(502).end('Bad Gateway');
-    if (mode === 'silent') return undefined;
+    if (mode === 'silent') return held.push(response);
     const upstream = forward(NODE_URL + request.url, { method: request.method, headers: request.headers }, (answer) => {
       responses.add(answer);
       answer.pipe(response.writeHead(answer.statusCode, answer.headers));
@@ -62,6 +63,7 @@ async function startProxy() {
     mode = next;
     if (mode === '502') server.closeAllConnections();
     if (mode === 'silent') for (const answer of responses) answer.unpipe();
+    else for (const response of held.splice(0)) response.destroy();
   };
   return { server, set, url: `http://127.0.0.1:${server.address().port}` };
 }

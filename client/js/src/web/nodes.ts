@@ -22,7 +22,8 @@ export class Nodes {
   async fetch(path: string, { headers, ...init }: RequestInit & { headers?: Record<string, string> }): Promise<Response> {
     const node = this.#current;
     try {
-      const response = await fetch(this.#bases[node] + path, { ...init, headers: { ...this.#headers, ...headers }, cache: 'no-store' });
+      // With `cache: 'no-store'`, Chromium would send a preflight for each request, and a timeout does not cancel one.
+      const response = await fetch(this.#bases[node] + path, { ...init, headers: { ...this.#headers, ...headers } });
       if (response.ok) return response;
       const problem = (await response.json().catch(() => ({}))) as { detail?: string };
       throw new HttpError(response.status, problem.detail);

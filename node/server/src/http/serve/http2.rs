@@ -240,7 +240,8 @@ mod tests {
         tokio::spawn(accept(listener, [2, 1], CancellationToken::new(), serve));
         let io = network.connect("node:1").await.unwrap();
         let (client, connection) = h2::client::handshake(io).await.unwrap();
-        (client, tokio::spawn(async { drop(connection.await) }))
+        let connection = tokio::spawn(async move { drop((connection.await, network)) });
+        (client, connection)
     }
 
     async fn fetch(client: &SendRequest<Bytes>, path: &str) -> Response<h2::RecvStream> {
