@@ -180,5 +180,7 @@ api_types! {
         version: Version as "schema::Version",
         /// The digest at that version.
         digest: String as "schema::Digest",
+        /// Which flags browsers may see. Present if `Pennon-Encodings` lists `visibility`.
+        visibility?: serde_json::Map<String, serde_json::Value>,
     }
 }

@@ -87,6 +87,10 @@ async fn every_route_answers_as_documented() {
     let receipt = json!({"client": "web", "version": version});
     let taken = api.post("/v1/environments/prod/receipts", receipt).await;
     assert_eq!(taken.status, StatusCode::NO_CONTENT);
+    let report = json!({"context": {}});
+    api.post("/v1/environments/prod/page-reports", report)
+        .await
+        .ok();
     crate::experiments::exercise(&api).await;
     crate::editing::exercise(&api).await;
     crate::import::exercise(&api).await;
@@ -166,11 +170,6 @@ async fn every_route_answers_as_documented() {
                 .contains("members: n1")
         );
     }
-
-    let report = json!({"context": {}});
-    api.post("/v1/environments/prod/page-reports", report)
-        .await
-        .ok();
 
     let document = api.document();
     let mut documented: Vec<String> = Vec::new();

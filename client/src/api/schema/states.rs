@@ -61,6 +61,8 @@ schema_types! {
         /// The sum of the states' hashes.
         digest: Digest,
         states: Vec<EvaluationState>,
+        /// Which flags browsers may see. Present if `Pennon-Encodings` lists `visibility`.
+        visibility?: Map<String, Value>,
     }
 
     /// The changes between two versions. It applies only to version `from`.
