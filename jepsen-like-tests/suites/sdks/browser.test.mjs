@@ -163,7 +163,7 @@ test('events of a tab that closes during an outage are sent by the next page', a
 test('visitors who close their tabs at once give exactly their exposures, purchases and counts', async (t) => {
   const { open } = await site.visitor(t);
   const weights = ['on', 'off'].map((variant) => ({ variant, weight: 1 }));
-  await putFlag('unread', { rules: [{ serve: { rollout: { weights, experiment: { key: 'unread' } } } }] });
+  await putFlag('unread', { rules: [{ when: [], serve: { rollout: { weights, experiment: { key: 'unread' } } } }] });
   await api('POST', 'environments/production/experiments/web:start', { flag: FLAG, control: 'off', metrics: ['purchase'] });
   const expected = { on: [0, 0], off: [0, 0] };
   for (let n = 0; n < VISITORS; n++) {

@@ -40,7 +40,7 @@ def test_pages_in_chromium(tmp_path):
 def test_browser_flags_are_what_a_browser_token_gets(cluster, connect, polling):
     weights = [{"variant": variant, "weight": 1} for variant in ("on", "off")]
     split = {"rollout": {"weights": weights, "experiment": {"key": "test"}}}
-    cluster.flag("split", ON | {"rules": [{"serve": split}]}, tags=["shop"])
+    cluster.flag("split", ON | {"rules": [{"when": [], "serve": split}]}, tags=["shop"])
     cluster.flag("german", when("country", "in", "DE"), on_stale="default")
     cluster.flag("canary", when("$host", "exists"))
     cluster.flag("killed", OFF, tags=["shop"])
