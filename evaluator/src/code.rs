@@ -135,13 +135,17 @@ codes! {
     VisibleToBrowsers = "visible-to-browsers",
 
     // Warnings of experiment results.
+    CountsZeros = "counts-zeros",
     EarlyOutcomes = "early-outcomes",
+    Exploratory = "exploratory",
     FinalResultsDelayed = "final-results-delayed",
     IncompleteEvents = "incomplete-events",
     MissingAttribute = "missing-attribute",
     MissingUnit = "missing-unit",
     MultipleVariants = "multiple-variants",
     OutdatedExposures = "outdated-exposures",
+    Paused = "paused",
+    UnequalUnits = "unequal-units",
     UnknownVariant = "unknown-variant",
     UnmatchedOutcomes = "unmatched-outcomes",
     WeakCuped = "weak-cuped",

@@ -24,9 +24,11 @@ mod interruptions;
 mod kill_switches;
 mod members;
 mod metrics;
+mod pauses;
 mod pending;
 mod phases;
 mod projects;
+mod reach;
 mod rebuilt;
 mod roles;
 mod rule_shares;
@@ -62,6 +64,7 @@ pub use self::derive::{compile_extended, compile_one};
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
 pub use self::projects::check_projects;
+pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
 pub use crate::model::compat::{
@@ -401,6 +404,7 @@ impl Draft {
         webhooks::update(self, &mut decided)?;
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
+        pauses::update(self, &mut decided)?;
         let mut next = self.machine.clone();
         for write in &decided.writes {
             let previous = next.put_object(self.version, &request.origin, write);
@@ -820,7 +824,7 @@ impl Decided {
             self.is_action
                 || matches!(
                     kind,
-                    Kind::Experiment | Kind::Pending | Kind::KillSwitch | Kind::Alert
+                    Kind::Experiment | Kind::Pending | Kind::KillSwitch | Kind::Alert | Kind::Pause
                 )
         })
     }

@@ -177,6 +177,12 @@ impl SecretHash {
         SecretHash(hmac_sha256::Hash::hash(text.as_bytes()))
     }
 
+    /// The first 64 bits.
+    #[doc(hidden)]
+    pub fn prefix(&self) -> u64 {
+        u64::from_be_bytes(std::array::from_fn(|at| self.0[at]))
+    }
+
     /// Reads 64 hex digits, small letters.
     pub fn parse(hex: &str) -> Option<SecretHash> {
         let digit = |byte: u8| match byte {

@@ -5,8 +5,8 @@
 
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
-    AlertRecord, AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, Metric,
-    PendingChange, Predecessor, Webhook,
+    AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch, Metric,
+    PauseRecord, PendingChange, Predecessor, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -244,6 +244,30 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "alert",
         about: "Show which flags alerts have disabled",
+    },
+    KindSpec {
+        kind: Kind::Pause,
+        plural: "pauses",
+        key_parameter: "experiment",
+        schema: "PauseRecord",
+        generate: Some(SchemaGenerator::subschema_for::<PauseRecord>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "pause",
+        about: "Show when experiments were paused",
+    },
+    KindSpec {
+        kind: Kind::Erasure,
+        plural: "erasures",
+        key_parameter: "hash",
+        schema: "Erasure",
+        generate: Some(SchemaGenerator::subschema_for::<Erasure>),
+        value_len_max: KIB,
+        access: Access::Admin,
+        exported: false,
+        command: "erasure",
+        about: "Manage the tombstones of pennon events erase",
     },
 ];
 

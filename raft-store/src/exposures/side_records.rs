@@ -136,6 +136,30 @@ impl Exposures {
         side_records.keep(name, record);
     }
 
+    /// A field of the latest record with this name that this node knows.
+    pub fn field<T: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        field: &Field<T>,
+    ) -> Option<T> {
+        lock(&self.side_records).get(name).tail.get(field)
+    }
+
+    /// Replaces a field, as [`Self::set_number`] does a number. Below feature level 11, nothing is kept.
+    pub fn set_field<T: Serialize + DeserializeOwned>(
+        &self,
+        name: &str,
+        field: &Field<T>,
+        value: &T,
+    ) {
+        let mut side_records = lock(&self.side_records);
+        let mut record = side_records.with_field(name, field, value, 0);
+        if !record.tail.is_empty() {
+            record.checkpoint.sequence += 1;
+            side_records.keep(name, record);
+        }
+    }
+
     /// The latest number with this name that this node knows.
     pub fn number(&self, name: &str) -> Option<u64> {
         let record = lock(&self.side_records).get(name);

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{
-    AlertRecord, KillSwitch, Obstacle, PendingChange, PendingState, StoredValue,
+    AlertRecord, KillSwitch, Obstacle, PauseRecord, PendingChange, PendingState, StoredValue,
 };
 
 type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
@@ -127,6 +127,14 @@ impl Machine {
                 ..KillSwitch::default()
             }),
         )
+    }
+
+    /// The pauses of an experiment. Only the planner writes them, so they can be read.
+    pub fn pauses(&self, experiment: &ObjectId) -> PauseRecord {
+        let found = self.object(&experiment.sibling(Kind::Pause));
+        found
+            .and_then(|found| PauseRecord::parse(&found.value).ok())
+            .unwrap_or_default()
     }
 
     /// The alerts that have disabled a policy.

@@ -12,10 +12,10 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, RELEASES};
+use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES};
 use super::values::{
-    AlertRecord, AutopilotConfig, EventRetention, ExperimentConfig, KillSwitch, MemberRecord,
-    Metric, PendingChange, Predecessor, StoredValue, Webhook,
+    AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch,
+    MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue, Webhook,
 };
 
 /// One row of the table.
@@ -185,6 +185,22 @@ object_kinds! {
         check_key: check_key::<FlagKey>,
         check_value: |_, json| AlertRecord::parse(json).map(drop),
     },
+    /// The pauses of the experiment with the same key.
+    Pause => KindSpec {
+        name: "pause",
+        scoped: true,
+        level: PAUSES,
+        check_key: check_key::<FlagKey>,
+        check_value: |_, json| PauseRecord::parse(json).map(drop),
+    },
+    /// A subject whose events are hidden.
+    Erasure => KindSpec {
+        name: "erasure",
+        scoped: false,
+        level: PAUSES,
+        check_key: Erasure::check_key,
+        check_value: |_, json| Erasure::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -204,6 +220,8 @@ impl Kind {
                 | Self::KillSwitch
                 | Self::Predecessor
                 | Self::Alert
+                | Self::Pause
+                | Self::Erasure
         )
     }
 

@@ -3,10 +3,12 @@
 mod alert;
 mod autopilot;
 mod canary;
+mod erasure;
 mod experiment;
 mod guard;
 mod kill_switch;
 mod metric;
+mod pause;
 mod pending;
 mod pending_write;
 mod predecessor;
@@ -20,8 +22,9 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    alert::*, autopilot::*, canary::*, experiment::*, guard::*, kill_switch::*, metric::*,
-    pending::*, pending_write::*, predecessor::*, ramp::*, retention::*, sums::*, webhook::*,
+    alert::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*, kill_switch::*,
+    metric::*, pause::*, pending::*, pending_write::*, predecessor::*, ramp::*, retention::*,
+    sums::*, webhook::*,
 };
 
 /// The value of an object kind.

@@ -1,17 +1,24 @@
 //! Keeps the denominators of ratio metrics usable, and what older nodes cannot read out of their clusters.
 
-use pennon_evaluator::Fault;
 use pennon_evaluator::document::IMPORTED;
+use pennon_evaluator::{Fault, FlagKey};
 
 use super::approvals::parsed;
 use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
-use crate::model::level::{ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PROJECTS, SERVER_ONLY};
+use crate::model::level::{
+    ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PAUSES, PROJECTS, SERVER_ONLY,
+};
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(Kind, &str, u32); 20] = [
+const FIELDS: [(Kind, &str, u32); 25] = [
+    (Kind::Metric, "above", PAUSES),
+    (Kind::Metric, "any_event", PAUSES),
+    (Kind::Experiment, "one_time", PAUSES),
+    (Kind::Experiment, "per_unit", PAUSES),
+    (Kind::Experiment, "until_ms", PAUSES),
     (Kind::Flag, "schema", CANARIES),
     (Kind::Flag, "project", PROJECTS),
     (Kind::Flag, "owner", PROJECTS),
@@ -57,6 +64,12 @@ pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
             if kind == object.stored_kind() && fields.get(name).is_some() {
                 draft.check_level(level)?;
             }
+        }
+        if fields["event"]
+            .as_str()
+            .is_some_and(|name| FlagKey::try_from(name).is_err())
+        {
+            draft.check_level(PAUSES)?;
         }
         if object.stored_kind() != Kind::Flag
             && let Some(denominator) = fields["denominator"].as_str()

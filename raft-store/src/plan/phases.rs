@@ -1,7 +1,7 @@
 //! Keeps the phases of experiments in step with their policies, whichever path writes them.
 //!
 //! A write that reassigns an experiment's subjects, or changes what they are served, ends its phase and begins the next
-//! one in the same change set. Enabling or disabling a flag never gets here, so an experiment cannot delay a kill switch.
+//! one in the same change set. Enabling or disabling a flag never gets here, so an experiment cannot refuse a kill switch.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,7 +118,11 @@ fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
 }
 
 /// The experiments that a flag has before the change.
-fn experiments_on(machine: &Machine, environment: &EnvironmentKey, flag: &str) -> Vec<ObjectId> {
+pub(super) fn experiments_on(
+    machine: &Machine,
+    environment: &EnvironmentKey,
+    flag: &str,
+) -> Vec<ObjectId> {
     let state = StateKey::new(StateKind::Flag, flag)
         .ok()
         .and_then(|key| machine.compiled(environment)?.state(&key));
@@ -153,6 +157,12 @@ fn inherit(config: &mut ExperimentConfig, previous: &ExperimentConfig) -> Result
     if config.removed_rules.is_empty() {
         config.removed_rules.clone_from(&previous.removed_rules);
     }
+    config.until_ms = config.until_ms.or(previous.until_ms);
+    require(
+        config.until_ms == previous.until_ms,
+        "/until_ms",
+        "can be set only at the start, because a length that depends on the results gives false winners",
+    )?;
     require(
         config.flag == previous.flag,
         "/flag",

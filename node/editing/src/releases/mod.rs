@@ -1,5 +1,4 @@
 //! Pending changes in words, and their reviews.
 
-pub mod reach;
 pub mod review;
 pub mod wording;

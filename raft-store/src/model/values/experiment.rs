@@ -35,15 +35,24 @@ pub struct ExperimentConfig {
     /// The hypothesis.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub description: Option<String>,
-    /// Turns on CUPED: the time before a subject's first exposure whose outcomes reduce the variance.
+    /// Turns on CUPED: the length of the look-back whose outcomes reduce the variance. It ends a day before the first exposure.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cuped_seconds: Option<u32>,
     /// The smallest lift that matters, as a fraction of the control's mean.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub target_effect: Option<f64>,
-    /// How long the results of a stopped experiment wait for late events after its last window has closed.
+    /// How long the results of a stopped experiment wait for late events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub late_seconds: Option<u32>,
+    /// Whether the variant acts once, as an email does. Windows then stay open after a stop, and pauses do not affect them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub one_time: bool,
+    /// Whether metrics are means per value of the bucketing attribute, rather than per subject.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub per_unit: bool,
+    /// Makes it a fixed-length test, which is decided once at this time, in Unix milliseconds. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<u64>,
     /// Whether the first phase leaves out the exposures of an earlier experiment with this key. Read only at creation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub excludes_history: bool,
@@ -166,6 +175,13 @@ impl ExperimentConfig {
     /// Whether it was stopped, although its sums may still be provisional.
     pub fn is_stopped(&self) -> bool {
         self.phases.last().is_some_and(|phase| phase.sums.is_some())
+    }
+
+    /// When a phase is decided as a fixed-length test. Only a first phase that lasts until then is.
+    pub fn fixed_end_ms(&self, phase: &ExperimentPhase) -> Option<u64> {
+        let lasts = |until_ms: &u64| phase.ended_ms.is_none_or(|ended_ms| ended_ms >= *until_ms);
+        self.until_ms
+            .filter(|until_ms| phase.number == 1 && lasts(until_ms))
     }
 
     /// `running`, `stopped`, `shipped`, or `ended` if the rule was removed without stopping the experiment.

@@ -1,6 +1,6 @@
 //! What an experiment measures.
 
-use pennon_evaluator::{Fault, FlagKey};
+use pennon_evaluator::{Fault, FlagKey, KEY_LEN_MAX};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +40,12 @@ pub struct Metric {
     /// Another metric. This one is then the ratio of its total to that one's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denominator: Option<String>,
+    /// Count only events whose value is above this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub above: Option<f64>,
+    /// Confirms that a conversion or count means any event, even if the values look like 0 for no and 1 for yes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub any_event: bool,
 }
 
 /// How a metric combines the events of a subject.
@@ -84,6 +90,11 @@ impl Metric {
         self.floor.or(self.limit().map(|limit| -limit))
     }
 
+    /// Whether it counts events of the value 0, and nobody has confirmed that.
+    pub fn may_miscount_zeros(&self) -> bool {
+        self.kind != MetricKind::Sum && self.above.is_none() && !self.any_event
+    }
+
     /// The name of the outcomes that it reads, if it has this key.
     pub fn event<'a>(&'a self, key: &'a str) -> &'a str {
         self.event.as_deref().unwrap_or(key)
@@ -123,11 +134,27 @@ impl StoredValue for Metric {
             "/delay_seconds",
             "must be at least one second",
         )?;
-        for (pointer, key) in [("/event", &self.event), ("/denominator", &self.denominator)] {
-            if let Some(Err(why)) = key.as_deref().map(FlagKey::try_from) {
-                return Err(Fault::new(pointer, why.to_string()));
-            }
+        require(
+            self.above.is_none() || !self.any_event,
+            "/any_event",
+            "cannot be combined with a threshold",
+        )?;
+        require(
+            self.event.as_deref().is_none_or(is_event_name),
+            "/event",
+            format!(
+                "must have 1 to {KEY_LEN_MAX} bytes, without control characters or surrounding spaces"
+            ),
+        )?;
+        if let Some(Err(why)) = self.denominator.as_deref().map(FlagKey::try_from) {
+            return Err(Fault::new("/denominator", why.to_string()));
         }
         Ok(())
     }
+}
+
+fn is_event_name(name: &str) -> bool {
+    (1..=KEY_LEN_MAX).contains(&name.len())
+        && name.trim() == name
+        && !name.contains(char::is_control)
 }

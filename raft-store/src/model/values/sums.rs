@@ -46,6 +46,34 @@ pub struct PhaseSums {
     /// By attribute, value and variant.
     #[serde(default, skip_serializing_if = "is_default")]
     pub breakdowns: Vec<BreakdownSums>,
+    /// What the checks of the sums found. They run when the sums are computed, so that stored results do not change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub findings: Vec<Finding>,
+}
+
+/// A problem with one metric.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct Finding {
+    /// The metric, which can be a denominator.
+    pub metric: String,
+    /// unbalanced_covariate: the variants differ before the experiment. unequal_units: they differ in subjects per unit.
+    /// counts_zeros: it counts events whose values look like 0 for no and 1 for yes.
+    pub kind: FindingKind,
+}
+
+/// What a check can find.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+#[expect(
+    missing_docs,
+    reason = "documented on the field, so that the schema is a plain enum"
+)]
+pub enum FindingKind {
+    UnbalancedCovariate,
+    UnequalUnits,
+    CountsZeros,
 }
 
 /// The subjects of one variant that were first exposed on one day.
@@ -107,6 +135,21 @@ pub(super) fn is_small(number: u64) -> bool {
 }
 
 impl PhaseSums {
+    /// Notes what a check has found.
+    pub fn add_finding(&mut self, metric: &str, kind: FindingKind) {
+        self.findings.push(Finding {
+            metric: metric.into(),
+            kind,
+        });
+    }
+
+    /// Whether a check has found this.
+    pub fn has_finding(&self, metric: &str, kind: FindingKind) -> bool {
+        self.findings
+            .iter()
+            .any(|one| one.metric == metric && one.kind == kind)
+    }
+
     /// Whether they are from the request of a stop that was scheduled or had to be approved, and not from when it ran.
     pub fn predate_stop(&self) -> bool {
         self.provisional_at_ms == Some(0)

@@ -49,7 +49,7 @@ impl Editor {
             let kind = object.stored_kind();
             let is_implied = matches!(
                 kind,
-                Kind::Pending | Kind::Experiment | Kind::KillSwitch | Kind::Alert
+                Kind::Pending | Kind::Experiment | Kind::KillSwitch | Kind::Alert | Kind::Pause
             ) && !asked.contains(object);
             if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);

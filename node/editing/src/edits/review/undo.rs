@@ -33,6 +33,9 @@ impl Editor {
         let stays = [
             Kind::Experiment,
             Kind::KillSwitch,
+            Kind::Alert,
+            Kind::Pause,
+            Kind::Erasure,
             Kind::Token,
             Kind::Pending,
         ];

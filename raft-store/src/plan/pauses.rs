@@ -1,0 +1,109 @@
+//! Records when no subject reaches an experiment, whichever write causes that.
+//!
+//! The record is an object of its own, so that a kill switch changes nothing that a pending stop depends on. It refuses nothing
+//! but a forged record.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::Policy;
+use pennon_evaluator::{EnvironmentKey, Fault, StateKey, StateKind};
+use serde_json::json;
+
+use super::phases::experiments_on;
+use super::reach::Reach;
+use super::{Decided, Draft};
+use crate::machine::Machine;
+use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
+use crate::model::level::PAUSES;
+use crate::model::values::{ExperimentConfig, StoredValue};
+
+pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+    let machine = &draft.machine;
+    if let Some(write) = decided
+        .writes
+        .iter()
+        .find(|write| write.object.stored_kind() == Kind::Pause)
+    {
+        let faults = vec![Fault::new(
+            "",
+            "pauses cannot be edited; they follow the experiment's flag",
+        )];
+        return Err(Refusal::Invalid {
+            write: decided.at(&write.object),
+            faults,
+        });
+    }
+    if machine.level() < PAUSES {
+        return Ok(());
+    }
+    let after = |object: &ObjectId| decided.value_after(machine, object);
+    let mut reach = Reach::new(&after);
+    let mut writes = Vec::new();
+    for experiment in affected(machine, decided) {
+        let object = experiment.sibling(Kind::Pause);
+        let mut record = machine.pauses(&experiment);
+        let value = match after(&experiment).map(|text| ExperimentConfig::parse(&text)) {
+            None if machine.object(&object).is_some() => None,
+            Some(Ok(config))
+                if record.set(cause(&mut reach, &experiment, &config), draft.time_ms) =>
+            {
+                Some(json!(record).to_string().into())
+            }
+            _ => continue,
+        };
+        writes.push(Write {
+            object,
+            value,
+            expected: Expected::Any,
+        });
+    }
+    decided.writes.extend(writes);
+    Ok(())
+}
+
+/// Why a running experiment is paused, if it is.
+fn cause(
+    reach: &mut Reach<'_>,
+    experiment: &ObjectId,
+    config: &ExperimentConfig,
+) -> Option<String> {
+    let environment = experiment.environment().filter(|_| config.is_running())?;
+    let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
+    match reach.document::<Policy>(&policy)?.enabled {
+        true => reach.unreached(&policy),
+        false => Some("the flag is disabled".into()),
+    }
+}
+
+/// The experiments that are written, or whose flag is or needs one that is written.
+fn affected(machine: &Machine, decided: &Decided) -> BTreeSet<ObjectId> {
+    let mut found = BTreeSet::from_iter(decided.experiments().cloned());
+    let has_experiments = |key: &&EnvironmentKey| {
+        machine
+            .objects_of(Kind::Experiment, Some(key), None)
+            .next()
+            .is_some()
+    };
+    for environment in machine.environments().filter(has_experiments) {
+        let written =
+            decided
+                .writes
+                .iter()
+                .map(|write| &write.object)
+                .filter(|object| match object.stored_kind() {
+                    Kind::Policy => object.environment() == Some(environment),
+                    kind => kind == Kind::Flag,
+                });
+        let mut next = Vec::from_iter(
+            written.filter_map(|object| StateKey::new(StateKind::Flag, object.key()).ok()),
+        );
+        let mut seen = BTreeSet::new();
+        while let Some(flag) = next.pop() {
+            if seen.insert(flag.clone()) {
+                found.extend(experiments_on(machine, environment, flag.key()));
+                next.extend(machine.users_of(environment, &flag).cloned());
+            }
+        }
+    }
+    found
+}
