@@ -11,6 +11,8 @@ use pennon_raft_store::exposures::{Body, Context, Event, Exposures, Select};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::erased::Erased;
+
 /// An index that is not used for this long is dropped.
 const IDLE_MAX: Duration = Duration::from_secs(600);
 
@@ -101,10 +103,18 @@ impl Index {
         self.outcomes.get(event).map_or(&[], Vec::as_slice)
     }
 
-    fn subject(&mut self, number: u64, key: &str) -> u32 {
+    fn hash(key: &str) -> [u32; 3] {
         let hash = xxh3_128(key.as_bytes());
-        let hash = [0, 32, 64].map(|shift| (hash >> shift) as u32);
-        *self.subjects.entry(hash).or_insert_with(|| {
+        [0, 32, 64].map(|shift| (hash >> shift) as u32)
+    }
+
+    /// The number of the subject with this key.
+    pub(crate) fn find(&self, key: &str) -> Option<u32> {
+        self.subjects.get(&Self::hash(key)).copied()
+    }
+
+    fn subject(&mut self, number: u64, key: &str) -> u32 {
+        *self.subjects.entry(Self::hash(key)).or_insert_with(|| {
             self.origins.push(number);
             self.origins.len() as u32 - 1
         })
@@ -160,6 +170,7 @@ struct Cached {
     index: Index,
     store: Weak<Exposures>,
     generation: u64,
+    erased: Erased,
     end: u64,
     used: Duration,
 }
@@ -169,17 +180,20 @@ struct Cached {
 pub struct Indexes(BTreeMap<String, Cached>);
 
 impl Indexes {
-    /// The index of the events that are stored now. After an eviction, it is built again.
+    /// The index of the events that are stored now. After an eviction or an erasure, it is built again.
     pub fn current(
         &mut self,
         store: &Arc<Exposures>,
         environment: &str,
+        erased: Erased,
         now: Duration,
     ) -> io::Result<&Index> {
         let (generation, end) = (store.generation(environment), store.end());
         // A scan that fails leaves no index with half of its events.
         let kept = self.0.remove(environment).filter(|cached| {
-            cached.generation == generation && cached.store.ptr_eq(&Arc::downgrade(store))
+            cached.generation == generation
+                && cached.erased == erased
+                && cached.store.ptr_eq(&Arc::downgrade(store))
         });
         let Cached {
             mut index,
@@ -187,12 +201,15 @@ impl Indexes {
             ..
         } = kept.unwrap_or_default();
         store.scan_range(environment, Select::All, begin..end, |number, event| {
-            index.add(number, event)
+            if !erased.hides(event.subject_key, event.time_ms) {
+                index.add(number, event);
+            }
         })?;
         let cached = Cached {
             index,
             store: Arc::downgrade(store),
             generation,
+            erased,
             end,
             used: now,
         };

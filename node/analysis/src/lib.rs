@@ -10,6 +10,8 @@
 #[macro_use(build)]
 extern crate pennon_evaluator;
 
+pub mod checks;
+pub mod erased;
 pub mod index;
 pub mod local;
 pub mod moments;

@@ -4,15 +4,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 
 use foldhash::HashMap;
 use pennon_raft_store::exposures::{Context, Exposures, Select};
-use pennon_raft_store::values::{Metric, MetricKind, OutcomeSums, PhaseSums};
+use pennon_raft_store::values::{Metric, MetricKind, OutcomeSums};
 
+use super::checks;
 use super::index::{Exposed, Index, Numbered, Outcome};
 use super::moments::{Values, pairs};
 use super::query::{Column, JUST_EARLY_MS, Measure, Query, SKEW_MS};
-use super::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Sum, Summed, UNKNOWN};
+use super::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Sum, Summed, UNKNOWN, ValueCounts};
 
 /// In place of a position.
 const NONE: u32 = u32::MAX;
@@ -20,7 +22,7 @@ const NONE: u32 = u32::MAX;
 /// Sums a phase, and says what the store lacks of it.
 pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Summed> {
     let phase = Phase::new(index, query);
-    let mut summed = Summed::from(phase.sums());
+    let mut summed = phase.summed();
     let keys = |subjects: Vec<u32>| {
         let mut keys = Vec::new();
         for number in subjects.into_iter().map(|one| index.origins[one as usize]) {
@@ -53,7 +55,7 @@ pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Sum
         }
     }
     summed.lacks_events = query.lacks_events(store, phase.first_ms, u64::MAX);
-    summed.lacks_history = query.lacks_history(store, phase.first_ms);
+    summed.lacks_history = query.lacks_history(store, phase.begun_ms);
     let incomplete = &mut summed.sums.incomplete;
     if summed.lacks_events {
         incomplete.push("events of this experiment were evicted; see pennon events status".into());
@@ -81,6 +83,8 @@ pub(super) struct Phase<'a> {
     /// For each subject, the number of its unit, if it has one. Empty if the subjects are the units.
     units: Vec<u32>,
     first_ms: Option<u64>,
+    /// The first exposure in any phase.
+    begun_ms: Option<u64>,
     outdated_exposures: u64,
 }
 
@@ -104,10 +108,17 @@ impl<'a> Phase<'a> {
             positions: vec![NONE; index.origins.len()],
             units: Vec::new(),
             first_ms: None,
+            begun_ms: None,
             outdated_exposures: 0,
         };
         if let Some(exposed) = index.exposed(&query.experiment, &query.flag) {
             phase.enroll(exposed);
+        }
+        if query.is_per_unit {
+            phase.merge_units();
+        }
+        if let Some(selection) = &query.selection {
+            phase.retain(|subject| selection.first_ms.contains(&subject.first_ms));
         }
         phase.first_ms = phase.subjects.iter().map(|one| one.first_ms).min();
         phase
@@ -124,12 +135,25 @@ impl<'a> Phase<'a> {
         }));
         let exposures = exposed.exposures.iter();
         let exposures = exposures.filter(|one| !(query.skips_browsers && one.is_from_browser));
-        let mut is_earlier = vec![false; self.positions.len()];
+        let any_phase = exposures
+            .clone()
+            .filter(|one| one.version >= query.first_version && one.time_ms > 0);
+        self.begun_ms = any_phase.map(|one| one.time_ms).min();
+        let reads = query.reads(self.begun_ms);
+        let exposures = exposures.filter(|one| reads.contains(&one.time_ms));
+        let mut is_left_out = vec![false; self.positions.len()];
+        let excluded = query
+            .selection
+            .iter()
+            .flat_map(|selection| &selection.excluded_keys);
+        for subject in excluded.filter_map(|key| self.index.find(key)) {
+            is_left_out[subject as usize] = true;
+        }
         for exposure in exposures
             .clone()
             .filter(|one| one.version < query.versions.start)
         {
-            is_earlier[exposure.subject as usize] = query.skips_earlier_subjects;
+            is_left_out[exposure.subject as usize] |= query.skips_earlier_subjects;
             let late = query.started_ms + SKEW_MS..=*query.times.end();
             self.outdated_exposures += u64::from(late.contains(&exposure.time_ms));
         }
@@ -137,7 +161,7 @@ impl<'a> Phase<'a> {
         for exposure in exposures.filter(|one| {
             query.times.contains(&one.time_ms)
                 && query.has_version(one.version, one.time_ms)
-                && !is_earlier[one.subject as usize]
+                && !is_left_out[one.subject as usize]
         }) {
             let (time_ms, variant) = (exposure.time_ms, variants[exposure.variant as usize]);
             let position = &mut self.positions[exposure.subject as usize];
@@ -172,6 +196,69 @@ impl<'a> Phase<'a> {
             for (position, (_, unit)) in units {
                 self.units[position as usize] = numbers.number(unit, || ());
             }
+        }
+    }
+
+    /// Makes the subjects of each unit one subject, whose window begins with the first of theirs.
+    fn merge_units(&mut self) {
+        let mut firsts = HashMap::<u32, usize>::default();
+        let mut merged = Vec::from_iter(0..self.subjects.len());
+        for (at, unit) in self
+            .units
+            .iter()
+            .enumerate()
+            .filter(|(_, unit)| **unit != NONE)
+        {
+            merged[at] = *firsts.entry(*unit).or_insert(at);
+            let (one, all) = (self.subjects[at], &mut self.subjects[merged[at]]);
+            let order = |subject: &Subject| {
+                (
+                    subject.first_ms,
+                    &self.contexts[subject.context as usize].attributes,
+                )
+            };
+            let variant = if one.variant == all.variant {
+                one.variant
+            } else {
+                MULTIPLE
+            };
+            *all = Subject {
+                variant,
+                ..if order(&one) < order(all) { one } else { *all }
+            };
+        }
+        self.renumber(|at| Some(merged[at]));
+    }
+
+    fn retain(&mut self, keeps: impl Fn(&Subject) -> bool) {
+        let kept = Vec::from_iter(self.subjects.iter().map(keeps));
+        self.renumber(|at| kept[at].then_some(at));
+    }
+
+    /// Replaces each subject by itself or by an earlier one that stays, or leaves it out.
+    fn renumber(&mut self, replacement: impl Fn(usize) -> Option<usize>) {
+        let (subjects, units) = (
+            std::mem::take(&mut self.subjects),
+            std::mem::take(&mut self.units),
+        );
+        let mut moved = vec![NONE; subjects.len()];
+        for (at, subject) in subjects.into_iter().enumerate() {
+            match replacement(at) {
+                Some(other) if other != at => moved[at] = moved[other],
+                Some(_) => {
+                    moved[at] = self.subjects.len() as u32;
+                    self.subjects.push(subject);
+                    self.units.extend(units.get(at));
+                }
+                None => {}
+            }
+        }
+        for position in self
+            .positions
+            .iter_mut()
+            .filter(|position| **position != NONE)
+        {
+            *position = moved[*position as usize];
         }
     }
 
@@ -238,7 +325,9 @@ impl<'a> Phase<'a> {
     /// The outcomes that a metric reads, each with its subject's position.
     fn outcomes(&self, measure: Measure<'_>) -> impl Iterator<Item = (&Outcome, Option<usize>)> {
         let outcomes = self.index.outcomes(measure.event).iter();
+        let reads = self.query.reads(self.begun_ms);
         outcomes
+            .filter(move |one| reads.contains(&one.time_ms))
             .filter(|one| !(self.query.skips_browsers && one.is_from_browser))
             .map(|one| {
                 let position = self.positions[one.subject as usize];
@@ -247,9 +336,10 @@ impl<'a> Phase<'a> {
     }
 
     /// Each subject's value, and what became of the outcomes.
-    fn values(&self, measure: Measure<'_>) -> (Vec<f64>, OutcomeSums) {
+    fn values(&self, measure: Measure<'_>) -> (Vec<f64>, OutcomeSums, ValueCounts) {
         let (mut values, mut counts) = (vec![0.0; self.subjects.len()], OutcomeSums::default());
         let span = self.query.span(self.first_ms);
+        let mut used = ValueCounts::default();
         for (outcome, position) in self.outcomes(measure) {
             let time_ms = outcome.time_ms;
             // A correction takes back an outcome that came before it, so no count falls below 0.
@@ -275,25 +365,26 @@ impl<'a> Phase<'a> {
                 }
             } else if time_ms > measure.until_ms.min(first_ms + measure.closes_ms) {
                 count(&mut counts.too_late);
+            } else if measure.pauses.iter().any(|pause| pause.contains(&time_ms)) {
+                count(&mut counts.excluded);
             } else {
                 count(&mut counts.used);
+                count(match outcome.value {
+                    0.0 => &mut used.zeros,
+                    1.0 => &mut used.ones,
+                    _ => &mut used.others,
+                });
                 values[position] += amount(measure.metric, outcome);
             }
         }
-        (limited(measure.metric, values), counts)
+        (limited(measure.metric, values), counts, used)
     }
 
-    /// Each subject's value in the time before its first exposure. The last minute is left out: with a slow clock, its
-    /// outcomes could have been caused by the variant.
-    fn earlier_values(&self, measure: Measure<'_>, lookback_ms: u64) -> Vec<f64> {
+    /// Each subject's value in CUPED's look-back.
+    fn earlier_values(&self, measure: Measure<'_>, lookback: Range<u64>) -> Vec<f64> {
         let mut values = vec![0.0; self.subjects.len()];
         for (outcome, position) in self.outcomes(measure) {
-            if let Some(position) = position
-                && let Some(before_ms) = self.subjects[position]
-                    .first_ms
-                    .checked_sub(outcome.time_ms)
-                && (SKEW_MS..=lookback_ms).contains(&before_ms)
-            {
+            if let Some(position) = position.filter(|_| lookback.contains(&outcome.time_ms)) {
                 values[position] += amount(measure.metric, outcome);
             }
         }
@@ -339,7 +430,7 @@ impl<'a> Phase<'a> {
         (shown, grouping)
     }
 
-    pub(super) fn sums(&self) -> PhaseSums {
+    pub(super) fn summed(&self) -> Summed {
         let query = self.query;
         let mut days = self.group(
             |_| Some(0),
@@ -347,14 +438,16 @@ impl<'a> Phase<'a> {
         );
         let attributes = &query.design.breakdowns;
         let mut breakdowns = Vec::from_iter(attributes.iter().map(|name| self.break_down(name)));
-        let mut outcomes = BTreeMap::new();
+        let (mut outcomes, mut used) = (BTreeMap::new(), BTreeMap::new());
         for column in query.columns() {
             let mut read = |measure: Measure<'_>| {
-                let (values, counts) = self.values(measure);
+                let (values, counts, by_value) = self.values(measure);
+                used.insert(measure.key.to_owned(), by_value);
                 outcomes.insert(measure.key.to_owned(), counts);
                 values
             };
-            let earlier = |measure| Some(self.earlier_values(measure, query.cuped_ms?));
+            let earlier =
+                |measure| Some(self.earlier_values(measure, query.lookback(self.begun_ms)?));
             let table = [
                 Some(read(column.value)),
                 column.denominator.map(read),
@@ -390,14 +483,19 @@ impl<'a> Phase<'a> {
         if !query.is_for_guard {
             (all.outcomes, all.outdated_exposures) = (outcomes, self.outdated_exposures);
         }
-        all
+        let mut summed = Summed {
+            values: used,
+            ..all.into()
+        };
+        checks::run(&mut summed, query);
+        summed
     }
 }
 
 impl<K> Grouping<K> {
     /// Appends the numbers of one metric to each cell. `values` gives those of the subject at a position.
     fn add(&mut self, subjects: &[Subject], column: &Column<'_>, values: impl Fn(usize) -> Values) {
-        let (pairs, matured_ms) = (Vec::from_iter(pairs(column.width)), column.matured_ms());
+        let pairs = Vec::from_iter(pairs(column.width));
         let mut totals = vec![vec![Sum::default(); 2 + pairs.len()]; self.keys.len()];
         let add_unit = |totals: &mut [Sum], [y, d, x, w]: Values| {
             let all = [1.0, y, d, x, w];
@@ -423,12 +521,12 @@ impl<K> Grouping<K> {
             let values = values(at);
             // Most subjects have no outcome, and then only their number changes.
             if values[0] == 0.0 && column.width == 1 {
-                totals[2].add(f64::from(subject.first_ms <= matured_ms));
+                totals[2].add(f64::from(column.has_matured(subject.first_ms)));
                 continue;
             }
             totals[0].add(values[0]);
             totals[1].add(values[0] * values[0]);
-            if subject.first_ms > matured_ms {
+            if !column.has_matured(subject.first_ms) {
                 continue;
             }
             match units.get_mut(unit) {
@@ -452,6 +550,7 @@ impl<K> Grouping<K> {
 
 fn amount(metric: &Metric, outcome: &Outcome) -> f64 {
     match metric.kind {
+        _ if metric.above.is_some_and(|above| outcome.value <= above) => 0.0,
         MetricKind::Sum => f64::from(outcome.times) * outcome.value,
         _ => outcome.times.into(),
     }

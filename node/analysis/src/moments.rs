@@ -159,6 +159,34 @@ impl<'a> Pair<'a> {
         }
     }
 
+    /// The same without CUPED, unless `applies`.
+    #[must_use]
+    pub fn with_cuped(mut self, applies: bool) -> Self {
+        self.covariate = self.covariate.filter(|_| applies);
+        self
+    }
+
+    /// Each side's metric before the experiment, if CUPED applies.
+    pub(crate) fn covariates(&self) -> Option<[Sample; 2]> {
+        self.covariate
+            .map(|_| self.samples_of(self.pooled.linearized(X, W)))
+    }
+
+    /// For a metric without a denominator.
+    pub(crate) fn subjects_per_unit(&self) -> [Sample; 2] {
+        self.samples_of(std::array::from_fn(|at| f64::from(at == D)))
+    }
+
+    fn samples_of(&self, weights: [f64; 5]) -> [Sample; 2] {
+        self.arms.map(|arm| {
+            Sample::with(
+                arm.units(),
+                arm.average(weights),
+                arm.covariance(weights, weights),
+            )
+        })
+    }
+
     pub(crate) fn unadjusted(&self) -> [Sample; 2] {
         self.arms.map(|arm| arm.sample(self.kind, [0.0; 5], None))
     }

@@ -1,6 +1,6 @@
 //! Says which events belong to a phase and how they count. Every backend follows these rules.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use pennon_editing::stored;
@@ -9,8 +9,11 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
-    ExperimentConfig, ExperimentDesign, ExperimentPhase, Metric, PhaseSums,
+    ExperimentConfig, ExperimentDesign, ExperimentPhase, Metric, Pause, PhaseSums,
 };
+
+use crate::erased::Erased;
+use crate::sums::DAY_MS;
 
 /// An outcome this long before its exposure still counts: its time may be in whole seconds, or from a slower clock.
 const GRACE_MS: u64 = 5_000;
@@ -20,6 +23,10 @@ pub const SKEW_MS: u64 = 60_000;
 pub const JUST_EARLY_MS: u64 = 300_000;
 /// Later than any event, and small enough to be added to.
 pub(crate) const NEVER_MS: u64 = 1 << 60;
+/// CUPED's look-back ends this long before the first exposure, so that a daily total cannot hold the variant's effect.
+const CUPED_GAP_MS: u64 = DAY_MS;
+/// A subject is left out if pauses take more than one part in so many of its window.
+pub const PAUSED_PARTS_MAX: u64 = 10;
 
 /// The events that belong to a phase.
 #[derive(Clone, Debug)]
@@ -29,14 +36,23 @@ pub struct Query {
     pub flag: String,
     /// The snapshot versions of its exposures.
     pub versions: Range<u64>,
+    /// The lowest version of an exposure of any phase.
+    pub first_version: u64,
     /// The times of its exposures. The first phase includes imported history.
     pub times: RangeInclusive<u64>,
     pub started_ms: u64,
+    /// When the groups stopped being treated differently. No later outcome is within a window.
+    pub windows_end_ms: u64,
+    /// The earlier times in which they were treated alike.
+    pub pauses: Vec<Range<u64>>,
     /// The start of the next phase, which may give the subjects other variants.
     pub next_ms: u64,
     pub now_ms: u64,
     pub variants: Vec<String>,
+    pub control: String,
     pub design: ExperimentDesign,
+    /// Whether the subjects of a unit count as one.
+    pub is_per_unit: bool,
     pub metrics: Vec<(String, Metric)>,
     pub denominators: BTreeMap<String, Metric>,
     pub cuped_ms: Option<u64>,
@@ -45,6 +61,16 @@ pub struct Query {
     pub skips_browsers: bool,
     /// Whether to leave out the subjects of earlier phases.
     pub skips_earlier_subjects: bool,
+    pub selection: Option<Selection>,
+    pub erased: Erased,
+}
+
+/// Some of a phase's subjects, chosen after the fact.
+#[derive(Clone, Debug)]
+pub struct Selection {
+    /// The times of their first exposures.
+    pub first_ms: Range<u64>,
+    pub excluded_keys: BTreeSet<String>,
 }
 
 /// A metric, or the denominator of one, with its times relative to a subject's first exposure.
@@ -61,6 +87,27 @@ pub struct Measure<'a> {
     pub until_ms: u64,
     /// A subject that was first exposed after this time has not matured.
     pub(crate) matured_ms: u64,
+    /// No outcome counts in these times.
+    pub pauses: &'a [Range<u64>],
+    /// The length of the window that pauses may shorten by a tenth at most.
+    pub protected_ms: Option<u64>,
+}
+
+impl Measure<'_> {
+    /// Whether the subject that was first exposed at this time is compared.
+    fn has_matured(&self, first_ms: u64) -> bool {
+        let is_whole = |window_ms: u64| {
+            let end_ms = first_ms + self.closes_ms;
+            let lost = |pause: &Range<u64>| {
+                pause
+                    .end
+                    .min(end_ms)
+                    .saturating_sub(pause.start.max(end_ms - window_ms))
+            };
+            self.pauses.iter().map(lost).sum::<u64>() * PAUSED_PARTS_MAX <= window_ms
+        };
+        first_ms <= self.matured_ms && self.protected_ms.is_none_or(is_whole)
+    }
 }
 
 /// One metric of the results.
@@ -72,6 +119,11 @@ pub struct Column<'a> {
 }
 
 impl Column<'_> {
+    pub(crate) fn has_matured(&self, first_ms: u64) -> bool {
+        self.value.has_matured(first_ms)
+            && self.denominator.is_none_or(|one| one.has_matured(first_ms))
+    }
+
     pub fn matured_ms(&self) -> u64 {
         let denominator = self.denominator.map_or(NEVER_MS, |one| one.matured_ms);
         self.value.matured_ms.min(denominator)
@@ -87,11 +139,38 @@ pub fn wait_ms(metric: &Metric) -> u64 {
     metric.delay_seconds.map_or(0, ms) + metric.window_seconds.map_or(0, ms)
 }
 
+/// How long the windows of these sums go on after the end of an experiment.
+pub fn open_ms(config: &ExperimentConfig, sums: &PhaseSums) -> u64 {
+    let metrics = sums.definitions.iter().chain(sums.denominators.values());
+    let windowed = metrics.filter(|metric| config.one_time && metric.window_seconds.is_some());
+    windowed.map(wait_ms).max().unwrap_or(0)
+}
+
 /// When the sums of an experiment that ended at this time become final.
 pub fn final_ms(config: &ExperimentConfig, sums: &PhaseSums, ended_ms: u64) -> u64 {
-    let metrics = sums.definitions.iter().chain(sums.denominators.values());
-    let windowed = metrics.filter(|metric| metric.window_seconds.is_some());
-    ended_ms + windowed.map(wait_ms).max().unwrap_or(0) + config.late_seconds.map_or(0, ms)
+    ended_ms + open_ms(config, sums) + config.late_seconds.map_or(0, ms)
+}
+
+/// The pauses that affect a phase.
+pub fn pauses(
+    view: &Machine,
+    object: &ObjectId,
+    config: &ExperimentConfig,
+    phase: &ExperimentPhase,
+) -> Vec<Pause> {
+    let mut pauses = view.pauses(object).pauses;
+    let end_ms = config
+        .fixed_end_ms(phase)
+        .or(phase.ended_ms)
+        .unwrap_or(NEVER_MS);
+    pauses.retain(|pause| {
+        !config.one_time
+            && pause.since_ms < end_ms
+            && pause
+                .until_ms
+                .is_none_or(|until_ms| until_ms > phase.started_ms)
+    });
+    pauses
 }
 
 /// The design of a phase. If it began below feature level 9, only the experiment's rules tell.
@@ -133,6 +212,13 @@ impl Query {
             ..=1 => 0,
             _ => phase.started_ms.saturating_sub(SKEW_MS),
         };
+        let end_ms = config
+            .fixed_end_ms(phase)
+            .or(phase.ended_ms)
+            .unwrap_or(NEVER_MS);
+        let next_ms = next.map_or(NEVER_MS, |next| next.started_ms);
+        let pauses = pauses(view, object, config, phase).into_iter();
+        let design = design(view, object, config, at);
         Self {
             environment: object
                 .environment()
@@ -141,18 +227,31 @@ impl Query {
             experiment: object.key().into(),
             flag: config.flag.clone(),
             versions: since(phase)..next.map_or(u64::MAX, since),
-            times: first_ms.max(1)..=phase.ended_ms.unwrap_or(NEVER_MS),
+            first_version: config
+                .phases
+                .first()
+                .filter(|first| first.number == 1)
+                .map_or(0, since),
+            times: first_ms.max(1)..=end_ms,
             started_ms: phase.started_ms,
-            next_ms: next.map_or(NEVER_MS, |next| next.started_ms),
+            windows_end_ms: if config.one_time { next_ms } else { end_ms },
+            pauses: pauses
+                .map(|pause| pause.since_ms..pause.until_ms.unwrap_or(NEVER_MS))
+                .collect(),
+            next_ms,
             now_ms,
             variants: phase.variants.clone(),
-            design: design(view, object, config, at),
+            control: config.control.clone(),
+            is_per_unit: config.per_unit && design.unit.is_some(),
+            design,
             metrics: Vec::new(),
             denominators: BTreeMap::new(),
             cuped_ms: config.cuped_seconds.map(ms),
             is_for_guard: false,
             skips_browsers: false,
             skips_earlier_subjects: false,
+            selection: None,
+            erased: Erased::of(view),
         }
     }
 
@@ -203,10 +302,9 @@ impl Query {
             && (version < self.versions.end || time_ms + SKEW_MS < self.next_ms)
     }
 
-    fn measure<'a>(&self, key: &'a str, metric: &'a Metric) -> Measure<'a> {
-        // A window stays open after a stop, but the next phase cuts it off.
+    fn measure<'a>(&'a self, key: &'a str, metric: &'a Metric) -> Measure<'a> {
         let (closes_ms, until_ms) = match metric.window_seconds {
-            Some(_) => (wait_ms(metric), self.next_ms),
+            Some(_) => (wait_ms(metric), self.windows_end_ms),
             None => (NEVER_MS, *self.times.end()),
         };
         let wait_ms = match self.is_for_guard {
@@ -226,6 +324,11 @@ impl Query {
                 0 => NEVER_MS,
                 _ => self.now_ms.min(until_ms).saturating_sub(wait_ms),
             },
+            pauses: &self.pauses,
+            protected_ms: metric
+                .window_seconds
+                .map(ms)
+                .filter(|_| !self.is_for_guard && !self.pauses.is_empty()),
         }
     }
 
@@ -262,28 +365,57 @@ impl Query {
         since_ms.saturating_sub(GRACE_MS)..=*self.times.end()
     }
 
+    /// The times of the outcomes that CUPED uses. `begun_ms` is the experiment's first exposure in any phase.
+    pub fn lookback(&self, begun_ms: Option<u64>) -> Option<Range<u64>> {
+        let end_ms = begun_ms
+            .unwrap_or(self.started_ms)
+            .saturating_sub(CUPED_GAP_MS);
+        Some(end_ms.saturating_sub(self.cuped_ms?)..end_ms)
+    }
+
+    /// The times of the events that can count.
+    pub fn needs(&self, begun_ms: Option<u64>) -> Range<u64> {
+        let begun_ms = begun_ms.unwrap_or(NEVER_MS).min(self.started_ms);
+        let since_ms = match self.lookback(Some(begun_ms)) {
+            Some(lookback) => lookback.start,
+            None if self.skips_earlier_subjects => begun_ms,
+            None => begun_ms.max(*self.times.start()).saturating_sub(GRACE_MS),
+        };
+        since_ms..self.last_ms().min(self.now_ms.max(self.started_ms)) + 1
+    }
+
+    /// The whole days whose events are read. The outcomes of a day on each side are accounted for as too early or too late.
+    pub fn reads(&self, begun_ms: Option<u64>) -> Range<u64> {
+        let needs = self.needs(begun_ms);
+        (needs.start / DAY_MS).saturating_sub(1) * DAY_MS..(needs.end / DAY_MS + 2) * DAY_MS
+    }
+
+    /// The time of the last event that can count.
+    fn last_ms(&self) -> u64 {
+        let ended_ms = *self.times.end();
+        let ends = self
+            .measures()
+            .into_iter()
+            .map(|one| one.until_ms.min(ended_ms + one.closes_ms));
+        ends.max().unwrap_or(ended_ms)
+    }
+
     /// The losses that overlap the phase or its windows.
     pub fn losses(&self, store: &Exposures) -> Vec<Loss> {
-        let ended_ms = *self.times.end();
-        let ends = self.measures().into_iter();
-        let until_ms = ends
-            .map(|one| one.until_ms.min(ended_ms + one.closes_ms))
-            .max();
+        let until_ms = self.last_ms();
         let mut losses = store.losses(&self.environment, Some(&self.experiment));
         losses.retain(|loss| {
             let is_ignored = self.skips_browsers && loss.cause == LossCause::BrowserBudget;
-            loss.until_ms >= self.started_ms
-                && loss.since_ms <= until_ms.unwrap_or(ended_ms)
-                && !is_ignored
+            loss.until_ms >= self.started_ms && loss.since_ms <= until_ms && !is_ignored
         });
         losses
     }
 
     /// Whether outcomes may have been evicted that CUPED would use.
-    pub(crate) fn lacks_history(&self, store: &Exposures, first_ms: Option<u64>) -> bool {
-        let since_ms = first_ms
-            .zip(self.cuped_ms)
-            .map(|(ms, lookback)| ms.saturating_sub(lookback));
+    pub(crate) fn lacks_history(&self, store: &Exposures, begun_ms: Option<u64>) -> bool {
+        let since_ms = begun_ms
+            .and(self.lookback(begun_ms))
+            .map(|times| times.start);
         let usage = store.usage(&self.environment);
         usage.evicted > 0 && since_ms.is_some_and(|ms| usage.evicted_until_ms >= ms)
     }

@@ -1,5 +1,7 @@
 //! Turns the sums of a phase into results and a verdict. Pure.
 
+#[cfg(test)]
+mod journey;
 mod plan;
 #[cfg(test)]
 mod simulation;
@@ -14,12 +16,14 @@ use pennon_client::api::{
     Breakdown, BreakdownGroup, DailyResult, ExperimentResults, OutcomeCounts, SampleRatio,
 };
 use pennon_raft_store::values::{
-    BreakdownSums, ExperimentConfig, ExperimentDesign, ExperimentPhase, PhaseSums,
+    BreakdownSums, ExperimentConfig, ExperimentDesign, ExperimentPhase, FindingKind, Pause,
+    PhaseSums,
 };
 
 use self::table::Table;
+use super::query;
 use super::statistics::{MISMATCH_P, sample_ratio_p};
-use super::sums::Summed;
+use super::sums::{Summed, time};
 
 /// A phase with its sums.
 #[derive(Clone, Copy)]
@@ -28,6 +32,9 @@ pub struct Report<'a> {
     pub phase: &'a ExperimentPhase,
     pub design: &'a ExperimentDesign,
     pub summed: &'a Summed,
+    pub pauses: &'a [Pause],
+    /// Whether the subjects were selected after the fact.
+    pub is_exploratory: bool,
     pub now_ms: u64,
 }
 
@@ -59,6 +66,48 @@ impl<'a> Report<'a> {
         })
     }
 
+    /// When a fixed-length test is decided, if this is one.
+    fn decides_ms(self) -> Option<u64> {
+        let end_ms = self
+            .config
+            .fixed_end_ms(self.phase)
+            .filter(|_| !self.is_exploratory)?;
+        Some(end_ms + query::open_ms(self.config, self.sums()))
+    }
+
+    fn is_decided(self) -> bool {
+        self.decides_ms().is_some_and(|ms| ms <= self.now_ms)
+    }
+
+    /// Why a metric that counts events may not mean what it seems to.
+    pub fn counted_zeros(self, column: usize) -> Option<String> {
+        let sums = self.sums();
+        let mut keys = [&sums.metrics[column]]
+            .into_iter()
+            .chain(&sums.definitions[column].denominator);
+        let key = keys.find(|key| sums.has_finding(key, FindingKind::CountsZeros))?;
+        Some(format!(
+            "the outcomes of {key} have only the values 0 and 1, and it counts both; to count only the ones, run \
+             pennon metric edit {key} --above 0, or else confirm with --any-event"
+        ))
+    }
+
+    fn unequal_units(self, column: usize) -> Option<String> {
+        let (key, unit) = (&self.sums().metrics[column], self.design.unit.as_ref()?);
+        self.sums().has_finding(key, FindingKind::UnequalUnits).then(|| {
+            format!(
+                "the variants differ in subjects per {unit}, as when one makes more visitors log in, so means of {key} per \
+                 subject are not comparable; compare means per {unit} with pennon experiment edit --per-unit"
+            )
+        })
+    }
+
+    /// Why the variants cannot be compared on one metric.
+    fn metric_flaw(self, column: usize) -> Option<String> {
+        self.counted_zeros(column)
+            .or_else(|| self.unequal_units(column))
+    }
+
     /// The caller fills in the experiment's key and the backend.
     pub fn results(self) -> ExperimentResults {
         let (config, sums) = (self.config, self.sums());
@@ -87,7 +136,16 @@ impl<'a> Report<'a> {
             variants,
             daily: self.daily(),
             unit: self.design.unit.clone(),
-            plan: plan::plan(self, &all),
+            per_unit: (config.per_unit && self.design.unit.is_some()).then_some(true),
+            paused: self
+                .pauses
+                .last()
+                .is_some_and(|pause| pause.until_ms.is_none())
+                .then_some(true),
+            exploratory: self.is_exploratory.then_some(true),
+            decides_at: self.decides_ms().map(time),
+            fixed_interval: self.is_decided().then_some(true),
+            plan: plan::plan(self, &all).filter(|_| self.decides_ms().is_none()),
             outcomes: Some(self.outcomes()).filter(|all| !all.is_empty()),
             breakdowns: Some(self.breakdowns()).filter(|all| !all.is_empty())
         });
@@ -102,7 +160,7 @@ impl<'a> Report<'a> {
         let (cohorts, mut len) = (&self.sums().cohorts, 0);
         let days = cohorts.chunk_by(|a, b| a.day == b.day).map(|same| {
             len += same.len();
-            let table = Table::new(self, cohorts[..len].iter(), 1);
+            let table = Table::new(self, cohorts[..len].iter(), 1).sequential();
             let day = Timestamp::from_second(i64::from(same[0].day) * 86_400).unwrap_or_default();
             build!(DailyResult {
                 date: day.strftime("%F").to_string(),

@@ -13,7 +13,7 @@
 use std::cmp::Ordering;
 
 use pennon_client::api::Estimate;
-use statrs::distribution::{ChiSquared, ContinuousCDF, StudentsT};
+use statrs::distribution::{ChiSquared, ContinuousCDF, Normal, StudentsT};
 
 /// The false positive rate.
 pub const ALPHA: f64 = 0.05;
@@ -217,6 +217,8 @@ pub(crate) struct Test {
     /// Of both sides.
     pub(crate) subjects: f64,
     alpha: f64,
+    /// Whether it is looked at only once.
+    is_fixed: bool,
 }
 
 /// Decides whether a variant's mean is above or below the control's; `Equal` means that the data does not tell.
@@ -231,6 +233,15 @@ pub fn decide(
     subjects_min: u64,
 ) -> Result<Ordering, String> {
     Test::new(control, variant, comparisons, subjects_min).map(Test::order)
+}
+
+/// Whether a sequential test at [`MISMATCH_P`] finds a difference between two means that should be equal.
+pub(crate) fn is_mismatch(control: Sample, variant: Sample, comparisons: usize) -> bool {
+    /// The fewest units with which an experiment can have a verdict.
+    const UNITS_MIN: u64 = 30;
+    let alpha = MISMATCH_P / comparisons as f64;
+    Test::new(control, variant, comparisons, UNITS_MIN)
+        .is_ok_and(|test| Test { alpha, ..test }.order().is_ne())
 }
 
 /// Checks that conversions are frequent enough for the normal approximation.
@@ -275,14 +286,23 @@ impl Test {
             error: own.max(shared).sqrt(),
             subjects: pooled.n(),
             alpha: ALPHA / comparisons as f64,
+            is_fixed: false,
         })
     }
 
-    fn errors(self, subjects: f64) -> f64 {
-        errors_at(mixture(subjects, TUNING), self.alpha)
+    /// The same for one look, if `is_fixed`.
+    pub(crate) fn fixed(self, is_fixed: bool) -> Self {
+        Self { is_fixed, ..self }
     }
 
-    /// The sequential interval of the difference.
+    fn errors(self, subjects: f64) -> f64 {
+        match self.is_fixed {
+            true => Normal::standard().inverse_cdf(1.0 - self.alpha / 2.0),
+            false => errors_at(mixture(subjects, TUNING), self.alpha),
+        }
+    }
+
+    /// The interval of the difference.
     pub(crate) fn interval(self) -> [f64; 2] {
         let half = self.errors(self.subjects) * self.error;
         [self.estimate - half, self.estimate + half]

@@ -28,12 +28,22 @@ pub struct Summed {
     pub exposed_keys: Vec<String>,
     /// By metric, some keys of its unmatched outcomes, if `has_many_unmatched`.
     pub unmatched_keys: BTreeMap<String, Vec<String>>,
+    /// By metric, the values of the outcomes that are used.
+    pub values: BTreeMap<String, ValueCounts>,
     /// Whether events were evicted that the sums need.
     pub lacks_events: bool,
     /// Whether earlier outcomes were evicted that would make them more precise.
     pub lacks_history: bool,
     /// Whether ClickHouse is behind or unreachable, so that they may be more complete later.
     pub awaits_clickhouse: bool,
+}
+
+/// How many outcomes have which value.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ValueCounts {
+    pub zeros: u64,
+    pub ones: u64,
+    pub others: u64,
 }
 
 impl From<PhaseSums> for Summed {

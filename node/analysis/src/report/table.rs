@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use pennon_client::api::{Comparison, MetricResult, VariantResult};
-use pennon_raft_store::values::{CohortSums, Metric, MetricDirection, MetricKind};
+use pennon_raft_store::values::{CohortSums, FindingKind, Metric, MetricDirection, MetricKind};
 use serde_json::json;
 
 use super::Report;
@@ -24,6 +24,7 @@ pub(super) struct Table<'a> {
     pub(super) arms: Vec<Arm>,
     /// The number of tests that share the false positive rate.
     tests: usize,
+    is_fixed: bool,
 }
 
 impl Arm {
@@ -85,6 +86,15 @@ impl<'a> Table<'a> {
             report,
             tests: groups * (arms.len() - 1),
             arms,
+            is_fixed: report.is_decided(),
+        }
+    }
+
+    /// For a series of looks, even at a fixed-length test.
+    pub(super) fn sequential(self) -> Self {
+        Self {
+            is_fixed: false,
+            ..self
         }
     }
 
@@ -117,12 +127,20 @@ impl<'a> Table<'a> {
 
     fn pair<'s>(&'s self, arm: &'s Arm, column: usize) -> Pair<'s> {
         let moments = [&self.arms[0], arm].map(|arm| &arm.moments[column]);
-        Pair::new(moments, self.metric(column).kind)
+        let sums = self.report.sums();
+        let is_balanced =
+            !sums.has_finding(&sums.metrics[column], FindingKind::UnbalancedCovariate);
+        Pair::new(moments, self.metric(column).kind).with_cuped(is_balanced)
     }
 
     /// The test of a variant against the control, or what it lacks.
     pub(super) fn test(&self, arm: &Arm, column: usize) -> Result<Test, String> {
-        if self.report.flaw().is_some() {
+        if self
+            .report
+            .flaw()
+            .or_else(|| self.report.metric_flaw(column))
+            .is_some()
+        {
             return Err("the variants cannot be compared".into());
         }
         let (metric, both) = (self.metric(column), [&self.arms[0], arm]);
@@ -152,7 +170,7 @@ impl<'a> Table<'a> {
             _ => {}
         }
         let [control, variant] = self.pair(arm, column).cautious();
-        let test = Test::new(control, variant, self.tests, needed)?;
+        let test = Test::new(control, variant, self.tests, needed)?.fixed(self.is_fixed);
         if metric.kind == MetricKind::Conversion && metric.denominator.is_none() {
             check_conversions(moments[0].conversions(), moments[1].conversions())?;
         }

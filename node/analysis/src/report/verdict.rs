@@ -3,9 +3,13 @@
 use pennon_client::api::{Comparison, ExperimentResults, Verdict};
 
 use super::Report;
+use crate::sums::time;
 
 pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let mut verdict = conclude(report, results);
+    if report.is_exploratory {
+        verdict.text.insert_str(0, "Exploratory. ");
+    }
     if results.incomplete {
         verdict.text += " The data is incomplete.";
     }
@@ -25,7 +29,7 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         let text = "Not enough data: only the control is served.";
         return new("not_enough_data", None, text.into());
     };
-    if let Some(flaw) = report.flaw() {
+    if let Some(flaw) = report.flaw().or_else(|| report.metric_flaw(0)) {
         return new(
             "invalid",
             None,
@@ -43,6 +47,13 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         let text = "Do not trust these results: the subjects per variant do not match the weights \
                     (sample ratio mismatch).";
         return new("invalid", None, text.into());
+    }
+    if let Some(ms) = report.decides_ms().filter(|_| !report.is_decided()) {
+        let text = format!(
+            "No verdict before {}: this is a fixed-length test. Stopping earlier uses the sequential interval.",
+            time(ms)
+        );
+        return new("not_enough_data", None, text);
     }
     if all("worse") {
         let text = format!("Keep {control}: every other variant is worse on {metric}.");

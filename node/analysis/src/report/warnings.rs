@@ -3,9 +3,10 @@
 use pennon_client::api::ExperimentResults;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
+use pennon_raft_store::values::FindingKind;
 
 use super::Report;
-use crate::sums::has_many_unmatched;
+use crate::sums::{has_many_unmatched, time};
 
 pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<Warning> {
     let (sums, subjects) = (report.sums(), report.subjects());
@@ -35,6 +36,24 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
             sums.without_unit
         )));
     }
+    if report.is_exploratory {
+        let text =
+            "these subjects were selected after the fact, so this is not the experiment's verdict";
+        warnings.push(Code::Exploratory.warning(text.into()));
+    }
+    warnings.extend(about_pauses(report));
+    for column in 0..sums.metrics.len() {
+        warnings.extend(
+            report
+                .counted_zeros(column)
+                .map(|why| Code::CountsZeros.warning(why)),
+        );
+        warnings.extend(
+            report
+                .unequal_units(column)
+                .map(|why| Code::UnequalUnits.warning(why)),
+        );
+    }
     warnings.extend(about_outcomes(report));
     warnings.extend(about_cuped(report, results));
     for breakdown in results.breakdowns.iter().flatten() {
@@ -47,6 +66,31 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
         }
     }
     warnings
+}
+
+fn about_pauses(report: Report<'_>) -> Option<Warning> {
+    // One that began before the first subject, and has ended before it, affects nobody.
+    let first_ms = report.sums().first_ms.unwrap_or(u64::MAX);
+    let pauses = Vec::from_iter(
+        report
+            .pauses
+            .iter()
+            .filter(|pause| pause.until_ms.is_none_or(|ms| ms > first_ms)),
+    );
+    let (last, earlier) = pauses.split_last()?;
+    let (since, cause) = (time(last.since_ms), &last.cause);
+    let when = match last.until_ms {
+        None => format!("paused since {since}, because {cause}"),
+        Some(until_ms) => format!("paused from {since} to {} ({cause})", time(until_ms)),
+    };
+    let more = match earlier.len() {
+        0 => String::new(),
+        1 => ", and once before".into(),
+        times => format!(", and {times} times before"),
+    };
+    Some(Code::Paused.warning(format!(
+        "{when}{more}; outcomes in a pause do not count, and subjects who lost over a tenth of their window are left out"
+    )))
 }
 
 fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
@@ -85,6 +129,15 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
 
 fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<Warning> {
     report.config.cuped_seconds?;
+    let findings = report.sums().findings.iter();
+    let unbalanced = findings.filter(|one| one.kind == FindingKind::UnbalancedCovariate);
+    let unbalanced = Vec::from_iter(unbalanced.map(|one| one.metric.as_str())).join(", ");
+    if !unbalanced.is_empty() {
+        return Some(Code::WeakCuped.warning(format!(
+            "CUPED is dropped for {unbalanced}, because the variants differ before the experiment; \
+             check for an earlier test with the same salt, and the times of the outcomes"
+        )));
+    }
     if report.summed.lacks_history {
         return Some(Code::WeakCuped.warning(
             "CUPED is weaker, because outcomes from before the exposures were evicted".into(),
@@ -97,7 +150,7 @@ fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<Warnin
     metrics.dedup();
     (!metrics.is_empty()).then(|| {
         Code::WeakCuped.warning(format!(
-            "CUPED does not apply to {}: no outcomes from before the exposures vary",
+            "CUPED does not apply to {}: no outcomes vary in the look-back, which ends a day before the first exposure",
             metrics.join(", ")
         ))
     })
