@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::index::Index;
 use crate::local::Phase;
-use crate::query::{NEVER_MS, Query};
+use crate::query::{NEVER_MS, Query, Selection};
 use crate::sums::DAY_MS;
 
 pub(super) const START_MS: u64 = 20_000 * DAY_MS;
@@ -36,6 +36,13 @@ impl Trial {
             times: 1..=NEVER_MS,
             started_ms: START_MS,
             next_ms: NEVER_MS,
+            first_version: 0,
+            windows_end_ms: NEVER_MS,
+            pauses: Vec::new(),
+            control: "off".into(),
+            is_per_unit: false,
+            selection: None,
+            erased: Default::default(),
             now_ms: START_MS + 30 * DAY_MS,
             variants: variants.clone(),
             design: ExperimentDesign::default(),
@@ -116,12 +123,14 @@ impl Trial {
             phase: &self.phase,
             design: &self.query.design,
             summed,
+            pauses: &[],
+            is_exploratory: false,
             now_ms: self.query.now_ms,
         }
     }
 
     pub(super) fn summed(&self) -> Summed {
-        Phase::new(&self.index, &self.query).sums().into()
+        Phase::new(&self.index, &self.query).summed()
     }
 
     fn results(&self) -> ExperimentResults {
@@ -177,11 +186,11 @@ fn the_verdict_uses_the_subjects_whose_window_has_closed() {
 }
 
 #[test]
-fn a_window_stays_open_after_a_stop_but_not_in_the_next_phase() {
+fn a_window_that_is_open_when_the_difference_ends_never_matures() {
     let mut trial = faster_but_worse(13);
     trial.query.times = 1..=START_MS + 5 * DAY_MS;
     assert_eq!(trial.means(), [Some(0.2), Some(0.125)]);
-    trial.query.next_ms = START_MS + 5 * DAY_MS;
+    trial.query.windows_end_ms = START_MS + 5 * DAY_MS;
     assert_eq!(trial.means(), [None, None]);
 }
 
@@ -357,10 +366,10 @@ fn cuped_finds_an_effect_that_the_variance_hides() {
     for subject in 0..400 {
         let habit = (subject / 2 % 100) as f64;
         trial.expose(subject, 0);
-        trial.track(subject, -(DAY_MS as i64), "spend", habit);
+        trial.track(subject, -2 * DAY_MS as i64, "spend", habit);
         trial.track(
             subject,
-            -15 * DAY_MS as i64,
+            -16 * DAY_MS as i64,
             "spend",
             1e6 * (subject % 7) as f64,
         );
@@ -376,6 +385,159 @@ fn cuped_finds_an_effect_that_the_variance_hides() {
     let results = trial.results();
     assert_eq!(results.verdict.winner.as_deref(), Some("on"));
     assert!(results.comparisons[0].variance_reduction > Some(0.99));
+}
+
+#[test]
+fn cuped_does_not_use_the_day_before_the_first_exposure() {
+    let mut trial = Trial::new(json!({"spend": {"kind": "sum"}}));
+    trial.query.cuped_ms = Some(14 * DAY_MS);
+    for subject in 0..400 {
+        let value = (10 + subject / 2 % 5 + 2 * (subject % 2)) as f64;
+        trial.expose(subject, 0);
+        // A daily total, dated at the midnight before.
+        trial.track(subject, -10 * HOUR_MS as i64, "spend", value);
+        trial.track(subject, 1, "spend", value);
+    }
+    let results = trial.results();
+    assert_eq!(results.verdict.winner.as_deref(), Some("on"));
+    assert_eq!(trial.summed().sums.findings, []);
+}
+
+#[test]
+fn an_unbalanced_covariate_is_dropped() {
+    let mut trial = Trial::new(json!({"spend": {"kind": "sum"}}));
+    trial.config.cuped_seconds = Some(14 * 86_400);
+    trial.query.cuped_ms = Some(14 * DAY_MS);
+    for subject in 0..400 {
+        let value = (10 + subject / 2 % 5 + 2 * (subject % 2)) as f64;
+        trial.expose(subject, 0);
+        trial.track(subject, -2 * DAY_MS as i64, "spend", value);
+        trial.track(subject, 1, "spend", value);
+    }
+    let results = trial.results();
+    assert_eq!(
+        (
+            results.verdict.winner.as_deref(),
+            results.comparisons[0].variance_reduction
+        ),
+        (Some("on"), None)
+    );
+    assert_eq!(json!(results.warning_codes), json!(["weak-cuped"]));
+}
+
+#[test]
+fn a_pause_takes_its_outcomes_and_the_subjects_that_lose_over_a_tenth_of_their_window() {
+    let mut trial = Trial::new(json!({"buy": {"kind": "count", "window_seconds": 36_000}}));
+    trial
+        .query
+        .pauses
+        .push(START_MS + 9 * HOUR_MS..START_MS + 11 * HOUR_MS);
+    for (subject, after_ms) in [(0, 0), (2, 1)] {
+        trial.expose(subject, after_ms);
+        for hours in [1, 9] {
+            trial.track(subject, (hours * HOUR_MS) as i64, "buy", 1.0);
+        }
+    }
+    let metric = &trial.results().variants[0].metrics[0];
+    assert_eq!((metric.sum, metric.matured), (2.0, Some(1)));
+    trial.query.is_for_guard = true;
+    assert_eq!(trial.summed().sums.cohorts[0].moments[0][0], 2.0);
+}
+
+/// Every subject reports 0 or 1. The control has 30% ones, and the variant 10%.
+fn zeros_and_ones(metric: Value) -> ExperimentResults {
+    let mut trial = Trial::new(json!({"ok": metric}));
+    for subject in 0..2_000 {
+        trial.expose(subject, 0);
+        trial.track(
+            subject,
+            1,
+            "ok",
+            f64::from(subject / 2 % 10 < [3, 1][subject % 2]),
+        );
+    }
+    trial.results()
+}
+
+#[test]
+fn zeros_give_no_winner_until_their_meaning_is_known() {
+    assert_eq!(
+        zeros_and_ones(json!({"kind": "conversion"}))
+            .verdict
+            .outcome,
+        "invalid"
+    );
+    let above = zeros_and_ones(json!({"kind": "conversion", "above": 0}));
+    assert_eq!(
+        (
+            above.verdict.winner.as_deref(),
+            above.variants[1].metrics[0].mean
+        ),
+        (Some("off"), Some(0.1))
+    );
+    let confirmed = zeros_and_ones(json!({"kind": "conversion", "any_event": true}));
+    assert_eq!(
+        (
+            confirmed.warnings.len(),
+            confirmed.variants[1].metrics[0].mean
+        ),
+        (0, Some(1.0))
+    );
+}
+
+#[test]
+fn a_variant_that_adds_subjects_to_units_is_compared_per_unit() {
+    let mut trial = conversion();
+    trial.query.design.unit = Some("device".into());
+    for device in 0..1_200 {
+        let context = build!(Context {
+            unit: Some(device.to_string())
+        });
+        trial.expose_in(device, 0, &context);
+        if device / 2 % 10 < [4, 9][device % 2] {
+            trial.expose_in(10_000 + device, 5, &context);
+        }
+        if device / 2 % 10 < 4 {
+            trial.track(10_000 + device, 9, "buy", 1.0);
+        }
+    }
+    assert_eq!(trial.results().verdict.outcome, "invalid");
+    trial.query.is_per_unit = true;
+    assert_eq!(trial.means(), [Some(0.4), Some(0.4)]);
+    assert_eq!(trial.results().verdict.outcome, "inconclusive");
+}
+
+#[test]
+fn a_selection_uses_first_exposures_and_leaves_out_keys() {
+    let mut trial = conversion();
+    for (subject, after_ms) in [(0, 0), (0, 10), (2, 10), (4, 10), (6, 20)] {
+        trial.expose(subject, after_ms);
+    }
+    trial.query.selection = Some(Selection {
+        first_ms: START_MS + 10..START_MS + 20,
+        excluded_keys: ["4".into()].into(),
+    });
+    assert_eq!(trial.results().variants[0].subjects, 1);
+}
+
+#[test]
+fn a_fixed_length_test_decides_once_and_needs_fewer_subjects() {
+    let mut trial = conversion();
+    for subject in 0..4_000 {
+        trial.expose(subject, 0);
+        if subject / 2 % 1_000 < [200, 232][subject % 2] {
+            trial.track(subject, 1, "buy", 1.0);
+        }
+    }
+    trial.phase.number = 1;
+    let mut outcome = |until_days: u64, stop_days: Option<u64>| {
+        trial.config.until_ms = Some(START_MS + until_days * DAY_MS);
+        trial.phase.ended_ms = stop_days.map(|days| START_MS + days * DAY_MS);
+        trial.results().verdict.outcome
+    };
+    assert_eq!(outcome(31, None), "not_enough_data");
+    assert_eq!(outcome(29, None), "winner");
+    assert_eq!(outcome(29, Some(28)), "inconclusive");
 }
 
 /// 400 subjects a day for 30 days, of which 20% convert in both variants.
