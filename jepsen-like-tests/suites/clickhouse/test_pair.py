@@ -60,11 +60,9 @@ def assert_heals(cluster):
 def test_servers_that_share_no_table_give_incomplete_results(cluster, pair):
     pair.route(1)
     deliver(cluster, "outcome", OUTCOMES)
-    assert results(cluster).startswith("ClickHouse has 0 of the 1200 exposures")
+    assert results(cluster).startswith("ClickHouse has 1200 of the 2400 events")
     pair.route(0)
-    assert results(cluster).startswith(
-        "ClickHouse has 0 of the 1200 outcomes of visits"
-    )
+    assert results(cluster).startswith("ClickHouse has 1200 of the 2400 events")
     stopped = cluster.run("experiment stop apart --env apart --backend clickhouse")
     assert "the results are incomplete" in stopped.stderr
     for turns in [(0, 1), (1, 0, 0), (0, 1, 1)]:
@@ -92,7 +90,7 @@ def test_a_replica_that_is_behind_gives_incomplete_results(cluster, pair):
     deliver(cluster, "outcome", OUTCOMES)
     assert results(cluster) == RIGHT
     pair.route(1)
-    assert results(cluster).startswith("ClickHouse has 0 of the 1200 outcomes")
+    assert results(cluster).startswith("ClickHouse has 1200 of the 2400 events")
     # Whichever statement the replica answers.
     for turns in [(1, 0, 0), (0, 1, 0), (0, 0, 1)]:
         pair.route(*turns)
@@ -124,5 +122,5 @@ def test_lost_rows_that_the_nodes_have_evicted_are_a_gap(cluster, pair):
     for node in cluster.seeds:
         until(lambda node=node: statuses(cluster, "evicted", node)[0]["gap"])
     assert statuses(cluster, "evicted")[0]["last_gap_ms"] > 0
-    reason = "ClickHouse lacks 1200 outcomes of visits that the nodes have evicted"
+    reason = "ClickHouse lacks 1200 events of the experiment's days that the nodes have evicted"
     until(lambda: results(cluster), reason)

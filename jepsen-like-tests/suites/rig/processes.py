@@ -5,6 +5,7 @@ import http.client
 import json
 import os
 import random
+import signal
 import socket
 import subprocess
 import time
@@ -129,6 +130,15 @@ class Server:
             return socket.create_connection((host, int(port)), timeout=15)
 
         until(connect).close()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """It accepts connections meanwhile, and answers nothing."""
+        self.process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.process.send_signal(signal.SIGCONT)
 
     def kill(self) -> None:
         self.process.kill()

@@ -10,12 +10,14 @@ import os
 import random
 import re
 import ssl
+import time
+import timeit
 import urllib.request
 from pathlib import Path
 
 import pytest
 from rig.cluster import Cluster
-from rig.processes import PENNON, free_addresses, run, until
+from rig.processes import PENNON, ROOT, free_addresses, run, until
 from sinks import servers
 from sinks.events import exposure, send, start, statuses, wait_for_sinks, write_sinks
 from sinks.servers import PASSWORD
@@ -39,6 +41,9 @@ def write_sinks_file(https, chdb):
         | secure
         | {"user": "limited", "table": "old", "environments": ["old"]},
         "again": house | secure | {"table": "again", "environments": ["again"]},
+        "migrated": house
+        | secure
+        | {"table": "migrated", "environments": ["migrated"]},
         "dropped": house | secure | {"table": "dropped", "environments": ["dropped"]},
         "chdb": house | {"url": f"http://127.0.0.1:{chdb}", "environments": ["chdb"]},
         "files": {"type": "file", "directory": "files", "environments": ["outage"]},
@@ -55,21 +60,23 @@ class Backends:
 
     def __init__(self, stack):
         ports = [int(address.split(":")[1]) for address in free_addresses(2)]
-        self.https, chdb = ports
+        self.https, self.chdb = ports
         run(PENNON, "tls", "create", "127.0.0.1")
-        write_sinks_file(self.https, chdb)
+        write_sinks_file(self.https, self.chdb)
         self.clickhouse = stack.enter_context(servers.clickhouse(self.https))
-        stack.enter_context(servers.chdb(chdb))
+        stack.enter_context(servers.chdb(self.chdb))
         self.wait()
 
     def wait(self):
         self.clickhouse.wait_for(f"127.0.0.1:{self.https}")
 
-    def sql(self, text):
+    def sql(self, text, engine="debian"):
+        url = {
+            "debian": f"https://127.0.0.1:{self.https}",
+            "chdb": f"http://127.0.0.1:{self.chdb}",
+        }[engine]
         login = {"X-ClickHouse-User": "pennon", "X-ClickHouse-Key": PASSWORD}
-        query = urllib.request.Request(
-            f"https://127.0.0.1:{self.https}", text.encode(), login
-        )
+        query = urllib.request.Request(url, text.encode(), login)
         context = ssl.create_default_context(cafile="pennon-tls/ca.pem")
         with urllib.request.urlopen(query, context=context) as response:
             return response.read().decode()
@@ -107,10 +114,10 @@ def without_samples(found):
     return found | {"warnings": warnings}
 
 
-def results(cluster, environment, key):
+def results(cluster, environment, key, options=""):
     """The results of both backends, which must agree."""
     wait_for_sinks(cluster, environment)
-    line = f"experiment results {key} --env {environment} --backend"
+    line = f"experiment results {key} --env {environment} {options} --backend"
     both = [
         without_samples(cluster.json(f"{line} {backend}"))
         for backend in ["local", "clickhouse"]
@@ -183,7 +190,15 @@ def test_backends_agree_and_a_csv_export_imports_whole(cluster):
     assert results(cluster, "chdb", "random")[0] == first
 
 
-@pytest.mark.parametrize("options", ["", "--cuped 2d", "--bucket-by org --cuped 2d"])
+@pytest.mark.parametrize(
+    "options",
+    [
+        "",
+        "--cuped 2d",
+        "--bucket-by org --cuped 2d",
+        "--bucket-by org --cuped 2d --per-unit",
+    ],
+)
 def test_backends_agree_on_derived_metrics_units_and_breakdowns(cluster, options):
     key = f"derived-{len(options)}"
     for line in [
@@ -198,6 +213,9 @@ def test_backends_agree_on_derived_metrics_units_and_breakdowns(cluster, options
         if "flag" in event and n % 400:
             event["unit"] = f"{ODD}{n % 900}"
             event["attributes"] = {"plan": [ODD, "pro\t"][n % 2], "city": str(n % 23)}
+    # CUPED's look-back ends a day before the first exposure.
+    earlier = [event for event in events if "metric" in event][::2]
+    events += [event | {"at": "2025-02-27T10:00:00Z"} for event in earlier]
     for environment in ENVIRONMENTS:
         metrics = f"{key}.ratio,{key}.later,buy"
         more = f"{options} --breakdown plan,city --min-subjects 30"
@@ -210,6 +228,59 @@ def test_backends_agree_on_derived_metrics_units_and_breakdowns(cluster, options
         assert all(
             all(one.values()) for one in found["outcomes"] if one["metric"] == "buy"
         )
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_backends_agree_on_a_journey(cluster, seed):
+    """Returning users, while the experiment is ramped, paused, edited, and stopped or shipped. A day lasts two seconds."""
+    key, dice = f"journey-{seed}", random.Random(seed)
+    cluster.run(f"metric create {key} --kind sum --event spend --above 2 --window 2s")
+    steps = [
+        f"experiment edit {key} --traffic 100 --yes",
+        f"flag disable {key}",
+        f"flag enable {key} --yes",
+        f"flag rollout {key} a=55 b=45 --rule 1 --yes" if seed == 1 else "flag list",
+        "flag list",
+        dice.choice([f"experiment stop {key} --yes", f"experiment ship {key} b --yes"]),
+    ]
+    for environment in ENVIRONMENTS:
+        options = "--traffic 50 --min-subjects 30 --cuped 2d"
+        start(cluster, environment, key, ["a", "b"], f"{key},visits", options)
+    for number, step in enumerate(["flag list", *steps]):
+        for environment in ENVIRONMENTS:
+            cluster.run(f"{step} --env {environment}")
+        for part in range(4):
+            events = []
+            for n in dice.sample(range(3000), 150):
+                subject = {"subject_key": f"{key}-{n}"}
+                events.append(exposure(key, f"{key}-{n}", "ab"[n % 2]))
+                events.append(
+                    subject | {"metric": "spend", "value": dice.randint(0, 9)}
+                )
+                events.append(
+                    subject | {"metric": "visits", "value": dice.randint(0, 1)}
+                )
+            for environment in ENVIRONMENTS:
+                send(cluster, environment, f"{key}-{number}-{part}", events)
+            time.sleep(0.2)
+    for environment in ENVIRONMENTS:
+        found = results(cluster, environment, key, "--phase 1")[1]
+        assert {"paused", "counts-zeros"} <= set(found["warning_codes"])
+        variant = found["variants"][0]
+        assert variant["metrics"][0]["matured"] < variant["subjects"]
+        results(cluster, environment, key)
+        selection = f"--phase 1 --since 2025-01-01 --exclude {key}-0,{key}-1,{key}-2"
+        assert results(cluster, environment, key, selection)[1]["exploratory"]
+
+
+def test_a_time_that_is_corrected_to_an_earlier_day_counts_there(cluster):
+    order = {"id": "moved", "subject_key": "mover", "metric": "visits"}
+    for environment in ENVIRONMENTS:
+        start(cluster, environment, "moved", ["a", "b"], "visits")
+        send(cluster, environment, "moved", [exposure("moved", "mover", "a"), order])
+        assert results(cluster, environment, "moved")[1]["outcomes"][0]["used"] == 1
+        send(cluster, environment, "moved", [order | {"at": "2001-01-01T00:00:00Z"}])
+        results(cluster, environment, "moved")
 
 
 def test_clickhouse_keeps_an_id_for_each_metric(cluster):
@@ -265,7 +336,7 @@ def test_clickhouse_ignores_a_deleted_environment_and_notices_lost_rows(
     backends.sql("TRUNCATE TABLE again")
     found = cluster.json("experiment results again --env again --backend clickhouse")
     assert found["incomplete"]
-    assert found["warnings"][0].startswith("ClickHouse has 0 of the 3 exposures")
+    assert found["warnings"][0].startswith("ClickHouse has 0 of the 3 events")
 
 
 def test_a_dropped_table_is_created_and_filled_again(cluster, backends):
@@ -288,7 +359,7 @@ def test_a_dropped_table_is_created_and_filled_again(cluster, backends):
     wait_for_sinks(cluster, "dropped")
     line = "experiment results dropped --env dropped --backend clickhouse"
     warning = cluster.json(line)["warnings"][0]
-    assert warning.startswith("ClickHouse has 0 of the 1 outcomes of visits")
+    assert warning.startswith("ClickHouse has 1 of the 2 events")
     until(lambda: not cluster.json(line)["incomplete"])
     assert cluster.json(line)["variants"][0]["metrics"][0]["sum"] == 1
 
@@ -343,6 +414,102 @@ def test_results_and_guards_use_clickhouse_after_an_eviction(cluster):
         cluster.json(f"experiment results {key} --env buffer")["variants"]
         == found["variants"]
     )
+
+
+def test_expired_and_erased_rows_are_no_loss(cluster, backends):
+    cluster.run(
+        "retention put buffer --force --ack applied --value", '{"events": 10000}'
+    )
+    old = {"subject_key": "s", "metric": "visits", "at": "2020-01-01T00:00:00Z"}
+    send(cluster, "buffer", "expiring", [old] * 100)
+    start(cluster, "buffer", "erased", ["a", "b"], "visits")
+    events = [exposure("erased", subject, "a") for subject in ["ada", "bob"]]
+    send(
+        cluster,
+        "buffer",
+        "erased",
+        [*events, {"subject_key": "ada", "metric": "visits"}],
+    )
+    evict(cluster, "erased-filler")
+    send(cluster, "buffer", "retained", [{"subject_key": "ada", "metric": "visits"}])
+    wait_for_sinks(cluster, "buffer")
+    cluster.run("events erase --subject ada --ack applied")
+    line = "experiment results erased --env buffer"
+    found = cluster.json(line)
+    assert (found["backend"], found["variants"][0]["subjects"]) == ("clickhouse", 1)
+    removed = (
+        "environment = 'buffer' AND (subject_key = 'ada' OR time_ms < 1600000000000)"
+    )
+    backends.sql(f"ALTER TABLE pennon_events DELETE WHERE {removed}")
+    count = f"SELECT count() FROM pennon_events WHERE {removed}"
+    until(lambda: backends.sql(count).strip(), "0")
+    # Three comparisons would find a loss, and send the rows again.
+    time.sleep(35)
+    assert backends.sql(count).strip() == "0"
+    [status] = statuses(cluster, "buffer")
+    assert (status["gap"], status.get("missing")) == (False, None)
+    assert not cluster.json(line)["incomplete"]
+
+
+def test_a_silent_clickhouse_blocks_neither_results_nor_a_stop(cluster, backends):
+    start(cluster, "buffer", "silent", ["a", "b"], "visits")
+    send(cluster, "buffer", "silent", [exposure("silent", "s", "a")])
+    evict(cluster, "silent-filler")
+    wait_for_sinks(cluster, "buffer")
+    with backends.clickhouse.paused():
+        found = cluster.json("experiment results silent --env buffer")
+        assert "the ClickHouse sink house: no response" in " ".join(found["warnings"])
+        assert (
+            "ClickHouse"
+            in cluster.run("experiment stop silent --env buffer --late 0s").stderr
+        )
+    line = "experiment results silent --env buffer"
+    until(lambda: cluster.json(line)["backend"], "final")
+    assert cluster.json(line)["variants"][0]["subjects"] == 1
+
+
+def test_a_table_of_0_3_0_works_and_migrates_as_documented(cluster, backends):
+    backends.sql("""CREATE TABLE migrated AS pennon_events
+        ENGINE = ReplacingMergeTree(precedence) ORDER BY (environment, type, id, id_scope, epoch)""")
+    cluster.run("env create migrated")
+    start(cluster, "migrated", "migrated", ["a", "b", ODD], "buy,spend,visits")
+    send(cluster, "migrated", "e", random_events("migrated", 4, 2000))
+    before = results(cluster, "migrated", "migrated")
+    manual = (ROOT / "docs/sinks.md").read_text().split("### Migrating a table")[1]
+    for statement in manual.split("```")[1].removeprefix("sql").split(";")[:-1]:
+        backends.sql(statement.replace("pennon_events", "migrated"))
+    assert results(cluster, "migrated", "migrated") == before
+    layouts = [
+        backends.sql(f"SHOW CREATE TABLE {name}").split("ENGINE")[1]
+        for name in ["migrated", "pennon_events"]
+    ]
+    assert layouts[0] == layouts[1]
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_old_rows_change_no_result(cluster, backends, environment):
+    start(cluster, environment, "recent", ["a", "b"], "visits")
+    events = [exposure("recent", str(n), "ab"[n % 2]) for n in range(8000)]
+    events += [{"subject_key": str(n), "metric": "visits"} for n in range(8000)]
+    send(cluster, environment, "recent", events)
+    before = results(cluster, environment, "recent")
+    rows = int(os.environ.get("OLD_ROWS", "200000"))
+
+    def fastest():
+        line = f"experiment results recent --env {environment} --backend clickhouse"
+        return min(timeit.repeat(lambda: cluster.json(line), number=1, repeat=5))
+
+    without = fastest()
+    backends.sql(
+        f"""INSERT INTO pennon_events (environment, type, id, subject_key, time_ms, metric, id_scope, value, experiment, flag, variant)
+        SELECT '{environment}', number % 2 ? 'outcome' : 'exposure', toString(number), toString(number % 8000),
+          {int(time.time() - 200 * 86400) * 1000} - number * 100, number % 2 ? 'visits' : '', number % 2 ? 'visits' : '', 1,
+          number % 2 ? '' : 'earlier', number % 2 ? '' : 'recent', number % 2 ? '' : 'a' FROM numbers({rows})""",
+        environment,
+    )
+    backends.sql("OPTIMIZE TABLE pennon_events", environment)
+    assert results(cluster, environment, "recent") == before
+    print(f"{environment}: {without:.3f} s, and {fastest():.3f} s with {rows} old rows")
 
 
 def test_a_leader_that_missed_evicted_events_reports_no_gap(cluster):

@@ -2,12 +2,14 @@
 //!
 //! A table can lose acknowledged rows: it is dropped or restored, or the address moves to a server that does not share it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use pennon_analysis::sums::DAY_MS;
 use pennon_raft_store::exposures::{Checkpoint, Cursor};
 
-use super::counts::{Counts, Series};
+use super::clickhouse::RowCounts;
+use super::counts::Counts;
+use super::expected::Expected;
 use super::ledger::Ledger;
 
 /// The bounds of the pause between two resends, which doubles. Servers that share no table would cause them for ever.
@@ -30,8 +32,8 @@ pub(super) struct Audit {
     due_ms: u64,
     resend_from_ms: u64,
     resend_pause_ms: u64,
-    /// By how many rows the table exceeded the nodes' counts at the last audit.
-    excess: BTreeMap<Series, u64>,
+    /// What the table had at the last audit.
+    held: RowCounts,
 }
 
 impl Audit {
@@ -44,21 +46,39 @@ impl Audit {
         self.due_ms = now_ms + (100 * took.as_millis() as u64).clamp(10_000, 600_000);
     }
 
-    /// Events were evicted before delivery, so rows are missing that no resend brings.
-    pub(super) fn on_gap(&mut self) {
-        self.stage = Stage::Resent;
-    }
-
-    /// Acts on the counts of the table, when the sink has caught up.
+    /// Acts on the table's counts of the days that are compared, when the sink has caught up.
     pub(super) fn on_counts(
         &mut self,
         ledger: Ledger<'_>,
-        delivered: &Counts,
-        held: &BTreeMap<Series, u64>,
+        counts: &Counts,
+        held: RowCounts,
         now_ms: u64,
     ) {
-        self.note_surplus(ledger, delivered, held);
-        let missing = self.settle(ledger, delivered, held, now_ms);
+        let mut expected = ledger.expected();
+        let lost = |expected: &Expected| expected.days.values().map(|day| day.lost).sum::<u64>();
+        let lost_before = lost(&expected);
+        let mut missing = 0;
+        for (day, rows) in &held {
+            missing += self.settle(ledger, &mut expected, counts, *day, *rows);
+        }
+        if lost(&expected) > lost_before {
+            let Ledger {
+                sink, environment, ..
+            } = ledger;
+            let lost = lost(&expected) - lost_before;
+            tracing::error!(
+                sink,
+                environment,
+                lost,
+                "ClickHouse lacks events that the nodes have evicted"
+            );
+            ledger.last_gap_ms().set(now_ms);
+        }
+        ledger
+            .lost_in_all()
+            .set((ledger.lost_in_all().get() + lost(&expected)).saturating_sub(lost_before));
+        ledger.set_expected(&expected);
+        self.held = held;
         if missing == 0 || self.stage != Stage::Complete {
             ledger.missing().set(missing);
         }
@@ -75,86 +95,43 @@ impl Audit {
         };
     }
 
-    /// Rows that the nodes never counted would hide as many lost ones. A former leader's last batch looks the same once.
-    fn note_surplus(
-        &mut self,
-        ledger: Ledger<'_>,
-        delivered: &Counts,
-        held: &BTreeMap<Series, u64>,
-    ) {
-        let earlier = std::mem::take(&mut self.excess);
-        for (series, held) in held {
-            let excess = held.saturating_sub(delivered.get(series).map_or(0, |count| count.total));
-            let lasting = excess.min(*earlier.get(series).unwrap_or(&0));
-            let surplus = ledger.surplus(series);
-            surplus.set(surplus.get().max(lasting));
-            self.excess.insert(series.clone(), excess);
-        }
-    }
-
-    /// Updates how many rows are lost for good, and returns how many more are missing.
+    /// Updates what is expected of a day for which the table has `held` rows, and returns how many are missing.
     fn settle(
         &self,
         ledger: Ledger<'_>,
-        delivered: &Counts,
-        held: &BTreeMap<Series, u64>,
-        now_ms: u64,
+        expected: &mut Expected,
+        counts: &Counts,
+        number: u64,
+        held: u64,
     ) -> u64 {
-        let Ledger {
-            store,
-            sink,
-            environment,
-        } = ledger;
-        let mut missing = 0;
-        let mut lost_in_all = 0;
-        for (series, count) in delivered {
-            let surplus = ledger.surplus(series);
-            let mut absent = absent(ledger, series, count.total, held);
-            let known = ledger.lost(series).get();
-            let lost = absent.min(match self.stage {
-                Stage::Resent => count.evicted,
-                _ => known,
-            });
-            if self.stage == Stage::Resent {
-                // What neither the resend nor an eviction explains was surplus: removed since, or counted after an import.
-                let gone = (absent - lost).min(surplus.get());
-                surplus.set(surplus.get() - gone);
-                absent -= gone;
-            }
-            if lost > known {
-                tracing::error!(
-                    sink,
-                    environment,
-                    ?series,
-                    lost,
-                    "ClickHouse lacks events that the nodes have evicted"
-                );
-                let until_ms = store.usage(environment).evicted_until_ms;
-                ledger.lost_until_ms(series).set(until_ms);
-                ledger.last_gap_ms().set(now_ms);
-            }
-            ledger.lost(series).set(lost);
-            lost_in_all += lost;
-            missing += absent - lost;
+        let absent = expected.required(number, counts).saturating_sub(held);
+        let retained = counts.retained(number);
+        if absent == 0 && held == 0 && !expected.days.contains_key(&number) {
+            return 0;
         }
-        ledger.lost_in_all().set(lost_in_all);
+        let day = expected.day(number, counts);
+        if absent == 0 {
+            // Rows that the nodes never counted would hide as many lost ones. A former leader's last batch looks the same once.
+            let lasting = held.min(self.held.get(&number).copied().unwrap_or(0));
+            day.rows = day.rows.min(held + day.lost).max(lasting);
+            day.lost = day.lost.min(day.rows.saturating_sub(held));
+            day.erased = counts.erased;
+            return 0;
+        }
+        if self.stage != Stage::Resent {
+            return absent;
+        }
+        let missing = retained.saturating_sub(held);
+        let usage = ledger.store.usage(ledger.environment);
+        if absent > missing && usage.evicted > 0 && usage.evicted_until_ms / DAY_MS >= number {
+            day.lost += absent - missing;
+            day.lost_until_ms = usage.evicted_until_ms;
+        } else {
+            // What neither the resend nor an eviction explains was never the nodes', and has been removed.
+            day.rows = day.rows.saturating_sub(absent - missing);
+        }
         missing
     }
-}
-
-/// How many rows of a series a table lacks, of which the nodes have counted `total`.
-fn absent(ledger: Ledger<'_>, series: &Series, total: u64, held: &BTreeMap<Series, u64>) -> u64 {
-    (total + ledger.surplus(series).get()).saturating_sub(*held.get(series).unwrap_or(&0))
-}
-
-/// Whether a table lacks more rows than are known to be lost.
-pub(super) fn lacks_rows(
-    ledger: Ledger<'_>,
-    delivered: &Counts,
-    held: &BTreeMap<Series, u64>,
-) -> bool {
-    let mut all = delivered.iter();
-    all.any(|(series, count)| absent(ledger, series, count.total, held) > ledger.lost(series).get())
 }
 
 /// Moves the checkpoint to the oldest retained event.
@@ -189,23 +166,37 @@ mod tests {
     use pennon_raft_store::exposures::Exposures;
 
     use super::*;
-    use crate::sinks::counts::Count;
-    use crate::sinks::testing::{ledger, store};
+    use crate::sinks::testing::{TIME_MS, add, evict_all, ledger, outcomes, store};
+
+    const DAY: u64 = TIME_MS / DAY_MS;
 
     /// A sink that has delivered 10 outcomes.
     struct Rig {
         store: Arc<Exposures>,
         audit: Audit,
-        evicted: u64,
+        counts: Counts,
         now_ms: u64,
     }
 
     impl Rig {
-        fn new(evicted: u64) -> Self {
+        fn new(evicted: i64) -> Self {
+            let store = store();
+            if evicted > 0 {
+                add(&store, outcomes(0..1));
+                evict_all(&store);
+            }
+            let counts = Counts {
+                retained: [(DAY, 10 - evicted)].into(),
+                added: [(DAY, 10)].into(),
+                ..Counts::default()
+            };
+            let mut expected = Expected::default();
+            expected.add(&counts);
+            ledger(&store).set_expected(&expected);
             Self {
-                store: store(),
+                store,
                 audit: Audit::default(),
-                evicted,
+                counts,
                 now_ms: 0,
             }
         }
@@ -213,19 +204,11 @@ mod tests {
         /// Audits a table with this many rows, ten seconds later. Returns the resends so far, and the missing and lost rows.
         fn audit(&mut self, rows: u64) -> (u64, u64, u64) {
             self.now_ms += 10_000;
-            let count = Count {
-                total: 10,
-                evicted: self.evicted,
-            };
-            let delivered = [(Series::outcomes("buy"), count)].into();
-            // A surplus of another metric must hide nothing.
-            let held = [
-                (Series::outcomes("buy"), rows),
-                (Series::outcomes("other"), 99),
-            ];
+            // A surplus on another day must hide nothing.
+            let held = [(DAY, rows), (DAY - 1, 99)];
             let ledger = ledger(&self.store);
             self.audit
-                .on_counts(ledger, &delivered, &held.into(), self.now_ms);
+                .on_counts(ledger, &self.counts, held.into(), self.now_ms);
             let resends = ledger.checkpoint().sequence;
             (resends, ledger.missing().get(), ledger.lost_in_all().get())
         }
@@ -295,9 +278,29 @@ mod tests {
     #[test]
     fn rows_that_come_back_are_no_longer_lost() {
         let mut rig = Rig::new(4);
-        rig.audit.on_gap();
-        assert_eq!(rig.audit(6), (0, 0, 4));
-        assert_eq!(rig.audit(10), (0, 0, 0));
+        rig.audit(6);
+        rig.audit(6);
+        assert_eq!(rig.audit(6), (1, 0, 4));
+        assert_eq!(rig.audit(10), (1, 0, 0));
+    }
+
+    #[test]
+    fn erased_rows_are_no_loss_but_later_ones_are() {
+        let mut rig = Rig::new(4);
+        rig.counts.erased = 7;
+        for _ in 0..3 {
+            assert_eq!(rig.audit(8), (0, 0, 0));
+        }
+        rig.audit(7);
+        assert_eq!(rig.audit(7), (1, 1, 0));
+    }
+
+    #[test]
+    fn an_erasure_does_not_account_for_retained_rows() {
+        let mut rig = Rig::new(4);
+        rig.counts.erased = 7;
+        rig.audit(5);
+        assert_eq!(rig.audit(5), (1, 1, 0));
     }
 
     #[test]

@@ -4,17 +4,19 @@ mod results;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Uri};
+use pennon_analysis::erased::Erased;
+use pennon_analysis::sums::DAY_MS;
 use pennon_raft_store::exposures::{Body, Event};
 use serde::Deserialize;
 
 use super::SinkError;
-use super::counts::Series;
 use crate::outbound::{self, Sender};
 
 const RESPONSE_LEN_MAX: usize = 64 << 20;
@@ -34,8 +36,14 @@ const COLUMNS: &str = "environment, id, subject_key, time_ms, precedence, type, 
 
 const TABLE: &str = "pennon_events";
 
-/// How many rows a table has.
-pub(super) type RowCounts = BTreeMap<Series, u64>;
+const PARTITION_MS: u64 = 30 * DAY_MS;
+/// ClickHouse refuses an insert into more than 100 partitions.
+const PARTITIONS_MAX: u64 = 64;
+/// ClickHouse's default limit for a statement, apart from the rows of an insert.
+const STATEMENT_LEN_MAX: usize = 256 << 10;
+
+/// By day, how many rows a table has.
+pub(super) type RowCounts = BTreeMap<u64, u64>;
 
 #[derive(Debug, thiserror::Error)]
 #[error("ClickHouse returned {status}: {text}")]
@@ -150,7 +158,8 @@ impl ClickHouse {
         };
         format!(
             "CREATE TABLE IF NOT EXISTS {}{on_cluster} ({DEFINITION}) ENGINE = {engine} \
-             ORDER BY (environment, type, id, id_scope, epoch)",
+             PARTITION BY intDiv(time_ms, {PARTITION_MS}) \
+             ORDER BY (environment, experiment, intDiv(time_ms, {DAY_MS}), type, id_scope, id, epoch)",
             self.table
         )
     }
@@ -159,7 +168,12 @@ impl ClickHouse {
         let mut password =
             HeaderValue::try_from(outbound::password(self.config.password_file.as_ref())?)?;
         password.set_sensitive(true);
-        let request = Request::post(&self.url)
+        // Many erasures make a long query.
+        let url = match sql.len() >= STATEMENT_LEN_MAX && sql.starts_with(b"SELECT") {
+            true => format!("{}&max_query_size={}", self.url, 2 * sql.len()).parse()?,
+            false => self.url.clone(),
+        };
+        let request = Request::post(url)
             .header(
                 "X-ClickHouse-User",
                 self.config.user.as_deref().unwrap_or("default"),
@@ -214,55 +228,145 @@ impl ClickHouse {
         Ok(columns.lines().any(|line| line.starts_with("id_scope\t")))
     }
 
-    /// Counts an environment's rows; `None` if the table still has the columns of 0.2.0, and so merges distinct outcomes.
+    pub(super) async fn probe(&self) -> Result<(), SinkError> {
+        self.post("SELECT 1".into()).await.map(drop)
+    }
+
+    /// Counts an environment's rows of some days; `None` if the table still has the columns of 0.2.0, and so merges distinct outcomes.
     pub(super) async fn row_counts(
         &self,
         environment: &str,
         epoch: u64,
+        days: &BTreeSet<u64>,
+        erased: &Erased,
     ) -> Result<Option<RowCounts>, SinkError> {
         if self.prepare().await?.is_some() {
             return Ok(None);
         }
         let sql = format!(
-            "SELECT hex(metric), hex(experiment), count() FROM {} FINAL WHERE environment = {} AND epoch = {epoch} \
-             GROUP BY metric, experiment FORMAT TabSeparated",
-            self.table,
-            literal(environment)
+            "{} FORMAT TabSeparated",
+            counts_by_day(
+                &self.table,
+                environment,
+                Some(epoch),
+                days.iter().copied(),
+                erased
+            )
         );
-        let parse = |line: &str| {
-            let mut fields = line.split('\t');
-            let series = Series {
-                metric: from_hex(fields.next()?)?.into(),
-                experiment: from_hex(fields.next()?)?.into(),
-            };
-            Some((series, fields.next()?.parse().ok()?))
-        };
-        let text = self.execute(sql).await?;
-        let rows = text
-            .lines()
-            .map(|line| parse(line).ok_or_else(|| unexpected(line)));
-        rows.collect::<Result<_, _>>().map(Some)
+        let mut counts = RowCounts::from_iter(days.iter().map(|day| (*day, 0)));
+        for line in self.execute(sql).await?.lines() {
+            let (day, rows) = line.split_once('\t').ok_or_else(|| unexpected(line))?;
+            counts.insert(day.parse()?, rows.parse()?);
+        }
+        Ok(Some(counts))
     }
 
     pub(super) async fn send(&self, events: Vec<Event>, epoch: u64) -> Result<(), SinkError> {
         let is_outdated = self.prepare().await?.is_some();
-        let rows = tokio::task::spawn_blocking(move || {
-            Vec::from_iter(
-                events
-                    .iter()
-                    .map(|event| row(event, (!is_outdated).then_some(epoch))),
-            )
-            .join(",")
-        })
-        .await?;
+        let epoch = (!is_outdated).then_some(epoch);
         let more = if is_outdated { "" } else { NEW_COLUMNS };
-        self.execute(format!(
-            "INSERT INTO {} ({COLUMNS}{more}) VALUES {rows}",
-            self.table
-        ))
-        .await
-        .map(drop)
+        for rows in tokio::task::spawn_blocking(move || inserts(&events, epoch)).await? {
+            self.execute(format!(
+                "INSERT INTO {} ({COLUMNS}{more}) VALUES {rows}",
+                self.table
+            ))
+            .await?;
+        }
+        Ok(())
     }
+}
+
+/// The rows of each insert.
+fn inserts(events: &[Event], epoch: Option<u64>) -> Vec<String> {
+    let mut inserts = BTreeMap::<u64, Vec<String>>::new();
+    for event in events {
+        for one in superseded(event).iter().chain([event]) {
+            let rows = inserts
+                .entry(one.time_ms / (PARTITIONS_MAX * PARTITION_MS))
+                .or_default();
+            rows.push(row(one, epoch));
+        }
+    }
+    Vec::from_iter(inserts.into_values().map(|rows| rows.join(",")))
+}
+
+/// The day is part of the sort key. So an event whose time moves to another day needs an empty row in place of its first one.
+fn superseded(event: &Event) -> Option<Event> {
+    let time_ms = event
+        .corrects
+        .filter(|time_ms| time_ms / DAY_MS != event.time_ms / DAY_MS)?;
+    Some(Event {
+        id: event.sent_id().into(),
+        subject_key: "".into(),
+        time_ms,
+        ..event.clone()
+    })
+}
+
+/// Whether a row is an event of the environment as it exists now, on one of some days, and not erased.
+fn is_counted(
+    environment: &str,
+    epoch: Option<u64>,
+    days: &[Range<u64>],
+    erased: &Erased,
+) -> String {
+    // The day selects from the sort key, and the time from the partitions.
+    let day = format!("intDiv(time_ms, {DAY_MS})");
+    let ranges = days.iter().map(|Range { start, end }| {
+        format!(
+            "{day} >= {start} AND {day} < {end} AND time_ms >= {} AND time_ms < {}",
+            start * DAY_MS,
+            end * DAY_MS
+        )
+    });
+    let ranges = Vec::from_iter(ranges).join(" OR ");
+    let mut test = format!(
+        "{} AND ({ranges}) AND subject_key != ''",
+        is_here(environment, epoch)
+    );
+    test += &is_not_erased(erased, days.first().map_or(0, |days| days.start * DAY_MS));
+    test
+}
+
+fn is_here(environment: &str, epoch: Option<u64>) -> String {
+    let epoch = epoch.map_or(String::new(), |epoch| format!(" AND epoch = {epoch}"));
+    format!("environment = {}{epoch}", literal(environment))
+}
+
+/// Continues a test of rows from this time on.
+fn is_not_erased(erased: &Erased, since_ms: u64) -> String {
+    let relevant = erased
+        .until_ms
+        .iter()
+        .filter(|(_, until_ms)| **until_ms >= since_ms);
+    let (hashes, times): (Vec<_>, Vec<_>) = relevant
+        .map(|(hash, until_ms)| (format!("'{hash:016X}'"), (until_ms + 1).to_string()))
+        .unzip();
+    match hashes.is_empty() {
+        true => String::new(),
+        false => format!(
+            " AND time_ms >= transform(substring(hex(SHA256(subject_key)), 1, 16), [{}], [{}], toUInt64(0))",
+            hashes.join(","),
+            times.join(",")
+        ),
+    }
+}
+
+/// A query for the number of rows of each day. `days` ascend, and are not empty.
+fn counts_by_day(
+    table: &str,
+    environment: &str,
+    epoch: Option<u64>,
+    days: impl Iterator<Item = u64>,
+    erased: &Erased,
+) -> String {
+    let days = Vec::from_iter(days);
+    let runs = days.chunk_by(|day, next| day + 1 == *next);
+    let ranges = Vec::from_iter(runs.map(|run| run[0]..run[0] + run.len() as u64));
+    format!(
+        "SELECT intDiv(time_ms, {DAY_MS}) AS day, count() AS rows FROM {table} FINAL WHERE {} GROUP BY day",
+        is_counted(environment, epoch, &ranges, erased)
+    )
 }
 
 fn unexpected(line: &str) -> SinkError {
@@ -313,7 +417,8 @@ fn row(event: &Event, epoch: Option<u64>) -> String {
     format!(
         "({head},{},{},{body}{more})",
         event.time_ms,
-        u64::MAX - event.time_ms
+        // An empty row outranks the row that it replaces.
+        u64::MAX - event.time_ms + u64::from(event.subject_key.is_empty())
     )
 }
 

@@ -1,150 +1,169 @@
-//! Counts the events that a sink should have, evicted ones included.
+//! Counts the events that this node retains, by day.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Weak};
 
+use pennon_analysis::erased::Erased;
+use pennon_analysis::sums::DAY_MS;
 use pennon_raft_store::exposures::{Body, Exposures, Select};
 use smol_str::SmolStr;
 
-/// The outcomes of a metric, the exposures of an experiment, or, if both names are empty, all other exposures.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Series {
-    pub(super) metric: SmolStr,
-    pub(super) experiment: SmolStr,
+/// Erased events are not counted. A corrected time moves an event to another day, so a number can be negative.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Counts {
+    pub(super) retained: BTreeMap<u64, i64>,
+    /// Those that have arrived since the previous count. Empty at the first one.
+    pub(super) added: BTreeMap<u64, i64>,
+    /// By experiment, the time of its earliest exposure.
+    pub(super) first_ms: BTreeMap<SmolStr, u64>,
+    /// The version of the latest erasure.
+    pub(super) erased: u64,
 }
 
-impl Series {
-    pub(super) fn outcomes(metric: &str) -> Self {
-        Self {
-            metric: metric.into(),
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn exposures(experiment: &str) -> Self {
-        Self {
-            experiment: experiment.into(),
-            ..Self::default()
-        }
+impl Counts {
+    pub(super) fn retained(&self, day: u64) -> u64 {
+        self.retained
+            .get(&day)
+            .map_or(0, |count| count.max(&0).unsigned_abs())
     }
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Count {
-    pub(super) total: u64,
-    pub(super) evicted: u64,
-}
-
-pub(super) type Counts = BTreeMap<Series, Count>;
-
-/// Counts one environment. Between evictions, it reads each event once.
+/// Counts one environment. Between evictions and erasures, it reads each event once.
 #[derive(Default)]
 pub(super) struct Counter {
     store: Weak<Exposures>,
     generation: u64,
     end: u64,
-    retained: BTreeMap<Series, u64>,
+    counts: Counts,
 }
 
 impl Counter {
-    /// The counts before the sequence number `end`. Blocks.
+    /// The counts before the sequence number `end`, or before a later one that it has reached. Blocks.
     pub(super) fn count(
         &mut self,
         store: &Arc<Exposures>,
         environment: &str,
         end: u64,
+        erased: &Erased,
     ) -> io::Result<Counts> {
-        // An eviction during the scan would count its events twice or not at all.
-        for _ in 0..3 {
-            let generation = store.generation(environment);
-            // A scan that fails leaves nothing behind.
-            let mut counter = std::mem::take(self);
-            let is_same_store = counter.store.ptr_eq(&Arc::downgrade(store));
-            if !is_same_store || counter.generation != generation || counter.end > end {
-                counter = Self {
-                    store: Arc::downgrade(store),
-                    generation,
-                    ..Self::default()
-                };
+        // A scan that fails leaves nothing behind.
+        let earlier = std::mem::take(self);
+        let is_same_store = earlier.store.ptr_eq(&Arc::downgrade(store));
+        let (new_from, end) = match is_same_store {
+            true => (earlier.end, end.max(earlier.end)),
+            false => (end, end),
+        };
+        let generation = store.generation(environment);
+        let (mut counts, begin) = match is_same_store
+            && (earlier.generation, earlier.counts.erased) == (generation, erased.version)
+        {
+            true => (earlier.counts, earlier.end),
+            false => (
+                Counts {
+                    erased: erased.version,
+                    ..Counts::default()
+                },
+                0,
+            ),
+        };
+        counts.added.clear();
+        store.scan_range(environment, Select::All, begin..end, |number, event| {
+            let times = [
+                Some((event.time_ms, 1)),
+                event.corrects.map(|time_ms| (time_ms, -1)),
+            ];
+            for (time_ms, change) in times.into_iter().flatten() {
+                if erased.hides(event.subject_key, time_ms) {
+                    continue;
+                }
+                *counts.retained.entry(time_ms / DAY_MS).or_default() += change;
+                if number >= new_from {
+                    *counts.added.entry(time_ms / DAY_MS).or_default() += change;
+                }
+                if let (
+                    Body::Exposure {
+                        experiment: Some(key),
+                        ..
+                    },
+                    1..,
+                ) = (&event.body, time_ms)
+                {
+                    let first_ms = counts.first_ms.entry((*key).into()).or_insert(time_ms);
+                    *first_ms = time_ms.min(*first_ms);
+                }
             }
-            counter.scan(store, environment, end)?;
-            *self = counter;
-            let counts = self.with_evicted(store, environment);
-            if store.generation(environment) == generation {
-                return Ok(counts);
-            }
-        }
-        Err(io::Error::other(
-            "events are evicted faster than they can be counted",
-        ))
-    }
-
-    fn scan(&mut self, store: &Exposures, environment: &str, end: u64) -> io::Result<()> {
-        let numbers = std::mem::replace(&mut self.end, end)..end;
-        store.scan_range(environment, Select::All, numbers, |_, event| {
-            let series = match event.body {
-                Body::Exposure { experiment, .. } => Series::exposures(experiment.unwrap_or("")),
-                Body::Outcome { metric, .. } => Series::outcomes(metric),
-            };
-            *self.retained.entry(series).or_default() += u64::from(event.corrects.is_none());
-        })
-    }
-
-    fn with_evicted(&self, store: &Exposures, environment: &str) -> Counts {
-        let mut counts = Counts::new();
-        for (series, retained) in &self.retained {
-            counts.entry(series.clone()).or_default().total = *retained;
-        }
-        for (counted, evicted) in store.evicted(environment).counts {
-            let series = match &*counted.flag {
-                "" => Series::outcomes(&counted.variant),
-                _ => Series::exposures(counted.experiment.as_deref().unwrap_or("")),
-            };
-            let count = counts.entry(series).or_default();
-            count.total += evicted;
-            count.evicted += evicted;
-        }
-        counts
+        })?;
+        *self = Self {
+            store: Arc::downgrade(store),
+            generation,
+            end,
+            counts: counts.clone(),
+        };
+        Ok(counts)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use pennon_raft_store::values::Erasure;
+
     use super::*;
-    use crate::sinks::testing::{ENVIRONMENT, add, evict_all, exposure, outcomes, store};
+    use crate::sinks::testing::{ENVIRONMENT, TIME_MS, add, evict_all, outcomes, store};
+
+    const DAY: u64 = TIME_MS / DAY_MS;
 
     #[test]
-    fn counts_end_where_asked_and_survive_an_eviction() {
+    fn each_event_is_added_once_whatever_is_evicted() {
         let store = store();
         let mut counter = Counter::default();
-        let mut count = |end, series: Series| {
-            let Count { total, evicted } =
-                counter.count(&store, ENVIRONMENT, end).unwrap()[&series];
-            (total, evicted)
+        let mut count = |end| {
+            let counts = counter
+                .count(&store, ENVIRONMENT, end, &Erased::default())
+                .unwrap();
+            (counts.retained(DAY), counts.added.get(&DAY).copied())
         };
         add(&store, outcomes(0..3));
         let middle = store.end();
         add(&store, outcomes(2..5));
-        add(&store, vec![exposure("e", "test")]);
-        assert_eq!(count(middle, Series::outcomes("buy")), (3, 0));
-        assert_eq!(count(store.end(), Series::outcomes("buy")), (5, 0));
-        assert_eq!(count(middle, Series::outcomes("buy")), (3, 0));
+        assert_eq!(count(middle), (3, None));
+        assert_eq!(count(store.end()), (5, Some(2)));
+        assert_eq!(count(middle), (5, None));
         evict_all(&store);
         add(&store, outcomes(5..7));
-        assert_eq!(count(store.end(), Series::outcomes("buy")), (7, 5));
-        assert_eq!(count(store.end(), Series::exposures("test")), (1, 1));
+        assert_eq!(count(store.end()), (3, Some(3)));
     }
 
     #[test]
-    fn a_corrected_time_does_not_count_again() {
+    fn a_corrected_time_moves_the_event() {
         let store = store();
         let mut events = outcomes(0..1);
         add(&store, events.clone());
-        events[0].time_ms -= 1;
+        events[0].time_ms -= DAY_MS;
         add(&store, events);
-        assert_eq!(store.end(), 2);
-        let counts = Counter::default().count(&store, ENVIRONMENT, 2).unwrap();
-        assert_eq!(counts[&Series::outcomes("buy")].total, 1);
+        let counts = Counter::default()
+            .count(&store, ENVIRONMENT, 2, &Erased::default())
+            .unwrap();
+        assert_eq!([DAY - 1, DAY].map(|day| counts.retained(day)), [1, 0]);
+    }
+
+    #[test]
+    fn erased_events_are_not_counted() {
+        let store = store();
+        add(&store, outcomes(0..3));
+        let mut counter = Counter::default();
+        let erased = Erased {
+            until_ms: [(Erasure::hash("subject"), TIME_MS)].into(),
+            version: 1,
+        };
+        for (erased, retained) in [(Erased::default(), 3), (erased, 0)] {
+            assert_eq!(
+                counter
+                    .count(&store, ENVIRONMENT, 3, &erased)
+                    .unwrap()
+                    .retained(DAY),
+                retained
+            );
+        }
     }
 }

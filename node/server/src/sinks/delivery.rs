@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use pennon_analysis::erased::Erased;
 use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, Select};
 use pennon_raft_store::raft::Blocking;
 
@@ -15,23 +16,17 @@ pub(super) struct Delivery {
     pub(super) now_ms: u64,
     /// The generation up to which this node has just learned from its peers what it missed.
     pub(super) informed: Option<u64>,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Sent {
-    /// Whether more events are waiting.
-    pub(super) more: bool,
-    /// Whether events were evicted before this batch.
-    pub(super) gap: bool,
+    pub(super) erased: Erased,
 }
 
 impl Delivery {
+    /// Returns whether more events are waiting.
     pub(super) async fn send(
         &self,
         sink: &Sink,
         store: &Arc<Exposures>,
         environment: &str,
-    ) -> Result<Sent, SinkError> {
+    ) -> Result<bool, SinkError> {
         let ledger = sink.ledger(store, environment);
         let epoch = store.epoch(environment);
         let Checkpoint {
@@ -53,10 +48,7 @@ impl Delivery {
         };
         let mut page = self.blocking.run(read).await??;
         if store.epoch(environment) != epoch {
-            return Ok(Sent {
-                more: true,
-                gap: false,
-            });
+            return Ok(true);
         }
         if let Some(generation) = self.informed {
             page.next.cover(generation);
@@ -66,7 +58,8 @@ impl Delivery {
             ledger.unsent().set(1);
             ledger.last_gap_ms().set(self.now_ms);
         }
-        let events = Vec::from_iter(page.events.into_iter().map(|(_, event)| event));
+        let mut events = Vec::from_iter(page.events.into_iter().map(|(_, event)| event));
+        events.retain(|event| !self.erased.hides(&event.subject_key, event.time_ms));
         let oversized = self.write(sink, events, epoch).await?;
         for event in &oversized {
             tracing::error!(
@@ -96,10 +89,7 @@ impl Delivery {
             };
             store.set_checkpoint(&ledger.consumer(), &checkpoint);
         }
-        Ok(Sent {
-            more: page.more,
-            gap: page.gap,
-        })
+        Ok(page.more)
     }
 
     /// Returns the events that are too large for the destination.
@@ -133,16 +123,18 @@ impl Delivery {
 mod tests {
     use std::fs;
 
+    use pennon_raft_store::values::Erasure;
     use tempfile::TempDir;
 
     use super::*;
-    use crate::sinks::testing::{ENVIRONMENT, add, evict_all, ledger, outcomes, store};
+    use crate::sinks::testing::{ENVIRONMENT, TIME_MS, add, evict_all, ledger, outcomes, store};
 
     /// A store with a file sink.
     struct Rig {
         folder: TempDir,
         store: Arc<Exposures>,
         sink: Sink,
+        erased: Erased,
     }
 
     impl Rig {
@@ -158,16 +150,18 @@ mod tests {
                 folder,
                 store: store(),
                 sink,
+                erased: Erased::default(),
             }
         }
 
-        async fn send(&self, now_ms: u64) -> Result<Sent, SinkError> {
+        async fn send(&self, now_ms: u64) -> Result<bool, SinkError> {
             let delivery = Delivery {
                 blocking: Blocking::Inline,
                 node: 1,
                 voters: vec![1],
                 now_ms,
                 informed: None,
+                erased: self.erased.clone(),
             };
             delivery.send(&self.sink, &self.store, ENVIRONMENT).await
         }
@@ -187,9 +181,22 @@ mod tests {
             (false, BATCH_LEN + 1),
             (false, BATCH_LEN + 1),
         ] {
-            assert_eq!(rig.send(1).await.unwrap(), Sent { more, gap: false });
+            assert_eq!(rig.send(1).await.unwrap(), more);
             assert_eq!(rig.delivered(), delivered);
         }
+    }
+
+    #[tokio::test]
+    async fn erased_events_are_not_sent_but_later_ones_are() {
+        let mut rig = Rig::new();
+        rig.erased
+            .until_ms
+            .insert(Erasure::hash("subject"), TIME_MS);
+        let mut events = outcomes(0..3);
+        events[2].time_ms += 1;
+        add(&rig.store, events);
+        rig.send(1).await.unwrap();
+        assert_eq!(rig.delivered(), 1);
     }
 
     #[tokio::test]
@@ -210,8 +217,8 @@ mod tests {
         for (ids, now_ms) in [(0..3, 100), (3..6, 200)] {
             add(&rig.store, outcomes(ids));
             evict_all(&rig.store);
-            assert!(rig.send(now_ms).await.unwrap().gap);
-            assert!(!rig.send(now_ms + 1).await.unwrap().gap);
+            rig.send(now_ms).await.unwrap();
+            rig.send(now_ms + 1).await.unwrap();
             assert_eq!(ledger(&rig.store).last_gap_ms().get(), now_ms);
         }
     }
@@ -233,7 +240,7 @@ mod tests {
         add(&rig.store, outcomes(0..3));
         rig.send(1).await.unwrap();
         evict_all(&rig.store);
-        assert_eq!(rig.send(2).await.unwrap(), Sent::default());
+        assert!(!rig.send(2).await.unwrap());
         assert_eq!(ledger(&rig.store).last_gap_ms().nonzero(), None);
     }
 }

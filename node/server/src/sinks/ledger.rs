@@ -1,8 +1,11 @@
-//! What a sink has lost in one environment. Each number is a side record of the event store.
+//! What a sink has delivered and lost in one environment. Each entry is a side record of the event store.
 
 use pennon_raft_store::exposures::{Checkpoint, Exposures};
+use pennon_raft_store::tail::Field;
 
-use super::counts::Series;
+use super::expected::Expected;
+
+const EXPECTED: Field<Expected> = Field::new("expected");
 
 #[derive(Clone, Copy)]
 pub(super) struct Ledger<'a> {
@@ -37,9 +40,16 @@ impl<'a> Ledger<'a> {
         self.entry_of_epoch("unsent")
     }
 
-    /// How many rows the destination has that the nodes never counted, such as those from before a recovery.
-    pub(super) fn surplus(self, series: &Series) -> Entry<'a> {
-        self.entry_of_epoch(&format!("surplus {}/{}", series.metric, series.experiment))
+    pub(super) fn expected(self) -> Expected {
+        let name = self.entry_of_epoch("expected").name;
+        self.store.field(&name, &EXPECTED).unwrap_or_default()
+    }
+
+    pub(super) fn set_expected(self, expected: &Expected) {
+        if *expected != self.expected() {
+            let name = self.entry_of_epoch("expected").name;
+            self.store.set_field(&name, &EXPECTED, expected);
+        }
     }
 
     /// How many events were too large for the destination.
@@ -47,22 +57,21 @@ impl<'a> Ledger<'a> {
         self.entry_of_epoch("oversized")
     }
 
-    /// How many delivered events the destination lacks, apart from those that are [lost](Self::lost).
+    /// How many delivered events the destination lacks, apart from those that are lost.
     pub(super) fn missing(self) -> Entry<'a> {
         self.entry_of_epoch("missing")
     }
 
+    /// What 0.3.0 found to be lost of a metric's outcomes or an experiment's exposures, and the latest time of those.
+    pub(super) fn lost_by_name(self, metric: &str, experiment: &str) -> (u64, u64) {
+        let get = |entry: &str| {
+            self.entry_of_epoch(&format!("{entry} {metric}/{experiment}"))
+                .get()
+        };
+        (get("lost"), get("until"))
+    }
+
     /// How many events neither the destination nor the nodes have.
-    pub(super) fn lost(self, series: &Series) -> Entry<'a> {
-        self.entry_of_epoch(&format!("lost {}/{}", series.metric, series.experiment))
-    }
-
-    /// The latest time that those can have.
-    pub(super) fn lost_until_ms(self, series: &Series) -> Entry<'a> {
-        self.entry_of_epoch(&format!("until {}/{}", series.metric, series.experiment))
-    }
-
-    /// The sum of [`Self::lost`].
     pub(super) fn lost_in_all(self) -> Entry<'a> {
         self.entry_of_epoch("lost")
     }

@@ -9,6 +9,7 @@ mod clickhouse;
 pub mod config;
 mod counts;
 mod delivery;
+mod expected;
 mod file;
 #[cfg(any(test, feature = "kafka"))]
 mod kafka;
@@ -22,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use pennon_analysis::erased::Erased;
 use pennon_client::api;
 use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, LossCause};
 use pennon_raft_store::raft::Role;
@@ -30,8 +32,8 @@ use tokio::time::{Instant, sleep};
 
 use self::audit::Audit;
 use self::clickhouse::ClickHouse;
-use self::counts::Counter;
-use self::delivery::{Delivery, Sent};
+use self::counts::{Counter, Counts};
+use self::delivery::Delivery;
 use self::ledger::Ledger;
 use crate::exposures::json;
 use crate::exposures::sharing::Sharing;
@@ -79,6 +81,9 @@ impl Sink {
 /// What the leader keeps between two audits of an environment.
 #[derive(Default)]
 struct Auditor {
+    /// In another term, another leader may have counted the same events.
+    term: u64,
+    epoch: u64,
     audit: Audit,
     counter: Counter,
     /// How long the running audit has waited for replicas, which costs the server nothing.
@@ -98,7 +103,7 @@ pub(crate) struct Sinks {
     sinks: Arc<[Sink]>,
     progress: Mutex<BTreeMap<String, Progress>>,
     /// For results, by environment.
-    counters: Arc<tokio::sync::Mutex<BTreeMap<String, Counter>>>,
+    counters: tokio::sync::Mutex<BTreeMap<String, Counter>>,
 }
 
 impl Sinks {
@@ -107,7 +112,7 @@ impl Sinks {
             sharing,
             sinks,
             progress: Mutex::default(),
-            counters: Arc::default(),
+            counters: tokio::sync::Mutex::default(),
         }
     }
 
@@ -142,34 +147,44 @@ impl Sinks {
             .into_iter()
             .filter(|name| sink.covers(name))
         {
-            if !matches!(self.sharing.raft.status().role, Role::Leader) {
+            let status = self.sharing.raft.status();
+            if !matches!(status.role, Role::Leader) {
                 self.observe(sink, &store, &environment, None);
                 continue;
             }
             let sent = attempt(ATTEMPT_MAX, self.send(sink, &store, &environment)).await;
             self.observe(sink, &store, &environment, sent.as_ref().err().cloned());
-            let Ok(Sent { more, gap }) = sent else {
+            let Ok(more) = sent else {
                 pause = RETRY_PAUSE;
                 continue;
             };
             let auditor = auditors.entry(environment.clone()).or_default();
-            if gap {
-                auditor.audit.on_gap();
+            let (term, epoch) = (status.term, store.epoch(&environment));
+            if (auditor.term, auditor.epoch) != (term, epoch) {
+                *auditor = Auditor {
+                    term,
+                    epoch,
+                    ..Auditor::default()
+                };
             }
             match more {
                 true => pause = Duration::ZERO,
-                false => self.audit_if_due(sink, &store, &environment, auditor).await,
+                false => {
+                    self.count_and_audit(sink, &store, &environment, auditor)
+                        .await
+                }
             }
         }
         pause
     }
 
+    /// Returns whether more events are waiting.
     async fn send(
         &self,
         sink: &Sink,
         store: &Arc<Exposures>,
         environment: &str,
-    ) -> Result<Sent, SinkError> {
+    ) -> Result<bool, SinkError> {
         // A node that was away has not seen some evicted events, which the sink may have all the same. Its peers know that.
         let generation = store.generation(environment);
         let cursor = sink.ledger(store, environment).checkpoint().cursor;
@@ -180,15 +195,15 @@ impl Sinks {
             voters: self.sharing.voters(),
             now_ms: self.sharing.time_ms(),
             informed: is_informed.then_some(generation),
+            erased: Erased::of(&self.sharing.raft.view()),
         };
-        let mut sent = delivery.send(sink, store, environment).await?;
+        let more = delivery.send(sink, store, environment).await?;
         // Until the checkpoint covers this eviction, a new leader that missed it would report a gap.
-        sent.more |= store.generation(environment) != generation;
-        Ok(sent)
+        Ok(more || store.generation(environment) != generation)
     }
 
     /// A failed audit does not stop delivery, which needs no permission to read.
-    async fn audit_if_due(
+    async fn count_and_audit(
         &self,
         sink: &Sink,
         store: &Arc<Exposures>,
@@ -198,11 +213,31 @@ impl Sinks {
         let Destination::ClickHouse(server) = &sink.destination else {
             return;
         };
+        let ledger = sink.ledger(store, environment);
+        // The sink sends nothing meanwhile, so the table should have exactly the events before the checkpoint.
+        let Some(end) = store.position(&ledger.checkpoint().cursor) else {
+            return;
+        };
+        let erased = Erased::of(&self.sharing.raft.view());
+        let counted = self
+            .count(&mut auditor.counter, store, environment, end, &erased)
+            .await;
+        if let Ok(counts) = &counted
+            && !counts.added.is_empty()
+            && store.epoch(environment) == auditor.epoch
+        {
+            let mut expected = ledger.expected();
+            expected.add(counts);
+            ledger.set_expected(&expected);
+        }
         if !auditor.audit.is_due(self.sharing.time_ms()) {
             return;
         }
         let started = Instant::now();
-        let audit = self.audit(server, store, sink.ledger(store, environment), auditor);
+        let audit = async {
+            self.audit(server, ledger, auditor, &counted?, &erased)
+                .await
+        };
         let error = attempt(ATTEMPT_MAX, audit).await.err();
         let waited = std::mem::take(&mut auditor.waited);
         let took = started.elapsed().saturating_sub(waited);
@@ -218,43 +253,57 @@ impl Sinks {
         auditor.error = error;
     }
 
+    async fn count(
+        &self,
+        counter: &mut Counter,
+        store: &Arc<Exposures>,
+        environment: &str,
+        end: u64,
+        erased: &Erased,
+    ) -> Result<Counts, SinkError> {
+        let mut taken = std::mem::take(counter);
+        let (store, environment, erased) = (store.clone(), environment.to_owned(), erased.clone());
+        let count = move || (taken.count(&store, &environment, end, &erased), taken);
+        let (counts, taken) = self.sharing.blocking.run(count).await?;
+        *counter = taken;
+        Ok(counts?)
+    }
+
     async fn audit(
         &self,
         server: &ClickHouse,
-        store: &Arc<Exposures>,
         ledger: Ledger<'_>,
         auditor: &mut Auditor,
+        counts: &Counts,
+        erased: &Erased,
     ) -> Result<(), SinkError> {
-        let epoch = store.epoch(ledger.environment);
-        // The sink sends nothing meanwhile, so the table should have exactly the events before the checkpoint.
-        let Some(end) = store.position(&ledger.checkpoint().cursor) else {
+        let (environment, now_ms) = (ledger.environment, self.sharing.time_ms());
+        let mut expected = ledger.expected();
+        expected.raise_to(counts);
+        let phases = expected::open_phases(&self.sharing.raft.view(), environment, now_ms);
+        let days = expected.cover(&phases, now_ms);
+        let epoch = auditor.epoch;
+        let Some(mut held) = server.row_counts(environment, epoch, &days, erased).await? else {
             return Ok(());
         };
-        let Some(mut held) = server.row_counts(ledger.environment, epoch).await? else {
-            return Ok(());
-        };
-        let count = {
-            let mut counter = std::mem::take(&mut auditor.counter);
-            let store = store.clone();
-            let environment = ledger.environment.to_owned();
-            move || (counter.count(&store, &environment, end), counter)
-        };
-        let (delivered, counter) = self.sharing.blocking.run(count).await?;
-        auditor.counter = counter;
-        let delivered = delivered?;
         // The last batch has just been sent, so a replica may not have it yet.
         for _ in 0..RECOUNTS {
-            if !audit::lacks_rows(ledger, &delivered, &held) {
+            if held
+                .iter()
+                .all(|(day, rows)| *rows >= expected.required(*day, counts))
+            {
                 break;
             }
             sleep(PAUSE).await;
             auditor.waited += PAUSE;
-            let again = server.row_counts(ledger.environment, epoch).await?;
+            let again = server.row_counts(environment, epoch, &days, erased).await?;
             held = again.unwrap_or(held);
         }
-        if store.epoch(ledger.environment) == epoch {
-            let now_ms = self.sharing.time_ms();
-            auditor.audit.on_counts(ledger, &delivered, &held, now_ms);
+        if ledger.store.epoch(environment) == epoch {
+            ledger.set_expected(&expected);
+            auditor
+                .audit
+                .on_counts(ledger, counts, held, self.sharing.time_ms());
         }
         Ok(())
     }

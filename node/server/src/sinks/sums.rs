@@ -1,20 +1,23 @@
 //! Sums a phase in ClickHouse, and says which of its events the table lacks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use pennon_analysis::query::Query;
 use pennon_analysis::sums::{Summed, describe};
 use pennon_raft_store::exposures::Exposures;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::clickhouse::RowCounts;
-use super::counts::{Counts, Series};
+use super::clickhouse::{ClickHouse, RowCounts};
+use super::expected::{Expected, days};
 use super::ledger::Ledger;
-use super::{ATTEMPT_MAX, CATCH_UP_MAX, PAUSE, Sinks};
-use crate::outbound::attempt;
+use super::{CATCH_UP_MAX, PAUSE, SinkError, Sinks};
+use crate::outbound::{attempt, explained};
 
 /// How often the queries are repeated for a replica that may only be behind.
 const RETRIES: usize = 2;
+/// A server that does not answer a trivial query in this time is not waited for.
+const PROBE_MAX: Duration = Duration::from_secs(2);
 
 impl Sinks {
     /// Sums a phase in ClickHouse; `None` if the environment has no such sink.
@@ -22,51 +25,73 @@ impl Sinks {
         &self,
         store: &Arc<Exposures>,
         query: &Query,
+        deadline: Instant,
     ) -> Option<Result<Summed, String>> {
-        let environment = &query.environment;
-        let (sink, server) = self.clickhouse(environment)?;
-        let ledger = sink.ledger(store, environment);
+        let (sink, server) = self.clickhouse(&query.environment)?;
+        let allowed = deadline.saturating_duration_since(Instant::now());
         let summed = async {
-            let (end, counts) = attempt(ATTEMPT_MAX, self.count_stored(store, environment)).await?;
-            let deadline = Instant::now() + CATCH_UP_MAX;
-            let lag = || store.unread(environment, &ledger.checkpoint().cursor, end);
-            while lag() > 0 && Instant::now() < deadline {
-                sleep(PAUSE / 10).await;
-            }
-            let lag = lag();
-            let mut retries = 0..RETRIES;
-            loop {
-                let summed = server.sums(query, store.epoch(environment));
-                let (mut summed, held) = attempt(ATTEMPT_MAX, summed).await?;
-                let since_ms = *query.span(summed.sums.first_ms).start();
-                let absent = Absent::find(ledger, &counts, &held, since_ms);
-                let may_retry = Instant::now() < deadline && retries.next().is_some();
-                if absent.may_arrive && may_retry {
-                    sleep(PAUSE).await;
-                    continue;
-                }
-                mark_incomplete(&mut summed, ledger, query, lag, absent);
-                return Ok(summed);
-            }
+            attempt(PROBE_MAX, server.probe()).await?;
+            let catch_up = CATCH_UP_MAX.min(allowed / 2);
+            let summed = self.sum(
+                server,
+                sink.ledger(store, &query.environment),
+                store,
+                query,
+                catch_up,
+            );
+            summed.await.map_err(|why| explained(&*why))
         };
-        Some(summed.await)
+        let summed = timeout_at(deadline, summed).await;
+        let summed = summed.unwrap_or_else(|_| Err(format!("no result within {allowed:.0?}")));
+        Some(summed.map_err(|why| format!("the ClickHouse sink {}: {why}", sink.name)))
     }
 
-    /// The store's end, and the counts before it.
-    async fn count_stored(
+    async fn sum(
         &self,
+        server: &ClickHouse,
+        ledger: Ledger<'_>,
         store: &Arc<Exposures>,
-        environment: &str,
-    ) -> Result<(u64, Counts), super::SinkError> {
-        let mut counters = self.counters.clone().lock_owned().await;
+        query: &Query,
+        catch_up: Duration,
+    ) -> Result<Summed, SinkError> {
+        let environment = &query.environment;
+        let mut counters = self.counters.lock().await;
         let end = store.end();
-        let store = store.clone();
-        let environment = environment.to_owned();
-        let counts = self.sharing.blocking.run(move || {
-            let counter = counters.entry(environment.clone()).or_default();
-            counter.count(&store, &environment, end)
-        });
-        Ok((end, counts.await??))
+        let counter = counters.entry(environment.clone()).or_default();
+        let counts = self
+            .count(counter, store, environment, end, &query.erased)
+            .await?;
+        drop(counters);
+        // Read before the wait, so that the table has had time for all of it.
+        let mut expected = ledger.expected();
+        expected.raise_to(&counts);
+        let needed = days(expected.needed_ms(query));
+        let required = expected
+            .days
+            .range(needed)
+            .map(|(day, _)| (*day, expected.required(*day, &counts)));
+        let required = RowCounts::from_iter(required);
+        let deadline = Instant::now() + catch_up;
+        let lag = || store.unread(environment, &ledger.checkpoint().cursor, end);
+        while lag() > 0 && Instant::now() < deadline {
+            sleep(PAUSE / 10).await;
+        }
+        let lag = lag();
+        let mut retries = 0..RETRIES;
+        loop {
+            let (mut summed, held) = server
+                .sums(query, store.epoch(environment), &required)
+                .await?;
+            let mut absent = Absent::find(ledger, held, required.values().sum());
+            let may_retry = Instant::now() < deadline && retries.next().is_some();
+            if absent.may_arrive && may_retry {
+                sleep(PAUSE).await;
+                continue;
+            }
+            absent.reasons.extend(lost(ledger, &expected, query));
+            mark_incomplete(&mut summed, ledger, query, lag, absent);
+            return Ok(summed);
+        }
     }
 }
 
@@ -79,47 +104,44 @@ struct Absent {
 }
 
 impl Absent {
-    /// `since_ms` is the earliest time of an outcome that the phase can use.
-    fn find(ledger: Ledger<'_>, counts: &Counts, held: &RowCounts, since_ms: u64) -> Self {
-        let mut absent = Self::default();
-        for (series, held) in held {
-            let counted = counts.get(series).map_or(0, |count| count.total);
-            let counted = counted + ledger.surplus(series).get();
-            let lost = ledger.lost(series).get();
-            let may_arrive = held + lost < counted;
-            // Otherwise one old loss would spoil every later experiment with that metric.
-            let is_loss_relevant = lost > 0
-                && (series.metric.is_empty() || ledger.lost_until_ms(series).get() >= since_ms);
-            let name = name(series);
-            if may_arrive {
-                absent.may_arrive = true;
-                absent.reasons.push(format!(
-                    "ClickHouse has {held} of the {counted} {name} that the nodes counted; \
-                     it has lost rows, or its servers do not share the table"
-                ));
-            } else if is_loss_relevant {
-                absent.reasons.push(format!(
-                    "ClickHouse lacks {lost} {name} that the nodes have evicted"
-                ));
-            }
+    fn find(ledger: Ledger<'_>, held: u64, required: u64) -> Self {
+        let reason = match ledger.missing().nonzero() {
+            _ if held < required => format!(
+                "ClickHouse has {held} of the {required} events that the nodes counted in the experiment's days; \
+                 it has lost rows, or its servers do not share the table"
+            ),
+            // Under load, rows that arrived after the nodes counted can hide a small loss. The leader's audit is exact.
+            Some(missing) => format!(
+                "ClickHouse lacked {missing} delivered events at the last check; see pennon events status"
+            ),
+            None => return Self::default(),
+        };
+        Self {
+            reasons: vec![reason],
+            may_arrive: true,
         }
-        // Under load, rows that arrived after the nodes counted can hide a small loss. The leader's audit is exact.
-        if let (false, Some(missing)) = (absent.may_arrive, ledger.missing().nonzero()) {
-            absent.may_arrive = true;
-            absent.reasons.push(format!(
-                "ClickHouse lacked {missing} delivered events at the last check; \
-                 see pennon events status"
-            ));
-        }
-        absent
     }
 }
 
-fn name(series: &Series) -> String {
-    match &*series.metric {
-        "" => "exposures".into(),
-        metric => format!("outcomes of {metric}"),
-    }
+/// Says how many events are lost for good, if the phase could use some of them.
+fn lost(ledger: Ledger<'_>, expected: &Expected, query: &Query) -> Option<String> {
+    let needed = expected.needed_ms(query);
+    let by_day = expected.days.range(days(needed.clone()));
+    let by_day = by_day.map(|(_, day)| (day.lost, day.lost_until_ms));
+    let by_metric = query
+        .measures()
+        .into_iter()
+        .map(|one| ledger.lost_by_name(one.event, ""));
+    let relevant = by_day
+        .chain(by_metric)
+        .filter(|(_, until_ms)| *until_ms >= needed.start);
+    let lost =
+        relevant.map(|(lost, _)| lost).sum::<u64>() + ledger.lost_by_name("", &query.experiment).0;
+    (lost > 0).then(|| {
+        format!(
+            "ClickHouse lacks {lost} events of the experiment's days that the nodes have evicted"
+        )
+    })
 }
 
 fn mark_incomplete(
@@ -153,58 +175,63 @@ fn mark_incomplete(
 
 #[cfg(test)]
 mod tests {
+    use pennon_analysis::sums::DAY_MS;
+
     use super::*;
-    use crate::sinks::counts::Count;
-    use crate::sinks::testing::{ledger, store};
-
-    /// What is absent if the nodes counted 10 events of a series, and the phase began at 1,000.
-    fn find(ledger: Ledger<'_>, series: &Series, held: u64) -> (bool, String) {
-        let count = Count {
-            total: 10,
-            evicted: 4,
-        };
-        let counts = [(series.clone(), count)].into();
-        let absent = Absent::find(ledger, &counts, &[(series.clone(), held)].into(), 1_000);
-        (absent.may_arrive, absent.reasons.concat())
-    }
+    use crate::sinks::expected::Day;
+    use crate::sinks::testing::{TIME_MS, ledger, query, store};
 
     #[test]
-    fn missing_outcomes_are_noticed() {
+    fn missing_rows_are_noticed() {
         let store = store();
-        let buy = Series::outcomes("buy");
-        assert_eq!(find(ledger(&store), &buy, 10), (false, String::new()));
-        let (may_arrive, reason) = find(ledger(&store), &buy, 9);
-        assert!(may_arrive && reason.starts_with("ClickHouse has 9 of the 10 outcomes of buy"));
-    }
-
-    #[test]
-    fn lost_outcomes_spoil_only_the_phases_that_could_use_them() {
-        let store = store();
-        let ledger = ledger(&store);
-        let buy = Series::outcomes("buy");
-        ledger.lost(&buy).set(4);
-        ledger.lost_until_ms(&buy).set(999);
-        assert_eq!(find(ledger, &buy, 6), (false, String::new()));
-        assert!(find(ledger, &buy, 5).0);
-        ledger.lost_until_ms(&buy).set(1_000);
-        let reason = "ClickHouse lacks 4 outcomes of buy that the nodes have evicted";
-        assert_eq!(find(ledger, &buy, 6), (false, reason.into()));
-    }
-
-    #[test]
-    fn lost_exposures_spoil_their_experiment_whatever_their_time() {
-        let store = store();
-        let exposures = Series::exposures("test");
-        ledger(&store).lost(&exposures).set(4);
-        let reason = "ClickHouse lacks 4 exposures that the nodes have evicted";
-        assert_eq!(find(ledger(&store), &exposures, 6), (false, reason.into()));
+        assert!(!Absent::find(ledger(&store), 10, 10).may_arrive);
+        let absent = Absent::find(ledger(&store), 9, 10);
+        assert!(
+            absent.may_arrive && absent.reasons[0].starts_with("ClickHouse has 9 of the 10 events")
+        );
     }
 
     #[test]
     fn new_rows_do_not_hide_what_the_audit_found() {
         let store = store();
         ledger(&store).missing().set(2);
-        let (may_arrive, reason) = find(ledger(&store), &Series::outcomes("buy"), 12);
-        assert!(may_arrive && reason.starts_with("ClickHouse lacked 2 delivered events"));
+        let absent = Absent::find(ledger(&store), 10, 10);
+        assert!(
+            absent.may_arrive
+                && absent.reasons[0].starts_with("ClickHouse lacked 2 delivered events")
+        );
+    }
+
+    #[test]
+    fn lost_rows_spoil_only_the_phases_that_could_use_them() {
+        let store = store();
+        for (time_ms, lost_until_ms, is_relevant) in [
+            (TIME_MS - 400 * DAY_MS, TIME_MS, false),
+            (TIME_MS, TIME_MS - 60_000, false),
+            (TIME_MS, TIME_MS, true),
+        ] {
+            let mut expected = Expected::default();
+            expected.days.insert(
+                time_ms / DAY_MS,
+                Day {
+                    rows: 10,
+                    lost: 4,
+                    lost_until_ms,
+                    erased: 0,
+                },
+            );
+            assert_eq!(
+                lost(ledger(&store), &expected, &query(TIME_MS)).is_some(),
+                is_relevant
+            );
+        }
+    }
+
+    #[test]
+    fn a_loss_that_an_older_release_found_still_holds() {
+        let store = store();
+        store.set_number("sink production 0 lost /test", 4);
+        let reason = lost(ledger(&store), &Expected::default(), &query(TIME_MS));
+        assert!(reason.unwrap().starts_with("ClickHouse lacks 4 events"));
     }
 }

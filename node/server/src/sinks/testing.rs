@@ -4,8 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::query::Query;
+use pennon_raft_store::command::{ClusterId, ObjectId};
 use pennon_raft_store::disk::MemoryDisk;
 use pennon_raft_store::exposures::{Body, Event, ExposureOptions, Exposures, Input, PERIODS};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
 
 use super::ledger::Ledger;
 
@@ -16,6 +20,7 @@ pub(super) fn store() -> Arc<Exposures> {
     let disk = Arc::new(MemoryDisk::new());
     let (store, _) = Exposures::open(disk, ExposureOptions::default(), Duration::ZERO).unwrap();
     store.isolate();
+    store.allow_tails();
     Arc::new(store)
 }
 
@@ -25,6 +30,25 @@ pub(super) fn ledger(store: &Exposures) -> Ledger<'_> {
         sink: "sink",
         environment: ENVIRONMENT,
     }
+}
+
+/// The first phase of the experiment `test`, read at [`TIME_MS`].
+pub(super) fn query(started_ms: u64) -> Query {
+    let phase = build!(ExperimentPhase {
+        number: 1,
+        started_ms
+    });
+    let config = build!(ExperimentConfig {
+        phases: vec![phase]
+    });
+    let object = ObjectId::experiment(ENVIRONMENT.try_into().unwrap(), "test");
+    Query::new(
+        &Machine::new(ClusterId::new(1)),
+        &object,
+        &config,
+        0,
+        TIME_MS,
+    )
 }
 
 fn event(id: &str, body: Body) -> Event {
@@ -47,7 +71,7 @@ pub(super) fn outcomes(ids: Range<usize>) -> Vec<Event> {
     ids.map(|id| event(&id.to_string(), body.clone())).collect()
 }
 
-pub(super) fn exposure(id: &str, experiment: &str) -> Event {
+fn exposure(id: &str, experiment: &str) -> Event {
     let body = Body::Exposure {
         flag: "flag".into(),
         variant: "on".into(),

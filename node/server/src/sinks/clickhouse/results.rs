@@ -1,41 +1,53 @@
 //! The queries that give the same sums as [`pennon_analysis::local`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
+use pennon_analysis::checks;
 use pennon_analysis::moments::pairs;
-use pennon_analysis::query::{JUST_EARLY_MS, Measure, Query, SKEW_MS};
-use pennon_analysis::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Summed};
+use pennon_analysis::query::{JUST_EARLY_MS, Measure, PAUSED_PARTS_MAX, Query, SKEW_MS};
+use pennon_analysis::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Summed, ValueCounts};
 use pennon_raft_store::values::{MetricKind, OutcomeSums};
 
-use super::{ClickHouse, RowCounts, SinkError, from_hex, list, literal, unexpected};
-use crate::sinks::counts::Series;
+use super::{
+    ClickHouse, RowCounts, SinkError, counts_by_day, from_hex, is_counted, is_here, is_not_erased,
+    list, literal, unexpected,
+};
+use crate::sinks::expected::days;
 
 /// The largest groups of a breakdown that are fetched, of which the most frequent values are shown.
 const GROUPS_MAX: usize = 10_000;
 
 impl ClickHouse {
-    /// Also returns how many exposures of the experiment and outcomes of its metrics the table has, in all phases.
+    /// Also returns how many of the `required` rows the table has.
     ///
-    /// A load balancer can send each statement to another server. So each one counts these rows, and the lowest counts hold.
+    /// A load balancer can send each statement to another server. So each one counts these rows, and the lowest count holds.
     pub(in crate::sinks) async fn sums(
         &self,
         query: &Query,
         epoch: u64,
-    ) -> Result<(Summed, RowCounts), SinkError> {
+        required: &RowCounts,
+    ) -> Result<(Summed, u64), SinkError> {
         let outdated = self.prepare().await?;
-        let select = Select {
+        let mut select = Select {
             table: &self.table,
-            is_outdated: outdated.is_some(),
-            epoch,
+            epoch: outdated.is_none().then_some(epoch),
             query,
             measures: query.measures(),
+            required,
+            begun_ms: None,
         };
+        let mut held = u64::MAX;
+        let begun = self
+            .fetch(select.first_exposure(), &mut held)
+            .await?
+            .concat();
+        select.begun_ms = Some(begun.parse().map_err(|_| unexpected(&begun))?).filter(|ms| *ms > 0);
         let (mut cells, mut first_ms, mut without_unit) = (BTreeMap::new(), None::<u64>, 0);
-        let mut held = RowCounts::from_iter(select.series().map(|series| (series, u64::MAX)));
         let lines = self.fetch(select.cells(None), &mut held).await?;
-        // An empty response has no counts, so it needs a confirmation that has.
+        // An empty response has no count, so it needs a confirmation that has.
         if lines.is_empty() && self.fetch(select.enrolled(), &mut held).await? != ["0"] {
-            held.values_mut().for_each(|rows| *rows = 0);
+            held = 0;
         }
         for line in &lines {
             let row = CellRow::parse(line, query).ok_or_else(|| unexpected(line))?;
@@ -56,7 +68,7 @@ impl ClickHouse {
             let mut cells = BTreeMap::new();
             let lines = self.fetch(select.cells(Some(attribute)), &mut held).await?;
             if lines.is_empty() && has_served {
-                held.values_mut().for_each(|rows| *rows = 0);
+                held = 0;
             }
             for line in &lines {
                 let row = CellRow::parse(line, query).ok_or_else(|| unexpected(line))?;
@@ -68,26 +80,32 @@ impl ClickHouse {
                 .breakdowns
                 .extend(sums::by_value(query, attribute, &cells));
         }
-        if !query.is_for_guard {
+        if !query.is_for_guard
+            || select
+                .measures
+                .iter()
+                .any(|one| one.metric.may_miscount_zeros())
+        {
             let line = self
                 .fetch(select.account(first_ms), &mut held)
                 .await?
                 .concat();
             read_account(&line, &select.measures, &mut summed).ok_or_else(|| unexpected(&line))?;
         }
+        if query.is_for_guard {
+            (summed.sums.outcomes, summed.sums.outdated_exposures) = (BTreeMap::new(), 0);
+        }
+        checks::run(&mut summed, query);
         Ok((summed, held))
     }
 
     /// Runs a query whose last column is [`Select::held`]. Lowers `held` to that, and returns the rows without it.
-    async fn fetch(&self, sql: String, held: &mut RowCounts) -> Result<Vec<String>, SinkError> {
+    async fn fetch(&self, sql: String, held: &mut u64) -> Result<Vec<String>, SinkError> {
         let mut rows = Vec::new();
         for line in self.execute(sql).await?.lines() {
-            let (row, counts) = line.rsplit_once('\t').ok_or_else(|| unexpected(line))?;
+            let (row, count) = line.rsplit_once('\t').ok_or_else(|| unexpected(line))?;
             // ClickHouse 18 can return NULL for an empty table.
-            let mut counts = counts.split(',').map_while(|count| count.parse().ok());
-            for lowest in held.values_mut() {
-                *lowest = counts.next().unwrap_or(0).min(*lowest);
-            }
+            *held = count.parse().unwrap_or(0).min(*held);
             rows.push(row.into());
         }
         Ok(rows)
@@ -150,6 +168,12 @@ fn read_account(line: &str, measures: &[Measure<'_>], summed: &mut Summed) -> Op
             excluded: count()?,
             unmatched: count()?
         });
+        let values = ValueCounts {
+            zeros: count()?,
+            ones: count()?,
+            others: count()?,
+        };
+        summed.values.insert(measure.key.into(), values);
         let unmatched: Option<Vec<String>> = keys(fields.next()?);
         summed.unmatched_keys.insert(measure.key.into(), unmatched?);
         summed.sums.outcomes.insert(measure.key.into(), counts);
@@ -159,11 +183,13 @@ fn read_account(line: &str, measures: &[Measure<'_>], summed: &mut Summed) -> Op
 
 struct Select<'a> {
     table: &'a str,
-    /// Whether the table has only the columns of 0.2.0.
-    is_outdated: bool,
-    epoch: u64,
+    /// None if the table has only the columns of 0.2.0.
+    epoch: Option<u64>,
     query: &'a Query,
     measures: Vec<Measure<'a>>,
+    required: &'a RowCounts,
+    /// The experiment's first exposure in any phase.
+    begun_ms: Option<u64>,
 }
 
 impl Select<'_> {
@@ -176,39 +202,55 @@ impl Select<'_> {
         format!("outcomes{}", at.unwrap_or_default())
     }
 
-    /// Whether a row is of the environment as it exists now.
-    fn is_here(&self) -> String {
-        let environment = literal(&self.query.environment);
-        match self.is_outdated {
-            true => format!("environment = {environment}"),
-            false => format!("environment = {environment} AND epoch = {}", self.epoch),
-        }
-    }
-
     fn is_exposure(&self) -> String {
         let [experiment, flag] =
             [&self.query.experiment, &self.query.flag].map(|text| literal(text));
         format!("experiment = {experiment} AND flag = {flag}")
     }
 
-    /// What the phase reads, in the order of [`RowCounts`].
-    fn series(&self) -> impl Iterator<Item = Series> {
-        let mut all = BTreeSet::from([Series::exposures(&self.query.experiment)]);
-        all.extend(self.measures.iter().map(|one| Series::outcomes(one.event)));
-        all.into_iter()
+    /// Continues a test of rows.
+    fn is_trusted(&self) -> &'static str {
+        match self.query.skips_browsers && self.epoch.is_some() {
+            true => " AND browser = 0",
+            false => "",
+        }
     }
 
-    /// A column with the number of rows of each series. ClickHouse evaluates it before the query around it.
+    /// A column with the number of required rows that the table has. ClickHouse evaluates it before the query around it.
     fn held(&self) -> String {
-        let counts = self.series().map(|Series { metric, experiment }| {
-            let [metric, experiment] = [metric, experiment].map(|name| literal(&name));
-            format!("toString(countIf(metric = {metric} AND experiment = {experiment}))")
-        });
+        if self.required.is_empty() {
+            return "0 AS held".into();
+        }
+        let (days, rows): (Vec<_>, Vec<_>) = self
+            .required
+            .iter()
+            .map(|(day, rows)| (day.to_string(), rows.to_string()))
+            .unzip();
         format!(
-            "(SELECT arrayStringConcat([{}], ',') FROM {} FINAL WHERE {}) AS held",
-            Vec::from_iter(counts).join(", "),
+            "(SELECT sum(least(rows, toUInt64([{}][indexOf([{}], day)]))) FROM ({})) AS held",
+            rows.join(","),
+            days.join(","),
+            counts_by_day(
+                self.table,
+                &self.query.environment,
+                self.epoch,
+                self.required.keys().copied(),
+                &self.query.erased
+            )
+        )
+    }
+
+    /// One row with the time of the first exposure in any phase, or 0. The sort key bounds it, because imported history has no bound in time.
+    fn first_exposure(&self) -> String {
+        format!(
+            "SELECT min(time_ms), {} FROM (SELECT time_ms FROM {} WHERE {} AND {} AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}) FORMAT TabSeparated",
+            self.held(),
             self.table,
-            self.is_here()
+            is_here(&self.query.environment, self.epoch),
+            self.is_exposure(),
+            self.query.first_version,
+            self.is_trusted(),
+            is_not_erased(&self.query.erased, 0)
         )
     }
 
@@ -224,7 +266,9 @@ impl Select<'_> {
     /// A row for each subject key that has an exposure of the experiment or an outcome.
     fn subjects(&self, attribute: Option<&str>) -> String {
         let (query, table) = (self.query, self.table);
-        let (is_here, is_exposure) = (self.is_here(), self.is_exposure());
+        let reads = [days(query.reads(self.begun_ms))];
+        let is_counted = is_counted(&query.environment, self.epoch, &reads, &query.erased);
+        let (is_exposure, browsers) = (self.is_exposure(), self.is_trusted());
         let variant = format!(
             "indexOf([{}], variant)",
             list(query.variants.iter().map(String::as_str))
@@ -241,11 +285,11 @@ impl Select<'_> {
             "type = 'exposure' AND time_ms >= {since} AND time_ms <= {until} AND version >= {from} \
              AND (version < {before} OR time_ms + {SKEW_MS} < {next})"
         );
-        let unit = match query.design.unit.is_some() && !self.is_outdated {
+        let unit = match query.design.unit.is_some() && self.epoch.is_some() {
             true => format!("argMinIf(unit, (time_ms, unit), {exposed} AND unit != '')"),
             false => "''".into(),
         };
-        let label = match attribute.filter(|_| !self.is_outdated) {
+        let label = match attribute.filter(|_| self.epoch.is_some()) {
             Some(name) => {
                 let value = format!(
                     "attribute_values[indexOf(attribute_names, {})]",
@@ -254,11 +298,6 @@ impl Select<'_> {
                 format!("argMinIf({value}, (time_ms, {value}), {exposed})")
             }
             None => "''".into(),
-        };
-        let browsers = if query.skips_browsers && !self.is_outdated {
-            " AND browser = 0"
-        } else {
-            ""
         };
         let skipped = u8::from(query.skips_earlier_subjects);
         let arrays = BTreeMap::from_iter(
@@ -277,23 +316,106 @@ impl Select<'_> {
                 ", arrayFilter((o, n) -> n = 1, all_{name}, arrayEnumerateUniq(arrayMap(o -> o.3, all_{name}))) AS {name}"
             );
         }
-        format!(
-            "SELECT subject_key, first_ms, first_unit, label, outdated, exposures > 0 AND {skipped} * earlier = 0 AS enrolled,
+        let excluded = query
+            .selection
+            .iter()
+            .flat_map(|selection| &selection.excluded_keys);
+        let is_chosen = match list(excluded.map(String::as_str)) {
+            keys if keys.is_empty() => String::new(),
+            keys => format!(" AND subject_key NOT IN ({keys})"),
+        };
+        let subjects = format!(
+            "SELECT subject_key, first_ms, first_unit, label, outdated, exposures > 0 AND {skipped} * earlier = 0{is_chosen} AS enrolled,
                if(lowest = highest, toInt32(lowest) - 1, {MULTIPLE}) AS arm{distinct} FROM (
                SELECT subject_key, countIf({exposed}) AS exposures, countIf({earlier}) AS earlier,
                  countIf({earlier} AND time_ms >= {late} AND time_ms <= {until}) AS outdated,
                  minIf(time_ms, {exposed}) AS first_ms, {unit} AS first_unit, {label} AS label,
                  minIf({variant}, {exposed}) AS lowest, maxIf({variant}, {exposed}) AS highest{sorted}
                FROM {table} FINAL
-               WHERE {is_here}{browsers}
-                 AND (metric IN ({events}) OR {is_exposure})
+               WHERE {is_counted}{browsers}
+                 AND (experiment = '' AND metric IN ({events}) OR {is_exposure})
                GROUP BY subject_key)"
+        );
+        self.selected(self.merged(subjects))
+    }
+
+    /// The columns of [`Select::subjects`], each as an expression of its name.
+    fn columns(&self, expression: impl Fn(&str) -> String) -> String {
+        let arrays = BTreeSet::from_iter(self.measures.iter().map(|one| self.outcomes(*one)));
+        let names = [
+            "subject_key",
+            "first_ms",
+            "first_unit",
+            "label",
+            "outdated",
+            "enrolled",
+            "arm",
+        ];
+        Vec::from_iter(
+            names
+                .into_iter()
+                .chain(arrays.iter().map(String::as_str))
+                .map(expression),
         )
+        .join(", ")
+    }
+
+    /// Replaces columns of the subjects. In one query, an alias would hide the column that it is computed from.
+    fn replaced(
+        &self,
+        subjects: &str,
+        prefix: &str,
+        grouping: &str,
+        expression: impl Fn(&str) -> String,
+    ) -> String {
+        format!(
+            "SELECT {} FROM (SELECT {} FROM ({subjects}){grouping})",
+            self.columns(|name| format!("{prefix}_{name} AS {name}")),
+            self.columns(|name| format!("{} AS {prefix}_{name}", expression(name)))
+        )
+    }
+
+    /// With means per unit, the subjects of a unit become one.
+    fn merged(&self, subjects: String) -> String {
+        if !self.query.is_per_unit {
+            return subjects;
+        }
+        let grouping = " GROUP BY first_unit, if(enrolled AND first_unit != '', '', subject_key)";
+        self.replaced(&subjects, "merged", grouping, |name| match name {
+            "first_unit" => name.into(),
+            "label" => "argMin(label, (first_ms, label))".into(),
+            "outdated" => "sum(outdated)".into(),
+            "arm" => format!("if(min(arm) = max(arm), min(arm), {MULTIPLE})"),
+            "subject_key" | "first_ms" | "enrolled" => format!("min({name})"),
+            outcomes => format!("groupArrayArray({outcomes})"),
+        })
+    }
+
+    fn selected(&self, subjects: String) -> String {
+        let Some(Range { start, end }) = self
+            .query
+            .selection
+            .as_ref()
+            .map(|selection| &selection.first_ms)
+        else {
+            return subjects;
+        };
+        self.replaced(&subjects, "selected", "", |name| match name {
+            "enrolled" => format!("enrolled AND first_ms >= {start} AND first_ms < {end}"),
+            _ => name.into(),
+        })
     }
 
     /// A subject's value from the outcomes `o` that pass a test.
     fn value(&self, measure: Measure<'_>, test: &str) -> String {
-        let chosen = format!("arrayFilter(o -> {test}, {})", self.outcomes(measure));
+        let above = measure
+            .metric
+            .above
+            .map_or(String::new(), |above| format!(" AND o.2 > {above:?}"));
+        let chosen = format!(
+            "arrayFilter(o -> {test}{above}, {})",
+            self.outcomes(measure)
+        );
         let mut value = match measure.metric.kind {
             MetricKind::Sum => format!("toFloat64(arraySum(o -> o.2, {chosen}))"),
             _ => format!("toFloat64(length({chosen}))"),
@@ -313,19 +435,9 @@ impl Select<'_> {
     fn values(&self) -> String {
         let mut values = String::new();
         for (n, column) in self.query.columns().iter().enumerate() {
-            let after = |one| {
-                self.value(
-                    one,
-                    &format!("NOT {} AND NOT {}", is_early(one), is_late(one)),
-                )
-            };
-            let before = |one| {
-                let lookback = self.query.cuped_ms.unwrap_or_default();
-                self.value(
-                    one,
-                    &format!("o.1 + {SKEW_MS} <= first_ms AND o.1 + {lookback} >= first_ms"),
-                )
-            };
+            let after = |one| self.value(one, &is_used(one));
+            let lookback = self.query.lookback(self.begun_ms).unwrap_or_default();
+            let before = |one| self.value(one, &is_within(std::slice::from_ref(&lookback)));
             let all = [
                 Some(after(column.value)),
                 column.denominator.map(after),
@@ -338,7 +450,12 @@ impl Select<'_> {
                     value.as_deref().unwrap_or("toFloat64(1)")
                 );
             }
-            values += &format!(", first_ms <= {} AS matured{n}", column.matured_ms());
+            let whole: String = [Some(column.value), column.denominator]
+                .into_iter()
+                .flatten()
+                .filter_map(is_whole)
+                .collect();
+            values += &format!(", first_ms <= {}{whole} AS matured{n}", column.matured_ms());
         }
         values
     }
@@ -416,13 +533,14 @@ impl Select<'_> {
         let mut fields = format!("sum(outdated), {}", keys("enrolled"));
         for measure in &self.measures {
             let (early, late) = (is_early(*measure), is_late(*measure));
+            let (used, paused) = (is_used(*measure), is_within(measure.pauses));
             let count =
                 |test: &str| format!("arrayCount(o -> {test}, {})", self.outcomes(*measure));
             let served = |test: &str| format!("sumIf({}, enrolled AND arm >= 0)", count(test));
             let unknown = |test: &str| format!("sumIf({}, NOT enrolled)", count(test));
             let within = format!("o.1 >= {since} AND o.1 <= {until}");
             let all = [
-                served(&format!("NOT {early} AND NOT {late}")),
+                served(&used),
                 format!(
                     "{} + {}",
                     served(&early),
@@ -437,10 +555,14 @@ impl Select<'_> {
                     unknown(&format!("o.1 > {until}"))
                 ),
                 format!(
-                    "sumIf(length({}), enrolled AND arm < 0)",
-                    self.outcomes(*measure)
+                    "sumIf(length({}), enrolled AND arm < 0) + {}",
+                    self.outcomes(*measure),
+                    served(&format!("NOT {early} AND NOT {late} AND {paused}"))
                 ),
                 unknown(&within),
+                served(&format!("{used} AND o.2 = 0")),
+                served(&format!("{used} AND o.2 = 1")),
+                served(&format!("{used} AND o.2 != 0 AND o.2 != 1")),
                 keys(&format!("NOT enrolled AND {} > 0", count(&within))),
             ];
             fields += &format!(", {}", all.join(", "));
@@ -467,4 +589,35 @@ fn is_late(measure: Measure<'_>) -> String {
         "(o.1 > {} OR o.1 > first_ms + {})",
         measure.until_ms, measure.closes_ms
     )
+}
+
+/// Whether the outcome `o` is in one of some times.
+fn is_within(times: &[Range<u64>]) -> String {
+    let tests = times
+        .iter()
+        .map(|Range { start, end }| format!(" OR o.1 >= {start} AND o.1 < {end}"));
+    format!("(0{})", String::from_iter(tests))
+}
+
+fn is_used(measure: Measure<'_>) -> String {
+    format!(
+        "NOT {} AND NOT {} AND NOT {}",
+        is_early(measure),
+        is_late(measure),
+        is_within(measure.pauses)
+    )
+}
+
+/// Continues a test of a subject: whether pauses leave enough of its window.
+fn is_whole(measure: Measure<'_>) -> Option<String> {
+    let window_ms = measure.protected_ms?;
+    let end = format!("toInt64(first_ms) + {}", measure.closes_ms);
+    let pauses = measure
+        .pauses
+        .iter()
+        .map(|Range { start, end }| format!("({start}, {end})"));
+    Some(format!(
+        " AND {PAUSED_PARTS_MAX} * arraySum(p -> greatest(toInt64(0), least(toInt64(p.2), {end}) - greatest(toInt64(p.1), {end} - {window_ms})), [{}]) <= {window_ms}",
+        Vec::from_iter(pauses).join(",")
+    ))
 }

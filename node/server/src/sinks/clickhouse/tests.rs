@@ -44,6 +44,26 @@ fn text_stays_inside_its_literal() {
     assert_eq!(row(&event, Some(2)), expected);
 }
 
+#[test]
+fn years_of_history_take_several_inserts() {
+    let mut events = outcomes(0..3);
+    events[1].time_ms = 1;
+    assert_eq!(inserts(&events, Some(0)).len(), 2);
+}
+
+#[test]
+fn a_time_that_moves_to_another_day_replaces_the_first_row() {
+    let mut event = outcomes(0..1).remove(0);
+    event.corrects = Some(TIME_MS + 1);
+    assert_eq!(superseded(&event), None);
+    event.corrects = Some(TIME_MS + DAY_MS);
+    let (time_ms, precedence) = (TIME_MS + DAY_MS, u64::MAX - TIME_MS - DAY_MS + 1);
+    assert!(
+        inserts(&[event], Some(0))[0]
+            .starts_with(&format!("('production','0','',{time_ms},{precedence},"))
+    );
+}
+
 /// Sends an event to a prepared table whose first response is this error. Returns the first word of each statement.
 async fn send_after(error: &'static str) -> (bool, Vec<String>) {
     let received = Arc::new(Mutex::new(Vec::new()));
