@@ -28,6 +28,7 @@ pub mod releases;
 pub mod restore;
 pub mod secrets;
 pub mod stored;
+pub mod table;
 pub mod time;
 pub mod version;
 pub mod warnings;

@@ -27,10 +27,10 @@ use self::compare::Comparer;
 use self::entry::Entry;
 use self::summary::Summary;
 use crate::failure::{Exit, Failure};
-use crate::input::source::Lines;
 use crate::input::values::EnvArgs;
 use crate::remote::connection::Asking;
 use crate::remote::hints;
+use pennon_editing::table::Lines;
 
 /// How often the download starts again because the environment changed in between.
 const RETRIES_MAX: usize = 10;
@@ -100,7 +100,7 @@ impl ReplayCommand {
 }
 
 /// Also returns what was counted before the input failed.
-fn replay(comparer: &Comparer, mut lines: Lines) -> (Summary, io::Result<()>) {
+fn replay(comparer: &Comparer, mut lines: Lines<'_>) -> (Summary, io::Result<()>) {
     let mut summary = Summary::new(comparer);
     let mut line = Vec::new();
     loop {

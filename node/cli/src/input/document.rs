@@ -58,6 +58,8 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Value, Failure> {
             "{name} is empty; expected JSON or YAML"
         )));
     }
+    pennon_import::check_size(text, pennon_import::VALUES_MAX)
+        .map_err(|why| Failure::usage(format!("{name}: {why}")))?;
     let text = without_heading(text);
     if text.trim_start().starts_with(['{', '[']) && !is_yaml(Path::new(name)) {
         return json(text).map_err(|why| Failure::usage(format!("{name} is not JSON: {why}")));

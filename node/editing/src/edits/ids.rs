@@ -1,13 +1,18 @@
-//! Segment members, from pasted lists and from CSV as spreadsheets save it.
+//! Segment members, from pasted lists and from tables.
 
+use std::io::Read;
+
+use foldhash::HashSet;
 use pennon_client::api::MembersEdit;
-use pennon_evaluator::MemberEdit;
 use pennon_evaluator::lint::Warning;
-use serde_json::json;
+use pennon_evaluator::{Limits, MemberEdit};
+use serde_json::{Value, json};
 
 use super::{EditError, invalid, note};
+use crate::table::{Delimited, Header, Lines, Table, cell, keys};
 
-const TITLE_ROWS_MAX: usize = 10;
+/// Bounds memory. No segment can have as many.
+const IDS_MAX: usize = 2 * Limits::GREATEST.subjects_max;
 /// Column names, without case or punctuation, that are taken for a header.
 const ID_HEADERS: [&str; 10] = [
     "id",
@@ -25,7 +30,7 @@ const ID_HEADERS: [&str; 10] = [
 pub fn read_edit(edit: &MembersEdit, notes: &mut Vec<Warning>) -> Result<MemberEdit, EditError> {
     let mut ids = edit.ids.clone().unwrap_or_default();
     if let Some(text) = &edit.text {
-        ids.extend(read(text, edit.column.as_deref(), notes)?);
+        ids.extend(read(text.as_bytes(), edit.column.as_deref(), notes)?);
     }
     if ids.is_empty() || ids.iter().any(String::is_empty) {
         return Err(invalid("expected at least one id, and no empty one"));
@@ -39,151 +44,248 @@ pub fn read_edit(edit: &MembersEdit, notes: &mut Vec<Warning>) -> Result<MemberE
     Ok(MemberEdit { action, ids })
 }
 
+/// The distinct ids of a list, or of one column of a table. Nothing else is kept in memory.
+pub fn read(
+    input: impl Read + Send,
+    column: Option<&str>,
+    notes: &mut Vec<Warning>,
+) -> Result<Vec<String>, EditError> {
+    let mut ids = Ids {
+        column: column.map(plain),
+        ..Ids::default()
+    };
+    let header = Header {
+        is_known: &|name| ids.is_wanted(name),
+        is_required: column.is_some(),
+    };
+    match Lines::new(input)
+        .and_then(|lines| Table::open(lines, None, &header))
+        .map_err(unreadable)?
+    {
+        Table::Json(mut json) => {
+            while let Some((line, value)) = json.next_value().map_err(unreadable)? {
+                ids.add_json(&value.map_err(|why| invalid(format!("line {line}: {why}")))?)?;
+            }
+        }
+        Table::Csv(mut table) => {
+            match table.header.is_empty() {
+                true => ids.add_list(&mut table)?,
+                false => ids.add_column(&mut table)?,
+            }
+            if table.has_open_quote() {
+                return Err(invalid("a quote is not closed"));
+            }
+            notes.extend(table.skipped.into_iter().map(note));
+        }
+    }
+    let source = ids.source.filter(|_| column.is_none());
+    notes.extend(source.map(|name| note(format!("the ids are from the column {name:?}"))));
+    match ids.lacking {
+        0 => {}
+        1 => notes.push(note("skipped 1 row without an id")),
+        rows => notes.push(note(format!("skipped {rows} rows without an id"))),
+    }
+    let damaged = ids
+        .all
+        .iter()
+        .find_map(|id| Some(format!("the id {id:?} {}", keys::damage(id)?)));
+    notes.extend(damaged.map(note));
+    Ok(ids.all)
+}
+
+fn unreadable(why: std::io::Error) -> EditError {
+    invalid(why.to_string())
+}
+
+fn plain(name: &str) -> String {
+    clean(name).to_lowercase().replace([' ', '_', '-'], "")
+}
+
 fn clean(cell: &str) -> &str {
     let cell = cell.trim_matches(|c: char| {
         c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\u{1a}')
     });
-    // Spreadsheets write ="007" to keep leading zeros. A quote after a space is not CSV, but common.
-    cell.strip_prefix("=\"")
-        .or(cell.strip_prefix('"'))
+    // A quote after a space is not CSV, but common.
+    cell.strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'))
         .unwrap_or(cell)
 }
 
-fn rows(text: &str) -> Vec<Vec<String>> {
-    let text = text.trim_start_matches(['\u{feff}', '\r', '\n', ' ']);
-    let first = text.split(['\r', '\n']).next().unwrap_or_default();
-    let unquoted: String = text.split('"').step_by(2).collect();
-    let header = unquoted
-        .split(['\r', '\n'])
-        .take(TITLE_ROWS_MAX)
-        .find(|line| line.contains([',', ';', '\t']))
-        .unwrap_or_default();
-    let delimiter = [b'\t', b';']
-        .into_iter()
-        .find(|byte| header.as_bytes().contains(byte))
-        .unwrap_or(b',');
-    let reader = csv::ReaderBuilder::new()
-        .delimiter(delimiter)
-        .flexible(true)
-        .has_headers(false)
-        .from_reader(text.as_bytes());
-    let rows = reader
-        .into_records()
-        .flatten()
-        .skip(first.starts_with("sep=").into());
-    rows.map(|row| {
-        row.iter()
-            .map(|cell| clean(cell).to_owned())
-            .collect::<Vec<_>>()
-    })
-    .filter(|row| !row.concat().is_empty())
-    .collect()
+#[derive(Default)]
+struct Ids {
+    /// The column that was asked for.
+    column: Option<String>,
+    /// The column that was read.
+    source: Option<String>,
+    all: Vec<String>,
+    seen: HashSet<u128>,
+    /// The number of rows without an id.
+    lacking: u64,
 }
 
-fn read(
-    text: &str,
-    column: Option<&str>,
-    notes: &mut Vec<Warning>,
-) -> Result<Vec<String>, EditError> {
-    if text.matches('"').count() % 2 == 1 {
-        return Err(invalid("a quote is not closed"));
+impl Ids {
+    fn is_wanted(&self, name: &str) -> bool {
+        match &self.column {
+            Some(column) => *column == plain(name),
+            None => ID_HEADERS.contains(&plain(name).as_str()),
+        }
     }
-    let rows = rows(text);
 
-    let plain = |name: &str| name.to_lowercase().replace([' ', '_', '-'], "");
-    let is_wanted = |name: &str| {
-        column.map_or(ID_HEADERS.contains(&plain(name).as_str()), |wanted| {
-            plain(wanted) == plain(name)
-        })
-    };
-    let width = |row: &Vec<String>| row.iter().filter(|cell| !cell.is_empty()).count();
-    // A title may stand above the header of a table.
-    let start = rows.iter().take(TITLE_ROWS_MAX).position(|row| {
-        (column.is_some() || width(row) > 1) && row.iter().any(|cell| is_wanted(cell))
-    });
-    let start = start
-        .filter(|at| rows[..*at].iter().all(|row| width(row) <= 1))
-        .unwrap_or(0);
-    let Some((header, body)) = rows[start..].split_first() else {
-        return Ok(Vec::new());
-    };
-    let ids: Vec<&String> = match (0..header.len())
-        .filter(|at| is_wanted(&header[*at]))
-        .collect::<Vec<_>>()[..]
-    {
-        [at] => {
-            if let Some(row) = body
-                .iter()
-                .find(|row| row.iter().skip(header.len()).any(|cell| !cell.is_empty()))
-            {
-                return Err(invalid(format!(
-                    "a row has more columns than the header: {:.100}",
-                    row.join(", ")
-                )));
+    /// The position of the one column that has the ids.
+    fn choose(&mut self, names: &[&str]) -> Result<usize, EditError> {
+        let is_chosen = |at: &usize| {
+            self.source
+                .as_ref()
+                .map_or_else(|| self.is_wanted(names[*at]), |source| source == names[*at])
+        };
+        match Vec::from_iter((0..names.len()).filter(is_chosen))[..] {
+            [at] => {
+                self.source.get_or_insert_with(|| names[at].into());
+                Ok(at)
             }
-            notes.extend(
-                column
-                    .is_none()
-                    .then(|| note(format!("the ids are from the column {:?}", header[at]))),
-            );
-            let lacks_id = |row: &&Vec<String>| row.get(at).is_none_or(String::is_empty);
-            match body.iter().filter(lacks_id).count() {
-                0 => {}
-                1 => notes.push(note("skipped 1 row without an id")),
-                rows => notes.push(note(format!("skipped {rows} rows without an id"))),
+            _ => Err(EditError::AmbiguousColumn(names.join(", "))),
+        }
+    }
+
+    fn add(&mut self, id: &str) -> Result<(), EditError> {
+        if keys::is_rounded(id) && id.contains("E+") {
+            return Err(invalid(format!(
+                "a spreadsheet rounded the id {id}; format the column as text and export it again"
+            )));
+        }
+        if id.contains(char::is_control) {
+            return Err(invalid(format!(
+                "an id contains a line break or control character: {:.60}",
+                id.escape_debug().to_string()
+            )));
+        }
+        if id.is_empty() {
+            self.lacking += 1;
+        } else if self.seen.insert(xxhash_rust::xxh3::xxh3_128(id.as_bytes())) {
+            self.all.push(id.into());
+        }
+        match self.all.len() > IDS_MAX {
+            true => Err(invalid(format!("limit exceeded: more than {IDS_MAX} ids"))),
+            false => Ok(()),
+        }
+    }
+
+    fn add_json(&mut self, value: &Value) -> Result<(), EditError> {
+        let id = match value.as_object() {
+            Some(fields) => {
+                let names = Vec::from_iter(fields.keys().map(String::as_str));
+                match self.choose(&names) {
+                    Ok(at) => &fields[names[at]],
+                    Err(_) if self.source.is_some() => &Value::Null,
+                    Err(why) => return Err(why),
+                }
             }
-            body.iter().filter_map(|row| row.get(at)).collect()
+            None => value,
+        };
+        match id {
+            Value::Null => self.add(""),
+            Value::String(text) => self.add(text),
+            Value::Number(number) if !number.is_f64() => self.add(&number.to_string()),
+            _ => Err(invalid(format!(
+                "an id must be a string or an integer, not {:.60}",
+                id.to_string()
+            ))),
         }
-        [] if column.is_none() && (body.is_empty() || rows.iter().all(|row| width(row) == 1)) => {
-            rows.iter().flatten().collect()
+    }
+
+    fn add_column(&mut self, table: &mut Delimited<'_>) -> Result<(), EditError> {
+        let at = self.choose(&Vec::from_iter(table.header_record.iter().map(clean)))?;
+        while let Some((line, record)) = table.next_record().map_err(unreadable)? {
+            table
+                .check(&record)
+                .map_err(|why| invalid(format!("line {line}: {why}")))?;
+            self.add(&cell::unescape(clean(record.get(at).unwrap_or_default())))?;
         }
-        _ => return Err(EditError::AmbiguousColumn(header.join(", "))),
-    };
-    let is_rounded = |id: &str| id.contains("E+") && id.replace(',', ".").parse::<f64>().is_ok();
-    match ids
-        .iter()
-        .find(|id| id.contains(char::is_control) || is_rounded(id))
-    {
-        Some(id) if is_rounded(id) => Err(invalid(format!(
-            "a spreadsheet rounded the id {id}; format the column as text and export it again"
-        ))),
-        Some(id) => Err(invalid(format!(
-            "an id contains a line break or control character: {:.60}",
-            id.escape_debug().to_string()
-        ))),
-        None => Ok(ids
-            .into_iter()
-            .filter(|id| !id.is_empty())
-            .cloned()
-            .collect()),
+        Ok(())
+    }
+
+    /// Without a header, the ids are one row, or one in each row.
+    fn add_list(&mut self, table: &mut Delimited<'_>) -> Result<(), EditError> {
+        let (mut first, mut is_wide) = (None::<String>, false);
+        while let Some((_, record)) = table.next_record().map_err(unreadable)? {
+            let cells = || record.iter().map(clean).filter(|cell| !cell.is_empty());
+            is_wide |= cells().count() > 1;
+            match first {
+                Some(first) if is_wide => return Err(EditError::AmbiguousColumn(first)),
+                Some(_) => {}
+                None => first = Some(Vec::from_iter(cells().take(100)).join(", ")),
+            }
+            cells().try_for_each(|cell| self.add(&cell::unescape(cell)))?;
+        }
+        Ok(())
     }
 }
 
 #[cfg(test)]
 mod tests {
+    fn read(text: &str, column: Option<&str>) -> Result<Vec<String>, super::EditError> {
+        super::read(text.as_bytes(), column, &mut Vec::new())
+    }
+
     #[test]
-    fn lists_and_spreadsheets_give_the_same_ids() {
-        let read = |text, column| super::read(text, column, &mut Vec::new());
+    fn lists_and_tables_give_the_same_ids() {
         for text in [
-            "007\nauth0|b",
+            "007\nauth0|b\n007",
             "007, \"auth0|b\"",
             "\u{feff}User ID\r\n007 \r\n\r\nauth0|b",
             "sep=;\nname;id\n\"x;\ny\";=\"007\"\nz;auth0|b\n;\n",
             "007,\rauth0|b,",
-            "Report\n\nname;id\nx;007\ny;auth0|b",
+            "Report\n\nname;id\nx;007\ny;auth0|b\nTotal;2",
+            "Beta users\nid\n007\nauth0|b",
+            "[\"007\",\"auth0|b\"]",
+            "[{\"id\": \"007\"}, {\"name\": \"x\"}, {\"id\": \"auth0|b\"}]",
+            "{\"userId\":\"007\",\"plan\":1}\n{\"userId\":\"auth0|b\"}\n",
+            "id|plan\n007|a\n\"auth0|b\"|b",
         ] {
             assert_eq!(read(text, None).unwrap(), ["007", "auth0|b"], "{text:?}");
         }
         assert_eq!(read("id\tE-Mail\n1\ta@b", Some("email")).unwrap(), ["a@b"]);
+    }
+
+    #[test]
+    fn ids_that_look_like_a_format_stay_ids() {
+        for ids in [
+            ["{0A1B}", "x"],
+            ["PAR1", "x"],
+            ["total", "x"],
+            ["x", "key"],
+            ["[a]", "x"],
+        ] {
+            assert_eq!(read(&ids.join("\n"), None).unwrap(), ids);
+        }
+    }
+
+    #[test]
+    fn a_file_that_could_be_misread_is_refused() {
         for text in [
             "id,email\n1,a@b",
             "a,b\nc,d",
             "1.23457E+17",
             "\"a\nb",
             "id\na,b",
+            "[\"a\",",
+            "[1.5]",
+            "['a']",
+            "{\"a\":1}",
+            "[[1]]",
         ] {
             assert!(read(text, None).is_err(), "{text:?}");
         }
+    }
+
+    #[test]
+    fn an_integer_that_became_a_float_is_named() {
+        let mut notes = Vec::new();
+        super::read(&b"1001.0"[..], None, &mut notes).unwrap();
+        assert!(
+            notes[0]
+                .message
+                .starts_with("the id \"1001.0\" looks like an integer")
+        );
     }
 }

@@ -1,18 +1,19 @@
 //! The `pennon segment` commands for members and usage.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{MembersEdit, Object, ObjectName, PreviewRequest};
+use pennon_editing::edits::{EditError, ids};
 use pennon_editing::stored::segments_named;
-use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::ReviewArgs;
 use crate::commands::objects::lists::Listing;
 use crate::failure::Failure;
-use crate::input::document::read_text;
 use crate::input::values::EnvArgs;
 use crate::remote::connection::Asking;
 
@@ -43,10 +44,10 @@ pub struct Members {
     /// Subject keys
     #[arg(value_name = "ID", required_unless_present = "from_file")]
     ids: Vec<String>,
-    /// Text or CSV file with subject keys; - for stdin
+    /// File with subject keys: a list, CSV, JSON or NDJSON; - for stdin
     #[arg(long, value_name = "FILE")]
     from_file: Option<PathBuf>,
-    /// CSV column that holds the keys
+    /// Column or field that holds the keys
     #[arg(long, value_name = "NAME", requires = "from_file")]
     column: Option<String>,
     /// Create the segment in this project, or move it there
@@ -64,24 +65,44 @@ impl SegmentVerb {
             Self::Exclude(members) => ("exclude", members),
             Self::Usage(named) => return usage(asking, &named.scope.env, &named.segment).await,
         };
-        let file = args.from_file.as_deref().map(read_text).transpose()?;
+        let (mut ids, mut notes) = (args.ids, Vec::new());
+        if let Some(file) = &args.from_file {
+            ids.extend(read_ids(file, args.column.as_deref(), &mut notes)?);
+        }
         let members = Some(build!(MembersEdit {
             environment: args.named.scope.env,
             segment: args.named.segment,
             action: action.into(),
-            ids: Some(args.ids),
-            text: file.map(|(_, text)| text),
-            column: args.column,
+            ids: Some(ids),
             project: args.project
         }));
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
-        let saved = args.review.save(asking, request, &summary, &[]).await;
-        saved.map_err(|failure| match failure.is(Code::AmbiguousColumn) {
-            true => failure.hint("Use --column NAME."),
-            false => failure,
-        })
+        args.review.save(asking, request, &summary, &notes).await
     }
+}
+
+fn read_ids(
+    file: &Path,
+    column: Option<&str>,
+    notes: &mut Vec<Warning>,
+) -> Result<Vec<String>, Failure> {
+    let read = match file == Path::new("-") {
+        true => ids::read(std::io::stdin(), column, notes),
+        false => {
+            let opened = File::open(file).map_err(|why| {
+                Failure::usage(format!("{} cannot be read: {why}", file.display()))
+            })?;
+            ids::read(opened, column, notes)
+        }
+    };
+    read.map_err(|why| {
+        let failure = Failure::usage(format!("{}: {why}", file.display()));
+        match why {
+            EditError::AmbiguousColumn(_) => failure.hint("Use --column NAME."),
+            _ => failure,
+        }
+    })
 }
 
 async fn usage(asking: &Asking, environment: &str, segment: &str) -> Result<(), Failure> {

@@ -10,7 +10,6 @@ mod mapping;
 mod number;
 mod reader;
 mod report;
-mod rows;
 #[cfg(test)]
 mod tests;
 mod time;
@@ -53,7 +52,7 @@ pub struct Import {
     file: PathBuf,
     #[command(flatten)]
     options: Box<ReadOptions>,
-    /// Check the file and print its events as NDJSON, without recording them
+    /// Check the file as an import does and print its events as NDJSON, without recording them
     #[arg(long)]
     dry_run: bool,
     /// Print every rejected row, instead of ten for each reason
@@ -70,24 +69,23 @@ impl Import {
         let source = Source::open(&self.file).map_err(|why| self.unreadable(why))?;
         let mut reader =
             EventReader::new(source, &self.options, &report).map_err(|why| self.unreadable(why))?;
-        let mut upload = Upload::new(asking, &self.env.env, &report);
-        if !self.dry_run {
-            // An empty batch finds a wrong environment or token before a large file is read.
-            upload.send().await?;
-        }
+        let is_terminal = io::IsTerminal::is_terminal(&io::stdout());
+        let printer = self
+            .dry_run
+            .then(|| EventWriter::new(io::stdout(), FileFormat::Ndjson, is_terminal));
+        let mut upload = Upload::new(asking, &self.env.env, &report, printer.transpose()?);
+        // An empty batch finds a wrong environment or token before a large file is read.
+        upload.send().await?;
         let exposed = reader.check().map_err(|why| self.unreadable(why))?;
         exposed.check(asking, &self.env.env, &report).await;
         report.print_warnings();
 
-        let done = match self.dry_run {
-            true => self.print(&mut reader, &report),
-            false => self.record(&mut reader, &mut upload, &report).await,
-        };
+        let done = self.send(&mut reader, &mut upload, &report).await;
         let rejected = report.finish();
-        let valid = done?;
+        done?;
         let (accepted, duplicate) = (upload.accepted, upload.duplicate);
         if self.dry_run {
-            let events = counted(valid, "event");
+            let events = counted(accepted as usize, "event");
             report.note(&format!("dry run: {events} to send, {rejected} rejected"));
         } else if asking.terminal.is_table() {
             asking.terminal.line(format!(
@@ -108,46 +106,18 @@ impl Import {
         Failure::usage(format!("cannot read {}: {why}", self.file.display()))
     }
 
-    /// Returns the number of valid events.
-    async fn record(
+    async fn send(
         &self,
         reader: &mut EventReader<'_>,
         upload: &mut Upload<'_>,
         report: &Report,
-    ) -> Result<usize, Failure> {
-        let mut valid = 0;
-        while let Some((line, event)) = self.next_valid(reader, report)? {
-            upload.add(line, &event).await?;
-            valid += 1;
-        }
-        upload.send().await?;
-        Ok(valid)
-    }
-
-    /// Returns the number of valid events.
-    fn print(&self, reader: &mut EventReader<'_>, report: &Report) -> Result<usize, Failure> {
-        let is_terminal = io::IsTerminal::is_terminal(&io::stdout());
-        let mut writer = EventWriter::new(io::stdout(), FileFormat::Ndjson, is_terminal)?;
-        let mut valid = 0;
-        while let Some((_, event)) = self.next_valid(reader, report)? {
-            report.clear_progress();
-            writer.write(&[event])?;
-            valid += 1;
-        }
-        Ok(valid)
-    }
-
-    fn next_valid(
-        &self,
-        reader: &mut EventReader<'_>,
-        report: &Report,
-    ) -> Result<Option<(u64, Event)>, Failure> {
-        loop {
-            match reader.next_event().map_err(|why| self.unreadable(why))? {
-                Some((line, Ok(event))) => return Ok(Some((line, event))),
-                Some((line, Err(why))) => report.reject(line, &why),
-                None => return Ok(None),
+    ) -> Result<(), Failure> {
+        while let Some((line, event)) = reader.next_event().map_err(|why| self.unreadable(why))? {
+            match event {
+                Ok(event) => upload.add(line, &event).await?,
+                Err(why) => report.reject(line, &why),
             }
         }
+        upload.send().await
     }
 }

@@ -3,9 +3,10 @@
 use std::io::{self, Write};
 
 use pennon_client::api::Event;
+use pennon_editing::table::cell;
 use serde_json::{Value, json};
 
-use super::{FIELDS, FileFormat, cell};
+use super::{FIELDS, FileFormat};
 use crate::output::terminal::{brief, shown};
 
 pub(super) struct EventWriter<W> {

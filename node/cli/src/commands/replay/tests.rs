@@ -294,7 +294,7 @@ fn encodings_and_compression_read_alike() {
         let summary = run(&comparer(None, ""), log);
         assert_eq!((summary.evaluations, exit(&summary)), (2, 0));
     }
-    let (_, read) = replay(&comparer(None, ""), Lines::new(cut_off).unwrap());
+    let read = Lines::new(cut_off).and_then(|lines| replay(&comparer(None, ""), lines).1);
     assert!(read.unwrap_err().to_string().contains("incomplete"));
 }
 

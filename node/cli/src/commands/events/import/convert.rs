@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::Event;
+use pennon_editing::table::keys::{self, is_float, is_rounded};
 use serde_json::Value;
 
 use super::ids::valid_id;
@@ -64,6 +65,7 @@ pub(super) fn event(
         .transpose()?;
     let value = match fields.get("value") {
         Some(Value::Number(number)) => number.as_f64(),
+        Some(Value::Bool(truth)) => Some(f64::from(*truth)),
         _ => number_text("value", fields)?
             .map(|text| numbers.parse(text.trim()))
             .transpose()?,
@@ -72,7 +74,7 @@ pub(super) fn event(
     let version = number_text("version", fields)?
         .map(|text| text.strip_suffix(".0").unwrap_or(&text).parse())
         .transpose()
-        .map_err(|_| "version must be the version of the evaluated snapshot")?;
+        .map_err(|_| "version must be the version of the evaluated snapshot; if the column means something else, pass --map version=")?;
     let event = build!(Event {
         id,
         r#type: field("type")?,
@@ -123,49 +125,8 @@ pub(super) fn warnings(fields: &Fields, event: &Event) -> Vec<String> {
     warnings
 }
 
-/// Says how a tool has probably changed a key, and what to do.
 fn damage(name: &str, key: &str) -> Option<String> {
-    let problem = if is_float(key) {
-        "looks like an integer written as a float; export the column as text (pandas: dtype=str)"
-    } else if is_rounded(key) {
-        "looks like a number that a spreadsheet rounded; export the column as text"
-    } else if [
-        "\\N",
-        "NULL",
-        "null",
-        "NaN",
-        "nan",
-        "None",
-        "<NA>",
-        "#N/A",
-        "undefined",
-    ]
-    .contains(&key)
-    {
-        "looks like a missing value; leave such rows out of the export"
-    } else {
-        return None;
-    };
-    Some(format!("{name} {} {problem}", quoted(key)))
-}
-
-fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
-}
-
-fn is_float(key: &str) -> bool {
-    let whole = key.strip_suffix(".0").or(key.strip_suffix(",0"));
-    whole.is_some_and(|whole| is_digits(whole.trim_start_matches('-')))
-}
-
-/// Scientific notation. `12e45` is more likely a hexadecimal key.
-fn is_rounded(key: &str) -> bool {
-    key.split_once(['e', 'E'])
-        .is_some_and(|(digits, exponent)| {
-            key.contains(['.', ',', '+'])
-                && digits.split(['.', ',']).all(is_digits)
-                && is_digits(exponent.trim_start_matches('+'))
-        })
+    keys::damage(key).map(|problem| format!("{name} {} {problem}", quoted(key)))
 }
 
 /// JSON integers and booleans are text too. A float has lost the key's exact digits.

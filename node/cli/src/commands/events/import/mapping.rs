@@ -2,15 +2,27 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_editing::table::{Row, normalized};
 use serde_json::Value;
 
-use super::rows::{Row, normalized};
 use crate::commands::events::FIELDS;
 
 /// The start of a field that is one attribute.
 pub(super) const ATTRIBUTE: &str = "attributes.";
 /// Sinks and `/exposures` add these, so they are ignored without a note.
 const EXPECTED: [&str; 2] = ["environment", "cursor"];
+/// A file of outcomes can have columns with these names that mean something else.
+const NOT_OF_OUTCOMES: [&str; 7] = [
+    "type",
+    "flag",
+    "variant",
+    "version",
+    "experiment",
+    "unit",
+    "attributes",
+];
+/// And so can a file of exposures.
+const NOT_OF_EXPOSURES: [&str; 3] = ["type", "metric", "value"];
 /// NDJSON can have new names in every row.
 const COLUMNS_MAX: usize = 1_000;
 const COLUMNS_SHOWN: usize = 30;
@@ -37,7 +49,18 @@ pub(super) fn parse_pair(text: &str) -> Result<(String, String), String> {
     ))
 }
 
+/// Parses `COLUMN=VALUE`.
+pub(super) fn parse_condition(text: &str) -> Result<(String, String), String> {
+    let pair = text
+        .split_once('=')
+        .filter(|(column, _)| !column.trim().is_empty());
+    let (column, value) = pair.ok_or("expected a column, = and a value")?;
+    Ok((normalized(column), value.into()))
+}
+
 pub(super) struct Mapping {
+    /// By column, the values that select a row.
+    conditions: BTreeMap<String, Vec<String>>,
     /// The columns that `--map` names, by field. An empty name means that the field has no column.
     explicit: BTreeMap<String, String>,
     /// Those, and the columns that are named after a field.
@@ -48,7 +71,11 @@ pub(super) struct Mapping {
 }
 
 impl Mapping {
-    pub(super) fn new(map: &[(String, String)], set: &[(String, String)]) -> Result<Self, String> {
+    pub(super) fn new(
+        map: &[(String, String)],
+        set: &[(String, String)],
+        conditions: &[(String, String)],
+    ) -> Result<Self, String> {
         let mut given = BTreeSet::new();
         if let Some((field, _)) = map
             .iter()
@@ -63,7 +90,17 @@ impl Mapping {
             .collect();
         let mut columns = explicit.clone();
         columns.retain(|_, column| !column.is_empty());
-        for field in FIELDS.map(String::from) {
+        let is_set = |field: &str| set.iter().any(|(name, _)| name == field);
+        let foreign: &[&str] = match (is_set("metric"), is_set("flag")) {
+            (true, _) => &NOT_OF_OUTCOMES,
+            (false, true) => &NOT_OF_EXPOSURES,
+            (false, false) => &[],
+        };
+        for field in FIELDS
+            .into_iter()
+            .filter(|field| !foreign.contains(field))
+            .map(String::from)
+        {
             // With `--map subject_key=id`, the column is not also the event's id.
             if !given.contains(&field) && !explicit.values().any(|column| *column == field) {
                 columns.insert(field.clone(), field);
@@ -72,12 +109,39 @@ impl Mapping {
         let constants = set
             .iter()
             .map(|(field, text)| (field.clone(), text.as_str().into()));
+        let mut by_column = BTreeMap::<_, Vec<_>>::new();
+        for (column, value) in conditions {
+            by_column
+                .entry(column.clone())
+                .or_default()
+                .push(value.clone());
+        }
         Ok(Self {
+            conditions: by_column,
             explicit,
             columns,
             constants: constants.collect(),
             seen: BTreeSet::new(),
         })
+    }
+
+    /// Whether a name marks the header of a CSV file.
+    pub(super) fn reads(&self, name: &str) -> bool {
+        self.columns
+            .get("subject_key")
+            .is_some_and(|column| column == name)
+    }
+
+    /// Whether a row has one of the values of `--where` in each of its columns.
+    pub(super) fn selects(&self, row: &Row) -> bool {
+        self.conditions
+            .iter()
+            .all(|(column, values)| match find(row, column) {
+                Ok(Some(Value::String(text))) => values.contains(text),
+                Ok(None | Some(Value::Null)) => values.contains(&String::new()),
+                Ok(Some(other)) => values.contains(&other.to_string()),
+                Err(_) => false,
+            })
     }
 
     pub(super) fn fields(&self, row: &Row) -> Result<Fields, String> {
@@ -90,9 +154,23 @@ impl Mapping {
         Ok(fields)
     }
 
+    /// Removes the fields of an outcome that only the name of a column has made a field of exposures.
+    pub(super) fn keep_outcome(&self, fields: &mut Fields) {
+        let is_mapped = self.explicit.contains_key("metric");
+        // With the columns of an export, a row that has both a metric and a flag is a mistake.
+        let is_foreign = |name: &str| {
+            NOT_OF_OUTCOMES.contains(&name) && (is_mapped || !matches!(name, "type" | "flag"))
+        };
+        fields.retain(|name, _| {
+            !is_foreign(name)
+                || self.explicit.contains_key(name)
+                || self.constants.contains_key(name)
+        });
+    }
+
     /// Notes the columns of a row, for [`Self::check`] and [`Self::ignored`].
     pub(super) fn observe(&mut self, row: &Row) {
-        for column in self.explicit.values() {
+        for column in self.explicit.values().chain(self.conditions.keys()) {
             if !self.seen.contains(column) && find(row, column) != Ok(None) {
                 self.seen.insert(column.clone());
             }
@@ -127,11 +205,14 @@ impl Mapping {
         if self.seen.is_empty() {
             return Ok(());
         }
-        let mut mapped = self.explicit.values().filter(|column| !column.is_empty());
-        if let Some(missing) = mapped.find(|column| !self.seen.contains(*column)) {
+        let mapped = self.explicit.values().filter(|column| !column.is_empty());
+        let mut named = mapped
+            .map(|column| ("--map", column))
+            .chain(self.conditions.keys().map(|column| ("--where", column)));
+        if let Some((option, missing)) = named.find(|(_, column)| !self.seen.contains(*column)) {
             let columns = listed(&self.seen);
             return Err(format!(
-                "--map names the column {missing}, but the file has: {columns}"
+                "{option} names the column {missing}, but the file has: {columns}"
             ));
         }
         let lacks_time = self
@@ -159,7 +240,12 @@ impl Mapping {
         self.seen.iter().filter(|name| {
             let is_used =
                 |column: &String| column == *name || column.split('.').next() == Some(name);
-            !EXPECTED.contains(&name.as_str()) && !self.columns.values().any(is_used)
+            !EXPECTED.contains(&name.as_str())
+                && !self
+                    .columns
+                    .values()
+                    .chain(self.conditions.keys())
+                    .any(is_used)
         })
     }
 }

@@ -5,14 +5,14 @@ use std::io;
 use clap::Args;
 use jiff::tz::TimeZone;
 use pennon_client::api::Event;
+use pennon_editing::table::{Header, Row, Table};
 use serde_json::Value;
 
 use super::experiments::Exposed;
 use super::ids::DerivedIds;
-use super::mapping::{Fields, Mapping, parse_pair};
+use super::mapping::{Fields, Mapping, parse_condition, parse_pair};
 use super::number::{DecimalMark, Numbers};
 use super::report::Report;
-use super::rows::{Row, Rows};
 use super::time::{DateOrder, parse_zone};
 use super::{Numbered, convert};
 use crate::commands::events::FileFormat;
@@ -31,6 +31,9 @@ pub(super) struct ReadOptions {
     /// Give a field the same value in every row, such as metric=revenue
     #[arg(long, value_name = "FIELD=VALUE", value_delimiter = ',', value_parser = parse_pair)]
     set: Vec<(String, String)>,
+    /// Import only the rows with this value in a column. Repeat it for further columns, or for further values of one
+    #[arg(long = "where", value_name = "COLUMN=VALUE", value_parser = parse_condition)]
+    conditions: Vec<(String, String)>,
     /// Time zone of the times that have none: UTC, a name such as Europe/Berlin, or an offset
     #[arg(long, value_name = "ZONE", value_parser = parse_zone, allow_hyphen_values = true)]
     pub(super) timezone: Option<TimeZone>,
@@ -58,9 +61,10 @@ pub(super) struct EventReader<'a> {
     numbers: Numbers,
     ids: DerivedIds,
     pass: Pass,
-    rows: Rows,
+    rows: Table<'static>,
     /// In this pass.
     rows_read: u64,
+    unselected: u64,
 }
 
 impl<'a> EventReader<'a> {
@@ -70,14 +74,15 @@ impl<'a> EventReader<'a> {
         options: &'a ReadOptions,
         report: &'a Report,
     ) -> io::Result<Self> {
-        let mut mapping = Mapping::new(&options.map, &options.set).map_err(io::Error::other)?;
-        let rows = Rows::open(&source, options.format)?;
-        if let Some(table) = rows.table() {
+        let mut mapping = Mapping::new(&options.map, &options.set, &options.conditions)
+            .map_err(io::Error::other)?;
+        let rows = open(&source, options, &mapping)?;
+        if let Some(table) = rows.csv() {
             mapping
                 .check_header(&table.header)
                 .map_err(io::Error::other)?;
         }
-        let has_semicolons = rows.table().is_some_and(|table| table.delimiter == b';');
+        let has_semicolons = rows.csv().is_some_and(|table| table.delimiter == b';');
         Ok(Self {
             source,
             options,
@@ -88,6 +93,7 @@ impl<'a> EventReader<'a> {
             pass: Pass::Check,
             rows,
             rows_read: 0,
+            unselected: 0,
         })
     }
 
@@ -97,7 +103,6 @@ impl<'a> EventReader<'a> {
         let mut has_exposures = false;
         while let Some((line, row)) = self.next_row()? {
             let Ok(row) = row else { continue };
-            self.mapping.observe(&row);
             let Ok(mut fields) = self.fields(&row) else {
                 continue;
             };
@@ -119,6 +124,15 @@ impl<'a> EventReader<'a> {
         self.mapping.check().map_err(io::Error::other)?;
         if let Some(columns) = self.mapping.ignored() {
             self.report.note(&format!("ignored columns: {columns}"));
+        }
+        for skipped in self.rows.csv().iter().flat_map(|table| &table.skipped) {
+            self.report.note(skipped);
+        }
+        if !self.options.conditions.is_empty() {
+            self.report.note(&format!(
+                "--where leaves out {} of {} rows",
+                self.unselected, self.rows_read
+            ));
         }
         self.start(if has_exposures {
             Pass::Exposures
@@ -164,20 +178,38 @@ impl<'a> EventReader<'a> {
 
     fn fields(&self, row: &Row) -> Result<Fields, String> {
         let mut fields = self.mapping.fields(row)?;
-        if self.rows.table().is_some() {
+        if self.rows.csv().is_some() {
             convert::clear_nulls(&mut fields);
+        }
+        if convert::is_outcome(&fields) {
+            self.mapping.keep_outcome(&mut fields);
         }
         Ok(fields)
     }
 
     fn start(&mut self, pass: Pass) -> io::Result<()> {
         self.pass = pass;
-        self.rows = Rows::open(&self.source, self.options.format)?;
+        self.rows = open(&self.source, self.options, &self.mapping)?;
         self.rows_read = 0;
         Ok(())
     }
 
+    /// The next row that is selected or unreadable.
     fn next_row(&mut self) -> io::Result<Option<(u64, Result<Row, String>)>> {
+        while let Some((line, row)) = self.rows.next_row()? {
+            self.count_row();
+            if let (Ok(row), Pass::Check) = (&row, self.pass) {
+                self.mapping.observe(row);
+            }
+            match row.as_ref().is_ok_and(|row| !self.mapping.selects(row)) {
+                true => self.unselected += 1,
+                false => return Ok(Some((line, row))),
+            }
+        }
+        Ok(None)
+    }
+
+    fn count_row(&mut self) {
         self.rows_read += 1;
         if self.rows_read.is_multiple_of(ROWS_PER_PROGRESS) {
             let action = match self.pass {
@@ -189,6 +221,17 @@ impl<'a> EventReader<'a> {
             self.report
                 .progress(&format!("{action}: {percent}%, {} rows", self.rows_read));
         }
-        self.rows.next_row()
     }
+}
+
+fn open(source: &Source, options: &ReadOptions, mapping: &Mapping) -> io::Result<Table<'static>> {
+    let header = Header {
+        is_known: &|name| mapping.reads(name),
+        is_required: true,
+    };
+    Table::open(
+        source.lines()?,
+        options.format.map(|format| format == FileFormat::Ndjson),
+        &header,
+    )
 }

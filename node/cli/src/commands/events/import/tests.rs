@@ -252,7 +252,12 @@ fn an_unusable_file_or_option_is_refused() {
         (b"", "--map user=subject_key", "user is not a field"),
         (b"", "--map id=a --set id=b", "more than once"),
         (b"", "--timezone Berlin", "Europe/Berlin"),
-        (b"[{\"id\":1}]", "", "JSON array"),
+        (b"[{\"id\":1},", "", "not closed"),
+        (
+            b"subject_key\n",
+            "--where event=a",
+            "--where names the column event",
+        ),
         (b"PK\x03\x04", "", "save it as CSV"),
         (b"subject_key\na\n\xfc\n", "", "line 3: invalid text"),
         (b"\xff\xfe{\0\n\0\0\xd8a\0", "", "line 2: invalid text"),
@@ -367,4 +372,37 @@ fn an_export_imports_unchanged() {
             assert_eq!(events(file, ""), json!(exported), "{format:?}");
         }
     }
+}
+
+#[test]
+fn every_form_of_a_table_gives_the_same_events() {
+    let expected = json!([{"id": "a", "subject_key": "007", "metric": "m", "value": 1.0}]);
+    for file in [
+        "Orders, March\n\nid,subject_key,value\na,=\"007\",TRUE\nTotal,,1\n",
+        " id | subject_key | value\n----+-------------+------\n a  | 007 | 1\n(1 row)\n",
+        "[\n {\"id\": \"a\", \"note\": \"],\\\"\",\n  \"subject_key\": \"007\", \"value\": true}\n]",
+        "id,subject_key,value,version,variant,type,unit\na,007,1,gate_30,red,order,kg",
+    ] {
+        assert_eq!(events(file, "--set metric=m"), expected, "{file}");
+    }
+}
+
+#[test]
+fn where_selects_rows() {
+    let file = "id,subject_key,Event,plan\na,s,buy,pro\nb,s,view,pro\nc,s,buy,free\nd,s,renew,pro";
+    let found = read(
+        file,
+        "--set metric=m --where event=buy --where event=renew --where plan=pro",
+    );
+    assert_eq!(
+        Vec::from_iter(found.into_iter().map(|event| event.unwrap().id)),
+        ["a", "d"]
+    );
+}
+
+#[test]
+fn a_mapped_metric_leaves_the_exposures_of_the_file_alone() {
+    let file = "id,subject_key,event,flag,variant\na,s,,f,on\nb,s,buy,f,on";
+    let expected = json!([{"id": "a", "subject_key": "s", "flag": "f", "variant": "on"}, {"id": "b", "subject_key": "s", "metric": "buy"}]);
+    assert_eq!(events(file, "--map metric=event"), expected);
 }

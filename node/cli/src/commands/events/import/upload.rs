@@ -1,13 +1,14 @@
-//! Sends events in batches.
+//! Sends events in batches, to be recorded or only checked.
 
+use std::io::Stdout;
 use std::time::Duration;
 
-use pennon_client::api::{Event, Events, ops};
+use pennon_client::api::{Event, Events, ExposuresTaken, ops};
 use pennon_editing::limits::EVENTS_MAX;
 use serde_json::json;
 
 use super::report::Report;
-
+use crate::commands::events::writer::EventWriter;
 use crate::failure::Failure;
 use crate::output::terminal::counted;
 use crate::remote::connection::Asking;
@@ -25,18 +26,29 @@ pub(super) struct Upload<'a> {
     /// Events with their line numbers.
     batch: Vec<(u64, Event)>,
     bytes: usize,
+    /// In a dry run, where the valid events are printed.
+    printer: Option<EventWriter<Stdout>>,
+    /// Whether a dry run has no node to ask.
+    is_unchecked: bool,
     pub(super) accepted: u64,
     pub(super) duplicate: u64,
 }
 
 impl<'a> Upload<'a> {
-    pub(super) fn new(asking: &'a Asking, environment: &str, report: &'a Report) -> Self {
+    pub(super) fn new(
+        asking: &'a Asking,
+        environment: &str,
+        report: &'a Report,
+        printer: Option<EventWriter<Stdout>>,
+    ) -> Self {
         Self {
             asking,
             report,
             environment: environment.into(),
             batch: Vec::new(),
             bytes: 0,
+            printer,
+            is_unchecked: false,
             accepted: 0,
             duplicate: 0,
         }
@@ -58,34 +70,70 @@ impl<'a> Upload<'a> {
 
     pub(super) async fn send(&mut self) -> Result<(), Failure> {
         let (lines, events): (Vec<u64>, Vec<Event>) = self.batch.drain(..).unzip();
-        let post = ops::PostEvents::new(&self.environment, &build!(Events { events }));
-        let deadline = tokio::time::Instant::now() + THROTTLED_MAX;
-        let sent = loop {
-            match self.asking.question(post.clone()).await {
-                Err(failure)
-                    if failure.refusal().status == 429
-                        && tokio::time::Instant::now() < deadline =>
-                {
-                    tokio::time::sleep(THROTTLED_PAUSE).await
-                }
-                sent => break sent,
+        let events = build!(Events { events });
+        self.bytes = 0;
+        let taken = match self.post(&events).await {
+            Ok(taken) => taken,
+            Err(failure) if self.printer.is_some() => {
+                let why = failure.text().replacen("error: ", "", 1);
+                self.report.note(&format!(
+                    "warning: a node cannot check the events, so an import may reject more: {why}"
+                ));
+                self.is_unchecked = true;
+                ExposuresTaken::default()
+            }
+            Err(failure) => {
+                let recorded = counted(self.accepted as usize, "event");
+                return Err(failure.hint(format!(
+                    "{recorded} were recorded. It is safe to import the file again."
+                )));
             }
         };
-        let answer = sent.map_err(|failure| {
-            failure.hint(format!(
-                "{} were recorded. It is safe to import the file again.",
-                counted(self.accepted as usize, "event")
-            ))
-        })?;
-        let taken = answer.into_inner();
-        for (line, result) in lines.into_iter().zip(taken.results) {
-            if let Some(why) = result.detail {
-                self.report.reject(line, &why);
+        let mut results = taken.results.into_iter();
+        for (line, event) in lines.into_iter().zip(events.events) {
+            match (
+                results.next().and_then(|result| result.detail),
+                &mut self.printer,
+            ) {
+                (Some(why), _) => self.report.reject(line, &why),
+                (None, Some(printer)) => {
+                    self.report.clear_progress();
+                    printer.write(&[event])?;
+                    self.accepted += u64::from(self.is_unchecked);
+                }
+                (None, None) => {}
             }
         }
         self.accepted += taken.accepted;
         self.duplicate += taken.duplicate;
-        self.bytes = 0;
         Ok(())
+    }
+
+    async fn post(&self, events: &Events) -> Result<ExposuresTaken, Failure> {
+        let deadline = tokio::time::Instant::now() + THROTTLED_MAX;
+        loop {
+            let sent = match self.printer {
+                Some(_) if self.is_unchecked => return Ok(ExposuresTaken::default()),
+                Some(_) => {
+                    self.asking
+                        .question(ops::CheckEvents::new(&self.environment, events))
+                        .await
+                }
+                None => {
+                    self.asking
+                        .question(ops::PostEvents::new(&self.environment, events))
+                        .await
+                }
+            };
+            match sent {
+                Err(failure)
+                    if failure.refusal().status == 429
+                        && tokio::time::Instant::now() < deadline =>
+                {
+                    tokio::time::sleep(THROTTLED_PAUSE).await;
+                }
+                sent => return Ok(sent?.into_inner()),
+            }
+        }
     }
 }

@@ -15,7 +15,7 @@ fn needs_apostrophe(text: &str) -> bool {
 }
 
 /// Puts an apostrophe before each formula. A cell that was changed always starts with one.
-pub(super) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     let mut escaped = String::new();
     for (at, part) in text.split_inclusive(SEPARATORS).enumerate() {
         if at > 0 && is_formula(part) {
@@ -30,9 +30,14 @@ pub(super) fn escape(text: &str) -> String {
 }
 
 /// Undoes [`escape`], and trims any other cell.
-pub(super) fn unescape(cell: &str) -> String {
+pub(crate) fn unescape(cell: &str) -> String {
     let Some(rest) = cell.strip_prefix('\'') else {
-        return cell.trim().into();
+        // Spreadsheets write ="007" to keep leading zeros.
+        let text = cell
+            .trim()
+            .strip_prefix("=\"")
+            .and_then(|rest| rest.strip_suffix('"'));
+        return text.unwrap_or(cell.trim()).into();
     };
     let parts = rest.split_inclusive(SEPARATORS).enumerate();
     let text: String = parts
