@@ -54,7 +54,7 @@ api_types! {
         deleted: usize,
         /// The writes.
         changes: Vec<ImportChange>,
-        /// Whether nothing `differs`.
+        /// Whether nothing `differs`, and the file is not just one page of a listing.
         in_sync: bool,
         /// A digest of the writes.
         plan: String,

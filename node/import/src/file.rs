@@ -8,8 +8,29 @@ use super::ReadError;
 /// What aliases may add to the strings of a YAML file.
 const ALIAS_BYTES_MAX: usize = 16 << 20;
 
+/// The values of a file that is read on the user's machine. They take about a gigabyte.
+pub const VALUES_MAX: usize = 10_000_000;
+
+/// Refuses a JSON or YAML text with more values than `max`, before parsing turns each into about 100 bytes. Strings count too,
+/// because they can hold documents.
+pub fn check_size(text: &str, max: usize) -> Result<(), String> {
+    let begins_value = |pair: &&[u8]| {
+        matches!(
+            pair,
+            [b',' | b':' | b'[' | b'{', _] | [b'-' | b'?', b' ' | b'\r' | b'\n' | b'\\']
+        )
+    };
+    match text.as_bytes().windows(2).filter(begins_value).count() {
+        count if count > max => Err(format!(
+            "limit exceeded: it has about {count} values, maximum {max}"
+        )),
+        _ => Ok(()),
+    }
+}
+
 pub(super) fn documents(text: &str) -> Result<Vec<Value>, ReadError> {
     let text = text.trim_start_matches('\u{feff}');
+    check_size(text, VALUES_MAX).map_err(ReadError::Syntax)?;
     let documents = if is_event_stream(text) {
         events(text)?
     } else if is_json(text) {

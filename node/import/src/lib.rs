@@ -40,7 +40,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use self::condition::Condition;
-pub use self::file::yaml_documents;
+pub use self::file::{VALUES_MAX, check_size, yaml_documents};
 
 /// The variant that serves the caller's default.
 const CALLER_DEFAULT: &str = "caller-default";
@@ -105,6 +105,8 @@ pub struct Translation {
     pub removed: BTreeSet<String>,
     /// Whether flags can exist at the vendor that are not in the file.
     pub is_partial: bool,
+    /// Set if the file says that it is only a part of what was asked for: which part, and what to do.
+    pub unread: Option<String>,
     /// The project or flag set, if the file names it. Several are joined with `+`.
     pub project: Option<String>,
     /// About the file as a whole.
@@ -181,7 +183,9 @@ impl Vendor {
             Self::Unleash => unleash::translate(&documents, sdks, environment),
             Self::Flagd => flagd::translate(&documents, sdks, environment),
         }?;
-        if translation.is_partial {
+        if let Some(unread) = &translation.unread {
+            translation.notes.insert(unread.clone());
+        } else if translation.is_partial {
             let note =
                 "the file may hold only some of the flags, so absent ones are left as they are";
             translation.notes.insert(note.into());

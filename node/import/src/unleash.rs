@@ -151,10 +151,18 @@ pub(super) fn translate(
                 read(feature).and_then(|feature| source.feature(&feature, &mut all.segments))
             }
         };
-        let flags: Vec<_> = match translated {
+        let mut flags: Vec<_> = match translated {
             Ok(flags) => flags.into_iter().map(Ok).collect(),
             Err(why) => vec![Err(why); 1 + usize::from(may_have_variants(feature))],
         };
+        if let Some(variant @ Ok(_)) = flags
+            .get_mut(1)
+            .filter(|_| source.state.unordered.contains(name))
+        {
+            *variant = Err(format!(
+                "its variant depends on the order of its strategies, which the file lacks; {USE_CLIENT_API}"
+            ));
+        }
         for (key, flag) in keys(name).into_iter().zip(flags) {
             if all.flags.insert(key.clone(), flag).is_some() {
                 return Err(ReadError::Form(format!("two flags would be named {key}")));

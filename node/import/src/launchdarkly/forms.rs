@@ -65,8 +65,14 @@ fn form(document: &Value) -> Option<Form<'_>> {
     (is_last_page || !items.is_empty() && items.iter().all(is_rest)).then_some(Form::Rest(items))
 }
 
+/// The pages or flags that were merged into an array, or else the document itself.
+fn parts(document: &Value) -> &[Value] {
+    let merged = document.as_array().filter(|parts| !parts.is_empty());
+    merged.map_or(std::slice::from_ref(document), Vec::as_slice)
+}
+
 pub(crate) fn is_form(document: &Value) -> bool {
-    form(document).is_some()
+    parts(document).iter().all(|part| form(part).is_some())
 }
 
 pub(super) fn read(
@@ -76,7 +82,8 @@ pub(super) fn read(
 ) -> Result<Payload, ReadError> {
     let mut payload = Payload::default();
     let mut listed = Vec::new();
-    for document in documents {
+    let documents = Vec::from_iter(documents.iter().flat_map(parts));
+    for &document in &documents {
         match form(document) {
             Some(Form::Payload(data)) => {
                 // A stream starts again after a reconnection. Several files add up, as in the SDKs.
@@ -105,6 +112,14 @@ pub(super) fn read(
     let is_whole_listing = documents
         .iter()
         .all(|page| is_unfiltered(page) && page["totalCount"] == payload.flags.len());
+    let total = documents
+        .iter()
+        .filter_map(|page| page["totalCount"].as_u64())
+        .max();
+    let found = payload.flags.len() as u64;
+    out.unread = total.filter(|total| found < *total).map(|total| {
+        format!("the file has only {found} of {total} flags; add the other pages of the listing to it, or {USE_PAYLOAD}")
+    });
     out.is_partial = !payload.is_whole && !is_whole_listing;
     Ok(payload)
 }

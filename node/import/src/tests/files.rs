@@ -120,3 +120,53 @@ fn an_environment_that_the_file_cannot_confirm_is_noted() {
     read.assert_notes("may not be from staging");
     assert_eq!(listed(read.flags.keys()), ["a"]);
 }
+
+#[test]
+fn values_are_counted_before_they_are_parsed() {
+    for text in ["[1,1,1,1]", "- 1\n- 1\n- 1\n- 1", r#"{"data":"[1,1]"}"#] {
+        assert_eq!(crate::check_size(text, 4), Ok(()));
+        assert!(crate::check_size(text, 3).is_err(), "{text}");
+    }
+}
+
+#[test]
+fn a_page_of_a_listing_says_what_it_lacks_and_merged_pages_are_read() {
+    let flag = |key: &str| json!({"key": key, "variations": [{"value": true}]});
+    let page = |key: &str| json!({"items": [flag(key)], "totalCount": 2});
+    let read = |document: serde_json::Value| {
+        let read = Vendor::Launchdarkly
+            .read(&document.to_string(), &[], None)
+            .unwrap();
+        (
+            read.flags.len(),
+            read.unread
+                .is_some_and(|why| why.contains("only 1 of 2 flags")),
+        )
+    };
+    assert_eq!(read(page("a")), (1, true));
+    assert_eq!(read(json!([page("a"), page("b")])), (2, false));
+    assert_eq!(read(json!([flag("a"), flag("b")])), (2, false));
+}
+
+#[test]
+fn a_variant_that_depends_on_an_unknown_order_is_refused() {
+    for (second, order, is_refused) in [
+        ("world", None, true),
+        ("world", Some(1), false),
+        ("eu", None, false),
+    ] {
+        let strategy = |id: &str, variant: &str| json!({"id": id, "featureName": "f", "name": "default", "sortOrder": order, "variants": [{"name": variant, "weight": 1000}]});
+        let export = json!({
+            "features": [{"name": "f"}],
+            "featureStrategies": [strategy("b", "eu"), strategy("a", second)],
+            "featureEnvironments": [{"featureName": "f", "environment": "production", "enabled": true}]
+        });
+        let read = Vendor::Unleash
+            .read(&export.to_string(), &[], None)
+            .unwrap();
+        assert_eq!(
+            (read.flags["f"].is_err(), read.flags["f/variant"].is_err()),
+            (false, is_refused)
+        );
+    }
+}

@@ -1,6 +1,6 @@
 //! Reads Unleash's forms into the features and segments of its client API.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
@@ -18,6 +18,8 @@ pub(super) struct State {
     pub(super) segments: BTreeMap<i64, Value>,
     /// The features that the form does not describe fully, and why.
     pub(super) refused: BTreeMap<String, String>,
+    /// The features whose variant depends on an order of strategies that the form lacks.
+    pub(super) unordered: BTreeSet<String>,
     /// Features that the file says are removed or archived.
     pub(super) removed: Vec<String>,
     /// Whether a feature that is not in the file does not exist.
@@ -180,6 +182,16 @@ fn served(strategies: impl Iterator<Item = Value>) -> Value {
     strategies.into()
 }
 
+/// Whether the first strategy that matches decides the variant, and nothing says which is the first.
+fn lacks_order(strategies: &Value) -> bool {
+    let variants = |one: &Value| {
+        let parameters = ["stickiness", "groupId"].map(|name| &one["parameters"][name]);
+        (!one["variants"][0].is_null()).then(|| json!([one["variants"], parameters]))
+    };
+    list(strategies).any(|one| one["sortOrder"].is_null())
+        && list(strategies).any(|one| variants(one) != variants(&strategies[0]))
+}
+
 impl State {
     fn add(&mut self, feature: Value) -> Result<(), ReadError> {
         let name = name(&feature)?.to_owned();
@@ -281,6 +293,9 @@ impl State {
                 strategy
             });
             feature["strategies"] = served(joined);
+            if lacks_order(&feature["strategies"]) {
+                self.unordered.insert(name.into());
+            }
             feature["tags"] = rows(&tags, name)
                 .map(|tag| json!({"type": tag["tagType"], "value": tag["tagValue"]}))
                 .collect();
@@ -300,6 +315,9 @@ impl State {
             let mut feature = feature.clone();
             feature["enabled"] = state["enabled"].clone();
             feature["strategies"] = served(list(&state["strategies"]).cloned());
+            if lacks_order(&feature["strategies"]) {
+                self.unordered.insert(name.into());
+            }
             feature["releasePlans"] = state["releasePlans"].clone();
             // Without variantEnvironments=true, the feature's variants can be those of any environment.
             let has_own_variants = state["variants"].is_array() || feature["variants"][0].is_null();

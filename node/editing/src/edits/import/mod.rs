@@ -330,6 +330,7 @@ impl Planner<'_> {
             .into_iter()
             .map(|(object, value)| (object, Some(value)));
         let mut plan = Plan {
+            unread: self.import.translation.unread.clone(),
             source: self.import.source.clone(),
             verdicts: self.verdicts,
             notes: self.notes,

@@ -83,6 +83,8 @@ pub struct Plan {
     /// By policy or segment.
     pub verdicts: BTreeMap<ObjectId, Verdict>,
     pub(crate) notes: Vec<String>,
+    /// Set if the file says that it lacks flags.
+    pub unread: Option<String>,
     /// Disable the flags that are off at the vendor. They need no approval, and are committed first so that a refusal
     /// of the other writes cannot hold them back.
     pub switches: Vec<Write>,
@@ -206,7 +208,8 @@ impl Plan {
         };
         report.flags = objects(Kind::Policy);
         report.segments = objects(Kind::Segment);
-        report.in_sync = self.verdicts.values().all(|verdict| !verdict.differs);
+        report.in_sync =
+            self.unread.is_none() && self.verdicts.values().all(|verdict| !verdict.differs);
     }
 
     pub fn report(&self) -> api::ImportReport {

@@ -50,11 +50,13 @@ pub(crate) async fn post(mut call: Call) -> Result<Answer, Problem> {
         );
         return Err(Problem::forbidden(why)); // I12
     }
-    let import = call
-        .core()?
-        .compute(move || Import::read(&request.text, options));
-    let import = import.await.map_err(|why| Problem::internal(&why))?;
-    let import = import.map_err(|why| unreadable(&why))?;
+    let values_max = json::values_max(call.core()?.view().limits());
+    let import = call.core()?.compute(move || {
+        let too_large = |why| invalid("text", format!("{why}; pennon import reads larger files"));
+        pennon_import::check_size(&request.text, values_max).map_err(too_large)?;
+        Import::read(&request.text, options).map_err(|why| unreadable(&why))
+    });
+    let import = import.await.map_err(|why| Problem::internal(&why))??;
     let reasons = [import.switch_reason(), import.reason()];
     if let Some(base) = import.base() {
         call.set_param("base", base.to_string());

@@ -88,7 +88,10 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
 pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Result<(), Failure> {
     let differing = Vec::from_iter(plan.verdicts.iter().filter(|(_, verdict)| verdict.differs));
     if differing.is_empty() {
-        return Ok(());
+        return plan
+            .unread
+            .as_ref()
+            .map_or(Ok(()), |why| Err(Failure::new(Exit::CheckFailed, why)));
     }
     let has = |status: Status| {
         differing
