@@ -32,6 +32,25 @@ api_types! {
         cuped_seconds?: u32,
         /// The smallest lift that matters, as a fraction of the control's mean.
         target_effect?: f64,
+        /// Clauses, as in a rule. Only the subjects that match all of them take part.
+        when?: Vec<serde_json::Value>,
+        /// Whether the variant acts once, as an email does, so that windows stay open after a stop.
+        one_time?: bool,
+        /// Whether metrics are means per value of `bucket_by`, rather than per subject.
+        per_unit?: bool,
+        /// Makes it a fixed-length test that is decided at this time, in RFC 3339.
+        until?: String,
+    }
+
+    /// Changes a running experiment. Other settings stay.
+    #[serde(deny_unknown_fields)]
+    struct ExperimentEdit {
+        /// The percentage of subjects that take part. Raising it keeps the phase.
+        traffic?: f64,
+        /// As at the start.
+        one_time?: bool,
+        /// As at the start.
+        per_unit?: bool,
     }
 
     /// The relative weight of a variant.
@@ -85,6 +104,16 @@ api_types! {
         daily: Vec<DailyResult>,
         /// The attribute that the experiment buckets by, if that is not the subject key. Its values are the units of analysis.
         unit?: String,
+        /// Present if the subjects of each unit count as one.
+        per_unit?: bool,
+        /// Present while no subject reaches the experiment.
+        paused?: bool,
+        /// Present if the subjects were selected by the request, so that this is not the experiment's verdict.
+        exploratory?: bool,
+        /// When a fixed-length test is decided.
+        decides_at?: String,
+        /// Present once it is: `interval` is then for one look, and not sequential.
+        fixed_interval?: bool,
         /// When the results of a stopped experiment become final, in RFC 3339. Absent once they are.
         final_at?: String,
         /// What the first metric can show now, and what the target effect needs.

@@ -147,6 +147,9 @@ operations! {
     /// Records outcomes and exposures. An event that is sent again counts once.
     PostEvents "postEvents": Action Post "/v1/environments/{environment}/events"
         new(environment: &str; events: Events) -> ExposuresTaken;
+    /// Checks events as `postEvents` does, and records none. It does not compare their ids with those of stored events.
+    CheckEvents "checkEvents": Action Post "/v1/environments/{environment}/events:check"
+        new(environment: &str; events: Events) -> ExposuresTaken;
     /// Lists exposures and outcomes, at least once each.
     ListEvents "listEvents": Read Get "/v1/environments/{environment}/events"
         new(environment: &str) -> EventList { limit: u32, after: &'a str };
@@ -163,6 +166,9 @@ operations! {
     /// Starts an experiment.
     StartExperiment "startExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:start"
         new(environment: &str, experiment: &str; start: ExperimentStart) -> Written;
+    /// Changes the traffic or the analysis of an experiment.
+    EditExperiment "editExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:edit"
+        new(environment: &str, experiment: &str; edit: ExperimentEdit) -> Written;
     /// Removes an experiment from its policy.
     StopExperiment "stopExperiment": Write Post "/v1/environments/{environment}/experiments/{experiment}:stop"
         new(environment: &str, experiment: &str) -> Written { backend: &'a str, late: Duration };
@@ -171,7 +177,7 @@ operations! {
         new(environment: &str, experiment: &str; ship: ExperimentShip) -> Written { backend: &'a str, late: Duration };
     /// Gets the results and verdict of an experiment.
     GetExperimentResults "getExperimentResults": Read Get "/v1/environments/{environment}/experiments/{experiment}/results"
-        new(environment: &str, experiment: &str) -> ExperimentResults { backend: &'a str, phase: u32, effect: f64 };
+        new(environment: &str, experiment: &str) -> ExperimentResults { backend: &'a str, phase: u32, effect: f64, exposed_since: &'a str, exposed_until: &'a str, exclude: &'a str, exclude_segment: &'a str };
 
     /// Enables a flag and rolls out a variant in steps. The body has the schema `Ramp`.
     StartRollout "startRollout": Write Post "/v1/environments/{environment}/flags/{flag}:rollout"

@@ -1,9 +1,10 @@
 //! The policy edits that start, stop and ship an experiment. Pure.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use pennon_client::api::ExperimentStart;
-use pennon_evaluator::document::{Document, Flag, Policy, Rollout, Rule, Serve};
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::state::ExperimentState;
 use pennon_evaluator::{
@@ -74,6 +75,16 @@ impl<'a> Edit<'a> {
             .collect()
     }
 
+    /// What the analysis must know about the experiment's rules.
+    pub fn design(&self) -> ExperimentDesign {
+        let rules = self
+            .policy
+            .rules
+            .iter()
+            .filter(|rule| rule.has_experiment(self.key));
+        ExperimentDesign::of(&Vec::from_iter(rules.cloned()))
+    }
+
     /// The position of the first rule that no subject gets past, or else of the default.
     fn end(&self) -> usize {
         let rules = &self.policy.rules;
@@ -100,7 +111,14 @@ impl<'a> Edit<'a> {
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
         if is_new {
-            self.insert(self.rollout(flag, request, &others)?)?;
+            let when = request
+                .when
+                .iter()
+                .flatten()
+                .map(Clause::from_json)
+                .collect::<Result<_, _>>();
+            let when = when.map_err(|faults| Fault::new("/when", faults[0].message.clone()))?;
+            self.insert(when, self.rollout(flag, request, &others)?)?;
             // This default was stored by disabling the flag, and would serve everyone outside the experiment.
             if !self.policy.enabled
                 && Policy::from_json(&self.written).is_ok_and(|old| old.is_untargeted(flag))
@@ -125,6 +143,7 @@ impl<'a> Edit<'a> {
             } = request;
             let is_plain = weights.is_none()
                 && traffic.is_none()
+                && request.when.is_none()
                 && breakdowns.is_none()
                 && [layer, holdout, salt, bucket_by]
                     .iter()
@@ -134,12 +153,7 @@ impl<'a> Edit<'a> {
                 "",
                 "the policy already has this experiment; omit the options of its rule, such as weights, or edit the policy",
             )?;
-            let rules = Vec::from_iter(
-                self.positions()
-                    .into_iter()
-                    .map(|at| self.policy.rules[at].clone()),
-            );
-            if ExperimentDesign::of(&rules).has_unequal_splits {
+            if self.design().has_unequal_splits {
                 let message = "its rules have different weights, so it cannot have a winner; give them the same weights";
                 self.note(Code::Note.warning(message.into()));
             }
@@ -150,17 +164,27 @@ impl<'a> Edit<'a> {
         Ok(is_new)
     }
 
-    fn insert(&mut self, rollout: Rollout) -> Result<(), Fault> {
-        let at = self.end();
+    /// The rule goes before one that would take its whole audience.
+    fn insert(&mut self, when: Vec<Clause>, rollout: Rollout) -> Result<(), Fault> {
+        let takes_audience = |rule: &Rule| {
+            let is_partial = rule
+                .experiment()
+                .is_some_and(|one| one.layer.is_some() || one.holdout.is_some());
+            !when.is_empty() && !is_partial && rule.when.iter().all(|clause| when.contains(clause))
+        };
+        let at = self.policy.rules[..self.end()]
+            .iter()
+            .position(takes_audience)
+            .unwrap_or(self.end());
         let displaced = self.policy.rules.get(at);
         if let Some(Experiment { key, .. }) = displaced.and_then(Rule::experiment) {
             let message =
-                format!("experiment {key} already has all subjects of this flag; stop it first");
+                format!("experiment {key} already has all of these subjects; stop it first");
             return Err(Fault::new("/flag", message));
         }
         let before = displaced.map_or(&self.policy.default, |rule| &rule.serve);
-        let rule = Rule::new(Vec::new(), rollout.into());
-        if before.rollout().is_some() {
+        let rule = Rule::new(when, rollout.into());
+        if before.rollout().is_some() || at < self.end() {
             let message = format!(
                 "the flag served {}; it now serves {} ahead of that",
                 words::serve(before),
@@ -212,14 +236,10 @@ impl<'a> Edit<'a> {
             holdout: holdout.transpose()?,
         };
         let traffic = request.traffic.unwrap_or(100.0);
-        require(
-            (0.01..=100.0).contains(&traffic),
-            "/traffic",
-            "must be a percentage from 0.01 to 100",
-        )?;
+        let len = slots(traffic)?;
         if traffic < 100.0 || request.layer.is_some() {
             let layer = request.layer.as_deref().unwrap_or(self.key);
-            let [start, end] = free_range(layer, traffic, others)?;
+            let [start, end] = free_range(layer, len, None, others)?;
             let key = parse(layer, "/layer")?;
             experiment.layer = Some(Layer { key, start, end });
         }
@@ -314,6 +334,43 @@ impl<'a> Edit<'a> {
         }
     }
 
+    /// Lets a percentage of the audience take part. A larger one keeps every subject, and so the phase.
+    pub fn set_traffic(&mut self, traffic: f64) -> Result<(), Fault> {
+        self.check_no_rollout("/traffic")?;
+        let (len, others, positions) =
+            (slots(traffic)?, self.other_experiments(), self.positions());
+        require(
+            !positions.is_empty(),
+            "/traffic",
+            "the experiment is not running",
+        )?;
+        let own: Layer = Layer {
+            key: parse(self.key, "")?,
+            start: 0,
+            end: LAYER_SLOTS,
+        };
+        for at in positions {
+            let Serve::Rollout(rollout) = &mut self.policy.rules[at].serve else {
+                continue;
+            };
+            let Some(experiment) = rollout
+                .experiment
+                .as_mut()
+                .filter(|one| one.layer.is_some() || len < LAYER_SLOTS)
+            else {
+                continue;
+            };
+            let layer = experiment.layer.get_or_insert_with(|| own.clone());
+            let had = layer.start..layer.end;
+            if len < had.end - had.start {
+                let message = "a lower traffic begins a new phase, because some subjects leave the experiment";
+                self.notes.push(Code::Note.warning(message.into()));
+            }
+            [layer.start, layer.end] = free_range(layer.key.as_str(), len, Some(had), &others)?;
+        }
+        Ok(())
+    }
+
     /// Removes the experiment's rules, so that its subjects continue with the next rule.
     pub fn stop(&mut self) -> Result<Vec<RemovedRule>, Fault> {
         if let Some(Owner::Rollout { key, rule_id }) = managed::rollout(self.view, &self.object)
@@ -389,21 +446,40 @@ fn parse<K: std::str::FromStr<Err = KeyError>>(key: &str, pointer: &str) -> Resu
         .map_err(|why: KeyError| Fault::new(pointer, why.to_string()))
 }
 
-/// The first unclaimed slots of a layer for a percentage of the subjects.
-fn free_range(layer: &str, traffic: f64, others: &[ExperimentState]) -> Result<[u32; 2], Fault> {
-    let len = (traffic / 100.0 * f64::from(LAYER_SLOTS)).round() as u32;
+/// The slots of a layer for a percentage of the subjects.
+fn slots(traffic: f64) -> Result<u32, Fault> {
+    require(
+        (0.01..=100.0).contains(&traffic),
+        "/traffic",
+        "must be a percentage from 0.01 to 100",
+    )?;
+    Ok((traffic / 100.0 * f64::from(LAYER_SLOTS)).round() as u32)
+}
+
+/// The first unclaimed slots of a layer that contain those that an experiment `had`, or lie within them.
+fn free_range(
+    layer: &str,
+    len: u32,
+    had: Option<Range<u32>>,
+    others: &[ExperimentState],
+) -> Result<[u32; 2], Fault> {
     let taken = others
         .iter()
         .filter_map(|one| one.layer.as_ref())
         .filter(|one| one.key.as_str() == layer);
-    let starts = taken.clone().map(|one| one.end).chain([0]);
+    let starts: Vec<u32> = match had {
+        Some(had) if len <= had.end - had.start => vec![had.start],
+        Some(had) => (had.end.saturating_sub(len)..=had.start).collect(),
+        None => taken.clone().map(|one| one.end).chain([0]).collect(),
+    };
     let fits = |start: &u32| {
         start + len <= LAYER_SLOTS
             && taken
                 .clone()
                 .all(|one| one.end <= *start || start + len <= one.start)
     };
-    let start = starts.filter(fits).min().ok_or_else(|| {
+    let start = starts.into_iter().filter(fits).min().ok_or_else(|| {
+        let traffic = f64::from(len) * 100.0 / f64::from(LAYER_SLOTS);
         let message = format!(
             "layer {layer} has no free range of {traffic}%; lower the traffic or stop another \
              experiment"

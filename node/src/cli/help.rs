@@ -5,7 +5,10 @@ use clap::Command;
 /// Everyday work comes first. The remaining commands follow under "Other".
 const GROUPS: [(&str, &str); 7] = [
     ("Flags", "flag rule segment policy env undo"),
-    ("Releases", "rollout pending experiment metric events"),
+    (
+        "Releases",
+        "rollout pending experiment metric events pause erasure",
+    ),
     (
         "Checking",
         "eval explain status watch clients audit kill-switch alert",

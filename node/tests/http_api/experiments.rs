@@ -85,6 +85,8 @@ pub(crate) fn column(items: &Value, name: &str) -> Value {
 }
 
 /// Calls every route of events and experiments.
+const ERASURE: &str = "/v1/erasures/0123456789abcdef";
+
 pub(crate) async fn exercise(api: &Api) {
     define(api).await;
     begin(api, "trial", json!({})).await.ok();
@@ -96,6 +98,31 @@ pub(crate) async fn exercise(api: &Api) {
     ] {
         api.get(path).await.ok();
     }
+    api.post(&format!("{EVENTS}:check"), json!({"events": []}))
+        .await
+        .ok();
+    api.post(&format!("{TRIAL}:edit"), json!({"one_time": true}))
+        .await
+        .ok();
+    for action in ["disable", "enable"] {
+        api.send("POST", &format!("{PROD}/flags/f:{action}"), &[], None)
+            .await
+            .ok();
+    }
+    api.create(ERASURE, json!({"requested_ms": 1})).await;
+    let pause = format!("{PROD}/pauses/trial");
+    for path in [&pause, ERASURE] {
+        for path in [
+            path,
+            path.rsplit_once('/').unwrap().0,
+            &format!("{path}/history"),
+        ] {
+            api.get(path).await.ok();
+        }
+    }
+    api.send("DELETE", ERASURE, &[("if-match", "*")], None)
+        .await
+        .ok();
     api.send("POST", &format!("{TRIAL}:stop"), &[], None)
         .await
         .ok();
@@ -515,5 +542,104 @@ async fn browsers_report_known_names_within_their_own_rate() {
     post(1, vec![saw("s", "on", 0); 190]).await.ok();
     post(1, vec![]).await.problem(429, "rate-limited");
     post(0, vec![saw("t", "on", 0)]).await.ok();
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_disabled_flag_pauses_its_experiment_in_the_same_phase() {
+    let (node, api) = running().await;
+    send(&api, &[saw("s", "on", 0)]).await;
+    for (action, paused) in [("disable", json!(true)), ("enable", Value::Null)] {
+        api.send("POST", &format!("{PROD}/flags/f:{action}"), &[], None)
+            .await
+            .ok();
+        let found = results(&api, "").await;
+        assert_eq!((&found["paused"], &found["phase"]), (&paused, &json!(1)));
+        assert!(
+            found["warning_codes"]
+                .as_array()
+                .unwrap()
+                .contains(&json!("paused"))
+        );
+    }
+    let forged = api
+        .send(
+            "DELETE",
+            &format!("{PROD}/pauses/trial"),
+            &[("if-match", "*")],
+            None,
+        )
+        .await;
+    assert!(forged.status.is_client_error());
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn an_erasure_hides_earlier_events_from_results_and_exports() {
+    let (node, api) = running().await;
+    send(
+        &api,
+        &[
+            saw("ada", "on", 0),
+            did("ada", "buy", 1.0, 1),
+            saw("bob", "on", 0),
+        ],
+    )
+    .await;
+    let subjects = async || -> u64 {
+        let found = results(&api, "").await;
+        found["variants"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(|one| one["subjects"].as_u64())
+            .sum()
+    };
+    assert_eq!(subjects().await, 2);
+    let key = pennon_raft_store::values::Erasure::key("ada");
+    api.create(&format!("/v1/erasures/{key}"), json!({"requested_ms": 1}))
+        .await;
+    assert_eq!(subjects().await, 1);
+    for path in [EVENTS, &format!("{PROD}/exposures")] {
+        assert_eq!(
+            column(&api.get(path).await.ok().json["items"], "subject_key"),
+            json!(["bob"])
+        );
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_check_of_events_rejects_what_a_post_does_and_records_nothing() {
+    let (node, api) = running().await;
+    let events = json!({"events": [did("s", "buy", 1.0, 1), did("s", "typo", 1.0, 1)]});
+    let checked = api
+        .post(&format!("{EVENTS}:check"), events.clone())
+        .await
+        .ok()
+        .json;
+    assert_eq!(api.get(EVENTS).await.ok().json["items"], json!([]));
+    assert_eq!(checked["rejected"], 1);
+    assert_eq!(api.post(EVENTS, events).await.ok().json, checked);
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_stop_says_how_many_subjects_never_mature() {
+    let (node, api) = running().await;
+    let mut recent = saw("recent", "on", 0);
+    recent["at"].take();
+    send(&api, &[saw("old", "on", 0), recent]).await;
+    let stopped = api
+        .send("POST", &format!("{TRIAL}:stop"), &[], None)
+        .await
+        .ok();
+    assert!(
+        stopped.text.contains(
+            "of 2 subjects, these have no complete window and will never count: 1 for buy"
+        ),
+        "{}",
+        stopped.text
+    );
     node.shutdown().await;
 }

@@ -219,8 +219,8 @@ async fn changing_a_served_value_begins_a_phase() {
 }
 
 #[tokio::test]
-async fn outcomes_count_after_a_stop_until_the_results_are_final() {
-    let (node, api) = running(json!({"metrics": ["buy"]})).await;
+async fn outcomes_count_after_the_stop_of_a_one_time_treatment() {
+    let (node, api) = running(json!({"metrics": ["buy"], "one_time": true})).await;
     send(&api, &exposures(0..2, json!({}))).await;
     act(&api, "stop").await;
     // The experiment keeps the definition that it was stopped with.
@@ -366,9 +366,11 @@ async fn start_warns_when_the_rate_outruns_retention() {
 async fn a_stopped_experiment_keeps_counting_a_deleted_metric() {
     let (node, api) = running(json!({"metrics": ["buy"]})).await;
     send(&api, &exposures(0..1, json!({}))).await;
+    let mut late = outcome("late", "0", "buy", 1.0);
+    late["at"] = json!(ago(0));
     act(&api, "stop").await;
     delete(&api, "/v1/metrics/buy").await.ok();
-    send(&api, &[outcome("late", "0", "buy", 1.0)]).await;
+    send(&api, &[late]).await;
     assert_eq!(
         results(&api, "").await["variants"][0]["metrics"][0]["sum"],
         1.0

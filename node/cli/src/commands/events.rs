@@ -1,15 +1,18 @@
-//! `pennon events export`, `import` and `status`.
+//! `pennon events export`, `import`, `erase` and `status`.
 
-mod cell;
 mod export;
 mod import;
 mod writer;
 
 use clap::{Subcommand, ValueEnum};
-use pennon_client::api::ops;
+use pennon_client::api::{ObjectName, ops};
+use pennon_raft_store::command::Kind;
+use pennon_raft_store::values::Erasure;
+use serde_json::json;
 
 use self::export::Export;
 use self::import::Import;
+use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{counted, shown};
@@ -43,6 +46,16 @@ pub enum EventsCommand {
     Export(Export),
     /// Record the events of an NDJSON or CSV file
     Import(Import),
+    /// Hide a person's events from results, exports and sinks, in all environments
+    #[command(after_help = "Example:
+  pennon events erase --subject user-42")]
+    Erase {
+        /// The subject key. Only its hash leaves this machine
+        #[arg(long, value_name = "KEY", required = true, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        subject: Vec<String>,
+        #[command(flatten)]
+        why: WriteArgs,
+    },
     /// Show retention, evictions and sink lag
     Status(EnvArgs),
 }
@@ -52,6 +65,18 @@ impl EventsCommand {
         match self {
             Self::Export(export) => export.run(asking).await,
             Self::Import(import) => import.run(asking).await,
+            Self::Erase { subject, why } => {
+                let value = json!({ "requested_ms": jiff::Timestamp::now().as_millisecond() });
+                for key in subject {
+                    let name = ObjectName::new(Kind::Erasure.as_str(), None, &Erasure::key(&key));
+                    write::put(asking, &name, &value, None, &why).await?;
+                }
+                asking.terminal.note(
+                    "The stored bytes on the nodes expire with each environment's retention. \
+                     Delete what sinks and earlier exports have received yourself.",
+                );
+                Ok(())
+            }
             Self::Status(EnvArgs { env }) => {
                 let status = asking.call(ops::GetEventStatus::new(&env)).await?;
 

@@ -26,6 +26,8 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
     } = results;
     let more = if results.backend == "final" {
         ", final results"
+    } else if results.paused.is_some() {
+        ", paused"
     } else {
         ""
     };
@@ -80,10 +82,18 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
     if results.backend == "clickhouse" {
         lines.push(terminal.paint("\nSummed in ClickHouse.", Paint::Dim));
     }
-    lines.push(terminal.paint(
-        "\nIntervals are sequential (95%): they hold however often you look.",
-        Paint::Dim,
-    ));
+    let intervals = match results
+        .decides_at
+        .as_ref()
+        .filter(|_| results.fixed_interval.is_some())
+    {
+        Some(time) => format!(
+            "\nIntervals (95%) are for the one look at {}. Later events do not count.",
+            shown(time)
+        ),
+        None => "\nIntervals are sequential (95%): they hold however often you look.".into(),
+    };
+    lines.push(terminal.paint(intervals, Paint::Dim));
     lines.join("\n")
 }
 
@@ -105,6 +115,9 @@ fn subjects(terminal: &Terminal, results: &ExperimentResults) -> Vec<String> {
         let units = each(variants, |one| one.units.unwrap_or_default());
         shown(&format!("Units of analysis ({unit}): {units}"))
     }));
+    if results.per_unit.is_some() {
+        lines.push("The subjects of each unit count as one.".into());
+    }
     if results.multiple_variants > 0 {
         lines.push(format!(
             "Excluded for seeing several variants: {}",
@@ -198,7 +211,7 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
             (counts.too_early, "too early"),
             (counts.too_late, "too late"),
             (counts.unmatched, "matching no subject"),
-            (counts.excluded, "of excluded subjects"),
+            (counts.excluded, "of excluded subjects or in a pause"),
         ];
         let others = others.iter().filter(|(count, _)| *count > 0);
         let others = String::from_iter(others.map(|(count, what)| format!(", {count} {what}")));

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_analysis::erased::Erased;
 use pennon_analysis::index::Index;
 use pennon_analysis::local;
-use pennon_analysis::query::{Query, final_ms};
+use pennon_analysis::query::{Query, Selection, final_ms};
 use pennon_analysis::sums::{Summed, time};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
-use pennon_raft_store::level::ANALYSIS;
+use pennon_raft_store::level::{ANALYSIS, PAUSES};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, PhaseSums};
+use tokio::time::Instant;
 
 use super::Core;
 use crate::clock::Clock;
@@ -62,6 +64,9 @@ pub(crate) struct Experiment<'a> {
     pub(crate) view: &'a Machine,
     pub(crate) object: &'a ObjectId,
     pub(crate) config: &'a ExperimentConfig,
+    pub(crate) selection: Option<&'a Selection>,
+    /// Until when ClickHouse is waited for.
+    pub(crate) deadline: Instant,
 }
 
 impl Core {
@@ -75,9 +80,9 @@ impl Core {
             self.indexes.clone().lock_owned().await,
             self.exposures().store()?,
         );
-        let now = self.now();
+        let (now, erased) = (self.now(), Erased::of(&self.view()));
         let done = self.compute(move || {
-            let index = indexes.current(&store, &environment, now);
+            let index = indexes.current(&store, &environment, erased, now);
             index
                 .and_then(|index| work(&store, index))
                 .map_err(|why| why.to_string())
@@ -100,19 +105,27 @@ impl Core {
         .await
     }
 
-    pub(crate) async fn clickhouse_sums(&self, query: &Query) -> Result<Summed, SumsError> {
+    pub(crate) async fn clickhouse_sums(
+        &self,
+        query: &Query,
+        deadline: Instant,
+    ) -> Result<Summed, SumsError> {
         let store = self.exposures().store()?;
-        let summed = self.sinks.sums(&store, query).await;
+        let summed = self.sinks.sums(&store, query, deadline).await;
         summed
             .ok_or(SumsError::NoClickHouse)?
             .map_err(SumsError::ClickHouse)
     }
 
     /// This node's sums, or those of ClickHouse once this node has evicted some of their events.
-    async fn best_sums(&self, query: Arc<Query>) -> Result<(Backend, Summed), SumsError> {
+    async fn best_sums(
+        &self,
+        query: Arc<Query>,
+        deadline: Instant,
+    ) -> Result<(Backend, Summed), SumsError> {
         let mut local = self.local_sums(query.clone()).await?;
         if local.lacks_events || local.lacks_history {
-            match self.clickhouse_sums(&query).await {
+            match self.clickhouse_sums(&query, deadline).await {
                 Ok(summed) if local.lacks_events || summed.sums.incomplete.is_empty() => {
                     return Ok((Backend::ClickHouse, summed));
                 }
@@ -136,21 +149,30 @@ impl Core {
             view,
             object,
             config,
+            selection,
+            deadline,
         }: Experiment<'_>,
         at: usize,
         backend: Option<Backend>,
     ) -> Result<(Backend, Summed), SumsError> {
         let query = Query::of(view, object, config, at, self.sharing.time_ms());
-        let query = Arc::new(query.map_err(SumsError::Missing)?);
+        let query = Arc::new(Query {
+            selection: selection.cloned(),
+            ..query.map_err(SumsError::Missing)?
+        });
         let (used, summed) = match backend {
             Some(Backend::ClickHouse) => {
-                return Ok((Backend::ClickHouse, self.clickhouse_sums(&query).await?));
+                return Ok((
+                    Backend::ClickHouse,
+                    self.clickhouse_sums(&query, deadline).await?,
+                ));
             }
             Some(_) => return Ok((Backend::Local, self.local_sums(query).await?)),
-            None => self.best_sums(query).await?,
+            None => self.best_sums(query, deadline).await?,
         };
         let kept = config.phases[at].sums.as_ref().filter(|kept| {
-            kept.incomplete.is_empty()
+            selection.is_none()
+                && kept.incomplete.is_empty()
                 && !kept.predate_stop()
                 && !summed.sums.incomplete.is_empty()
                 && (summed.lacks_events || subjects(&summed.sums) < subjects(kept))
@@ -198,6 +220,9 @@ impl Core {
                 (true, _) => sums.provisional_at_ms = None,
                 (false, Backend::Provisional) => continue,
                 (false, _) => sums.provisional_at_ms = Some(now_ms),
+            }
+            if experiment.view.level() < PAUSES {
+                sums.findings.clear();
             }
             phase.sums = Some(match experiment.view.level() >= ANALYSIS {
                 true => sums,

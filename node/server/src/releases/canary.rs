@@ -10,9 +10,9 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_editing::releases::reach::unreached;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
+use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
     Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState,
 };

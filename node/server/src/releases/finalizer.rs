@@ -1,4 +1,4 @@
-//! On the leader: stores the final sums of stopped experiments, once their windows have closed and late events had their time.
+//! On the leader: stores the final sums of stopped experiments, once late events have had their time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use pennon_raft_store::machine::{Machine, Object};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::raft::Leader;
 use pennon_raft_store::values::{ExperimentConfig, PendingChange, PhaseSums, StoredValue};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::scheduler::{origin, write};
 use crate::core::Core;
@@ -19,6 +19,8 @@ use crate::core::results::{Experiment, SumsError};
 
 const TICK: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+/// Enough for every phase of an experiment.
+const SUMS_MAX: Duration = Duration::from_secs(300);
 const RETRY_MS: u64 = 30_000;
 
 pub(crate) async fn run(core: Arc<Core>) {
@@ -93,6 +95,8 @@ async fn sum(
         view,
         object: id,
         config: &config,
+        selection: None,
+        deadline: Instant::now() + SUMS_MAX,
     };
     let summed = core.with_sums(experiment, None).await?;
     let was_requested = config

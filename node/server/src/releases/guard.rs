@@ -4,12 +4,19 @@ mod metric;
 mod query;
 mod samples;
 
-use futures_util::future::join_all;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures_util::future::{Either, join_all, select};
 use pennon_raft_store::values::{PendingChange, RolloutGuard};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::{Prometheus, canary};
 use crate::core::Core;
+
+/// How long a failing query waits for the metrics, which may wait for ClickHouse.
+const FAILING_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GuardVerdict {
@@ -83,7 +90,26 @@ pub(crate) async fn read(
     let guards = Vec::from_iter(change.rollout.iter().flat_map(|ramp| ramp.all_guards()));
     let queries = guards.iter().filter(|guard| guard.query.is_some());
     let queries = join_all(queries.map(|guard| read_query(core, prometheus, guard)));
-    let (mut readings, queries) = tokio::join!(samples::read(core, change), queries);
+    let mut metrics = pin!(samples::read(core, change));
+    let (mut readings, queries) = match select(pin!(queries), &mut metrics).await {
+        Either::Right((readings, queries)) => (readings, queries.await),
+        Either::Left((queries, _))
+            if queries
+                .iter()
+                .any(|one| one.verdict == GuardVerdict::Failing) =>
+        {
+            let readings = timeout(FAILING_WAIT, metrics).await;
+            let keys = change.rollout.iter().flat_map(|ramp| ramp.metrics());
+            let skipped = |key: String| {
+                Reading::new(&key, GuardVerdict::Waiting, "not read while a query fails")
+            };
+            (
+                readings.unwrap_or_else(|_| keys.map(skipped).collect()),
+                queries,
+            )
+        }
+        Either::Left((queries, _)) => (metrics.await, queries),
+    };
     readings.extend(queries);
     readings.extend(canary::read(core, key, change).await);
     readings

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_editing::releases::reach::unreached;
 use pennon_editing::stored;
 use pennon_evaluator::Version;
 use pennon_evaluator::document::Policy;
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
     Evidence, PendingAction, PendingChange, PendingState, Ramp, RollbackReceipt,
 };

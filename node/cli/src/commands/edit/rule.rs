@@ -69,7 +69,7 @@ pub struct RuleArgs {
     review: ReviewArgs,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub struct RuleFields {
     /// Condition: attribute, optional "not", operator, values. If repeated, all must match
     #[arg(long, value_name = "CONDITION")]
@@ -212,6 +212,28 @@ pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result
         }
     }
     Ok(read)
+}
+
+/// Reads the `--when` options of another command, as clauses in JSON.
+pub(crate) fn read_conditions(
+    asking: &Asking,
+    texts: &[String],
+) -> Result<Vec<serde_json::Value>, Failure> {
+    let read = |text: &String| {
+        let (mut clause, values) = RuleFields::default().clause(text)?;
+        let note = values::fill(&mut clause, values)
+            .map_err(|why| Failure::usage(format!("--when {text:?}: {why}")))?;
+        if let Some(note) = note {
+            asking
+                .terminal
+                .note(crate::output::terminal::shown(&format!(
+                    "note: {}",
+                    note.message
+                )));
+        }
+        Ok(serde_json::json!(clause))
+    };
+    texts.iter().map(read).collect()
 }
 
 impl RuleFields {

@@ -142,8 +142,16 @@ fn kind_command(spec: &KindSpec) -> Command {
                 )
             })
         }
-        Kind::KillSwitch | Kind::Alert => {
+        Kind::KillSwitch | Kind::Alert | Kind::Pause => {
             let verbs = match spec.kind {
+                Kind::Pause => [
+                    (
+                        "list",
+                        "List the experiments of an environment that were paused",
+                    ),
+                    ("get", "Show when and why an experiment was paused"),
+                    ("history", "Show which changes paused an experiment"),
+                ],
                 Kind::Alert => [
                     (
                         "list",
@@ -294,7 +302,7 @@ mod tests {
         for spec in KINDS.iter().filter(|spec| {
             !matches!(
                 spec.kind,
-                Kind::Token | Kind::Pending | Kind::KillSwitch | Kind::Alert
+                Kind::Token | Kind::Pending | Kind::KillSwitch | Kind::Alert | Kind::Pause
             )
         }) {
             for verb in verbs.split(',') {

@@ -2,16 +2,18 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{
-    ExperimentShip, ExperimentStart, ObjectName, Weight, WriteOperation, Written, ops,
+    ExperimentEdit, ExperimentShip, ExperimentStart, ObjectName, Weight, WriteOperation, Written,
+    ops,
 };
 use pennon_raft_store::command::Kind;
 
+use crate::commands::edit::rule::read_conditions;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
-use crate::input::values::{EnvArgs, percent, seconds};
+use crate::input::values::{EnvArgs, future_time, past_moment, percent, seconds};
 use crate::output::results;
 use crate::output::terminal::{brief, shown};
 use crate::remote::connection::Asking;
@@ -21,7 +23,11 @@ use crate::remote::hints;
 pub enum ExperimentVerb {
     /// Start an experiment, or give metrics to one that a policy already has
     Start(Box<Start>),
-    /// End the enrollment of an experiment; its results become final when its windows have closed
+    /// Change the traffic or the analysis of an experiment
+    #[command(after_help = "Example:
+  pennon experiment edit one-page --env production --traffic 50")]
+    Edit(Edit),
+    /// End an experiment; its results become final when late events have had their time
     Stop(Ending),
     /// Stop an experiment and serve one variant to its whole audience
     Ship {
@@ -45,7 +51,47 @@ pub enum ExperimentVerb {
         target_effect: Option<f64>,
         #[command(flatten)]
         backend: Backend,
+        #[command(flatten)]
+        selection: Selection,
     },
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("change").args(["traffic", "per_unit", "one_time"]).required(true).multiple(true))]
+pub struct Edit {
+    #[command(flatten)]
+    target: Target,
+    /// Percentage of subjects that take part. Raising it keeps the phase
+    #[arg(long, value_name = "PERCENT", value_parser = percentage)]
+    traffic: Option<f64>,
+    /// Compare means per value of the bucketing attribute, instead of per subject
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    per_unit: Option<bool>,
+    /// The variant acts once, as an email does, so windows stay open after a stop
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    one_time: Option<bool>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    why: WriteArgs,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "Exploratory results")]
+pub struct Selection {
+    /// Only the subjects that were first exposed at this time or later
+    #[arg(long, value_name = "TIME", value_parser = past_moment)]
+    since: Option<String>,
+    /// Only the subjects that were first exposed before this time
+    #[arg(long, value_name = "TIME", value_parser = past_moment)]
+    until: Option<String>,
+    /// Leave out these subject keys
+    #[arg(long, value_name = "KEY,...")]
+    exclude: Vec<String>,
+    /// Leave out the members of a segment
+    #[arg(long, value_name = "SEGMENT")]
+    exclude_segment: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -69,7 +115,7 @@ pub struct Ending {
     target: Target,
     #[command(flatten)]
     backend: Backend,
-    /// How long to wait for late events after the last window has closed, such as 0s or 7d [default: 2d]
+    /// How long to wait for late events before the results become final, such as 0s or 7d [default: 2d]
     #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     late: Option<Duration>,
     #[command(flatten)]
@@ -97,6 +143,18 @@ pub struct Start {
     /// Relative weights, such as off=80,on=20 [default: an even split of all variants]
     #[arg(long, value_name = "VARIANT=N", num_args = 1.., value_delimiter = ',', value_parser = weight)]
     weights: Option<Vec<Weight>>,
+    /// Only subjects that match this condition take part, as in pennon rule add. If repeated, all must match
+    #[arg(long, value_name = "CONDITION")]
+    when: Vec<String>,
+    /// Make it a fixed-length test, which is decided once at this time
+    #[arg(long, value_name = "TIME", value_parser = future_time)]
+    until: Option<String>,
+    /// The variant acts once, as an email does, so windows stay open after a stop
+    #[arg(long)]
+    one_time: bool,
+    /// Compare means per value of --bucket-by, instead of per subject
+    #[arg(long)]
+    per_unit: bool,
     /// Percentage of subjects that take part [default: 100]
     #[arg(long, value_name = "PERCENT", value_parser = percentage)]
     traffic: Option<f64>,
@@ -190,7 +248,12 @@ impl ExperimentVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
             Self::Start(start) => {
+                let when = read_conditions(asking, &start.when)?;
                 let body = build!(ExperimentStart {
+                    when: Some(when).filter(|when| !when.is_empty()),
+                    until: start.until,
+                    one_time: start.one_time.then_some(true),
+                    per_unit: start.per_unit.then_some(true),
                     flag: start.flag,
                     control: start.control,
                     metrics: start.metric,
@@ -221,6 +284,17 @@ impl ExperimentVerb {
                     return started.map_err(|failure| failure.reworded(text));
                 }
                 started
+            }
+            Self::Edit(edit) => {
+                let body = build!(ExperimentEdit {
+                    traffic: edit.traffic,
+                    per_unit: edit.per_unit,
+                    one_time: edit.one_time
+                });
+                let operation =
+                    ops::EditExperiment::new(&edit.target.env.env, &edit.target.key, &body);
+                let why = edit.why.with_review(Review::Ask { yes: edit.yes });
+                edit.target.act(asking, operation, &why, "edited").await
             }
             Self::Stop(ending) => {
                 let target = &ending.target;
@@ -253,10 +327,16 @@ impl ExperimentVerb {
                 phase,
                 target_effect,
                 backend,
+                selection,
             } => {
+                let exclude = Some(selection.exclude.join(",")).filter(|keys| !keys.is_empty());
                 let get = ops::GetExperimentResults::new(&target.env.env, &target.key)
                     .backend(backend.backend.as_deref())
                     .phase(phase)
+                    .exposed_since(selection.since.as_deref())
+                    .exposed_until(selection.until.as_deref())
+                    .exclude(exclude.as_deref())
+                    .exclude_segment(selection.exclude_segment.as_deref())
                     .effect(target_effect.map(|percent| percent / 100.0));
                 let body = hints::at(asking, &target.place(), asking.call(get).await).await?;
                 asking.print(&body, results::render(&asking.terminal, &body))

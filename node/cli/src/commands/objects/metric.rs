@@ -1,6 +1,7 @@
-//! `pennon metric create`.
+//! `pennon metric create` and `edit`.
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
+use pennon_client::admin::Expected;
 use pennon_client::api::ObjectName;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
@@ -20,6 +21,29 @@ pub enum MetricVerb {
   pennon metric create week-2 --kind conversion --event visit --delay 7d --window 7d
   pennon metric create error-rate --kind count --event errors --denominator requests --direction decrease")]
     Create(Box<CreateMetric>),
+    /// Change which events a metric counts
+    #[command(after_help = "Example:
+  pennon metric edit converted --above 0")]
+    #[command(group = ArgGroup::new("change").args(["above", "any_event"]).required(true))]
+    Edit {
+        /// Key of the metric
+        key: String,
+        #[command(flatten)]
+        counted: Counted,
+        #[command(flatten)]
+        why: Box<WriteArgs>,
+    },
+}
+
+#[derive(Args, Debug, serde::Serialize)]
+pub struct Counted {
+    /// Count only events whose value is above this, such as 0 for a column of 0 and 1
+    #[arg(long, value_name = "NUMBER", allow_negative_numbers = true)]
+    above: Option<serde_json::Number>,
+    /// Confirm that every event counts, although the values are only 0 and 1
+    #[arg(long, conflicts_with = "above")]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    any_event: bool,
 }
 
 #[derive(Args, Debug, serde::Serialize)]
@@ -42,6 +66,9 @@ pub struct CreateMetric {
     /// The name of the outcomes to read, which several metrics can share [default: the key]
     #[arg(long, value_name = "NAME")]
     event: Option<String>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    counted: Counted,
     /// Divide by the total of this other metric, instead of by the number of subjects
     #[arg(long, value_name = "METRIC")]
     denominator: Option<String>,
@@ -65,10 +92,28 @@ pub struct CreateMetric {
 
 impl MetricVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let Self::Create(options) = self;
-        let mut value = json!({});
-        set_given(&mut value, &json!(options));
-        let metric = ObjectName::new(Kind::Metric.as_str(), None, &options.key);
-        write::create(asking, &metric, &value, &options.why).await
+        let name = |key: &str| ObjectName::new(Kind::Metric.as_str(), None, key);
+        match self {
+            Self::Create(options) => {
+                let mut value = json!({});
+                set_given(&mut value, &json!(options));
+                write::create(asking, &name(&options.key), &value, &options.why).await
+            }
+            Self::Edit { key, counted, why } => {
+                let mut metric = asking.get(&name(&key)).await?;
+                if let Some(fields) = metric.value.as_object_mut() {
+                    fields.retain(|field, _| field != "above" && field != "any_event");
+                }
+                set_given(&mut metric.value, &json!(counted));
+                write::put(
+                    asking,
+                    &name(&key),
+                    &metric.value,
+                    Some(Expected::At(metric.version)),
+                    &why,
+                )
+                .await
+            }
+        }
     }
 }

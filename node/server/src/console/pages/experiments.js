@@ -6,7 +6,7 @@ import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
-import { KEY, button, choices, field, form, numberField, select, submit } from '../ui/controls.js';
+import { KEY, button, choices, field, form, numberField, option, select, submit } from '../ui/controls.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
 import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
@@ -79,7 +79,8 @@ async function creation(page) {
 /** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {string[]} metrics @param {string[]} segments */
 function creationForm(page, { values, reset }, variants, metrics, segments) {
   const start = async () => {
-    const { key, primary, weights, target, cupedDays, attributes, ...body } = values;
+    const { key, primary, weights, target, cupedDays, attributes, ends, ...body } = values;
+    body.until = ends && new Date(ends).toISOString();
     body.target_effect = target && target / 100;
     body.cuped_seconds = cupedDays && Math.round(cupedDays * 86_400);
     body.breakdowns = attributes?.split(',').map((/** @type {string} */ name) => name.trim()).filter(Boolean);
@@ -105,6 +106,9 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
     card('Analysis', row(
       field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),
       numberField('Target effect %', values, 'target', { min: 0, max: 100 }), numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'Off' }),
+    ), row(
+      field('Fixed length until', values, 'ends', { type: 'datetime-local' }), option('Means per bucketing value', values, 'per_unit'),
+      option('One-time treatment, such as an email', values, 'one_time'),
     ), hint('Exposures carry the values of the bucketing attribute and of up to three breakdowns.')),
     row(submit('Start experiment'), button('Discard', reset)),
   );
@@ -121,7 +125,7 @@ function decision(page, where, { state, verdict, control, variants, flag }) {
     }), { class: 'primary' }),
     state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
       title: `Stop the experiment in ${page.env}?`, danger: true,
-      about: `Its rule is removed from ${flag}. The results become final two days after the last window has closed.`, label: 'Stop',
+      about: `Its rule is removed from ${flag}. Subjects whose window is still open never count, unless the treatment is one-time. The results wait two days for late events.`, label: 'Stop',
     }), { class: 'destructive' }),
   );
 }
@@ -134,7 +138,7 @@ export async function experimentPage(page, key) {
   const lacked = await lackedRole(page, { kind: 'experiment', environment: page.env, key });
   let shown = experiments.get(key);
   const draw = (/** @type {ExperimentResults} */ results) => [
-    hint(badge(results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
+    hint(badge(results.paused && results.state === 'running' ? 'paused' : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
     results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
     [...results.warnings].map((text) => notice(text)),
     card('Verdict', h('p', null, results.verdict.text), outlook(results), lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results)),

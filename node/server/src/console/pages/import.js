@@ -54,9 +54,10 @@ const resultTable = (results, title) => results.length > 0 && [
 ];
 
 /** @param {ImportReport} report */
-const differences = ({ in_sync: inSync, flags, segments }) => !inSync && notice(
-  `${counted([...flags, ...segments].filter(({ differs }) => differs).length, 'object')} may still differ from the vendor after this import. The preview says why.`,
-);
+function differences({ in_sync: inSync, flags, segments }) {
+  const count = [...flags, ...segments].filter(({ differs }) => differs).length;
+  return !inSync && notice(`${count ? counted(count, 'object') : 'Pennon'} may still differ from the vendor after this import. The preview says why.`);
+}
 
 /** @param {ImportChange[]} changes */
 const writeCounts = (changes) => [...new Set(changes.map(({ op }) => op))]

@@ -42,6 +42,7 @@ const KINDS = {
       field('Event', value, 'event', { placeholder: 'The key' }), field('Denominator', value, 'denominator', { placeholder: 'Another metric' }),
       numberField('Delay (seconds)', value, 'delay_seconds'), numberField('Window (seconds)', value, 'window_seconds'),
       numberField('Floor per subject', value, 'floor'), numberField('Cap per subject', value, 'cap'),
+      numberField('Only values above', value, 'above'), option('Events with the value 0 count too', value, 'any_event'),
       option('Guards may use browser events, which anyone can forge', value, 'browser_events'),
     ],
   },

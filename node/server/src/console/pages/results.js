@@ -67,7 +67,7 @@ function breakdownCard({ attribute, groups, omitted_subjects: omitted }) {
 
 /** @param {OutcomeCounts[]} outcomes */
 const outcomeCard = (outcomes) => card('Outcomes', table(
-  ['Metric', 'Used', 'Too early', 'Too late', 'Matching no subject', 'Of excluded subjects'],
+  ['Metric', 'Used', 'Too early', 'Too late', 'Matching no subject', 'Excluded or in a pause'],
   outcomes.map((one) => [one.metric, ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped)]),
 ));
 
@@ -85,7 +85,7 @@ export function figures(results) {
   return [
     variantTable(results),
     table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [one.metric, one.variant, ...judged(one, limit)])),
-    hint('Intervals are sequential: they hold however often you look.'),
+    hint(results.fixed_interval ? `Intervals are for the one look at ${results.decides_at}.` : 'Intervals are sequential: they hold however often you look.'),
     h('div', { class: 'columns' }, timelines), breakdowns.map(breakdownCard), outcomes && outcomeCard(outcomes),
   ];
 }

@@ -184,7 +184,11 @@ impl Call {
         default: Duration,
         max: Duration,
     ) -> Result<Duration, Problem> {
-        let given = self.duration(name, default, max)?;
+        self.patience(self.duration(name, default, max)?)
+    }
+
+    /// A duration, cut to the caller's own timeout.
+    pub(crate) fn patience(&self, given: Duration) -> Result<Duration, Problem> {
         let Some(text) = self.header(TIMEOUT)? else {
             return Ok(given);
         };

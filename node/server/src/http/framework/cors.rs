@@ -93,6 +93,7 @@ mod tests {
         open.dedup();
         let expected = [
             "/events",
+            "/events:check",
             "/exposures",
             "/ofrep/v1/evaluate/flags",
             "/ofrep/v1/evaluate/flags/{*flag",

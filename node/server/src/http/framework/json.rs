@@ -79,9 +79,14 @@ impl Size {
     }
 }
 
+/// How many values one object can have.
+pub(crate) fn values_max(limits: &Limits) -> usize {
+    2 * limits.subjects_max + 4 * limits.values_max.max(Limits::DEFAULT.values_max)
+}
+
 /// Refuses more values than one object can have, which parsing would turn into gigabytes.
 pub(crate) fn check_values(count: usize, limits: &Limits) -> Result<(), Problem> {
-    let max = 2 * limits.subjects_max + 4 * limits.values_max.max(Limits::DEFAULT.values_max);
+    let max = values_max(limits);
     match count <= max {
         true => Ok(()),
         false => Err(Problem::faults(&[Fault::new(

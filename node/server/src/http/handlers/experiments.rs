@@ -2,23 +2,27 @@
 //!
 //! Each action is one change set, conditional on the versions of the experiment and the policy that it read.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use pennon_analysis::query;
+use pennon_analysis::query::{self, Selection};
 use pennon_analysis::report::Report;
 use pennon_analysis::sums::time;
 use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
-use pennon_evaluator::document::{Document, Flag};
+use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, LATE_SECONDS, StoredValue};
+use pennon_raft_store::values::{
+    ExperimentConfig, ExperimentDesign, LATE_SECONDS, PhaseSums, StoredValue,
+};
 use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 
 use super::ingest;
 use super::write::{self, Submitted};
@@ -26,13 +30,17 @@ use crate::core::results::{Backend, Experiment, SumsError};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
-use crate::http::framework::parse::duration;
+use crate::http::framework::parse::{duration, moment};
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::WAIT_DEFAULT;
 
 /// How long a typical experiment runs.
 const RUNS_FOR: Duration = Duration::from_secs(14 * 86_400);
+
+/// How long results wait for ClickHouse, and how long a stop does. The final results add what a stop could not get.
+const RESULTS_WAIT: Duration = Duration::from_secs(80);
+const STOP_WAIT: Duration = Duration::from_secs(5);
 
 /// A request about one experiment, and the state that it read.
 struct Request {
@@ -145,11 +153,91 @@ impl Request {
         Ok(self.call.core()?.sharing.catch_up(WAIT_DEFAULT).await)
     }
 
-    fn experiment<'a>(&'a self, config: &'a ExperimentConfig) -> Experiment<'a> {
-        Experiment {
+    /// ClickHouse gets three quarters of `wait`, or of the caller's own timeout, so that there is time left to answer.
+    fn experiment<'a>(
+        &'a self,
+        config: &'a ExperimentConfig,
+        wait: Duration,
+    ) -> Result<Experiment<'a>, Problem> {
+        let spent = self.call.core()?.now().saturating_sub(self.call.started());
+        Ok(Experiment {
             view: &self.read.view,
             object: &self.object,
             config,
+            selection: None,
+            deadline: Instant::now()
+                + self.call.patience(wait + spent)?.saturating_sub(spent) * 3 / 4,
+        })
+    }
+
+    fn selection(&self) -> Result<Option<Selection>, Problem> {
+        let param = |name| self.call.param(name);
+        if [
+            "exposed_since",
+            "exposed_until",
+            "exclude",
+            "exclude_segment",
+        ]
+        .map(param)
+            == [None; 4]
+        {
+            return Ok(None);
+        }
+        let time_ms = |name, default| {
+            param(name)
+                .map_or(Ok(default), moment)
+                .map_err(|why| Problem::parameter(name, why))
+        };
+        let first_ms = time_ms("exposed_since", 0)?..time_ms("exposed_until", u64::MAX)?;
+        if first_ms.is_empty() {
+            return Err(Problem::parameter(
+                "exposed_until",
+                "must be after the start of the selection",
+            ));
+        }
+        let keys = param("exclude")
+            .into_iter()
+            .flat_map(|keys| keys.split(','));
+        let mut excluded_keys: BTreeSet<String> = keys.map(Into::into).collect();
+        if let Some(key) = param("exclude_segment") {
+            let segment = Segment::parse(
+                &self
+                    .find(&ObjectId::segment(self.read.key.clone(), key))?
+                    .value,
+            );
+            let segment = segment.map_err(|faults| Problem::faults(&faults))?;
+            if !segment.rules.is_empty() {
+                return Err(Problem::parameter(
+                    "exclude_segment",
+                    "must list its members, because events have no attributes for its rules",
+                ));
+            }
+            let outside = BTreeSet::from_iter(segment.excluded);
+            excluded_keys.extend(
+                segment
+                    .included
+                    .into_iter()
+                    .filter(|key| !outside.contains(key)),
+            );
+        }
+        Ok(Some(Selection {
+            first_ms,
+            excluded_keys,
+        }))
+    }
+
+    fn check_per_unit(&self, config: &ExperimentConfig, edit: &Edit<'_>) -> Result<(), Problem> {
+        let has_unit = edit.design().unit.is_some()
+            || config
+                .phases
+                .iter()
+                .any(|phase| phase.design.unit.is_some());
+        match config.per_unit && !has_unit {
+            true => Err(Problem::faults(&[Fault::new(
+                "/per_unit",
+                "needs an experiment that buckets by an attribute",
+            )])),
+            false => Ok(()),
         }
     }
 
@@ -239,7 +327,12 @@ impl Request {
 pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     let request = Request::new(call).await?;
     let body: api::ExperimentStart = request.body()?;
+    let until_ms = body.until.as_deref().map(moment).transpose();
+    let until_ms = until_ms.map_err(|why| Problem::faults(&[Fault::new("/until", why)]))?;
     let mut config = build!(ExperimentConfig {
+        until_ms,
+        one_time: body.one_time == Some(true),
+        per_unit: body.per_unit == Some(true),
         flag: body.flag.clone(),
         control: body.control.clone(),
         metrics: body.metrics.clone(),
@@ -268,11 +361,71 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
         let why = "needs all nodes to be upgraded first, because older ones do not store the unit of an exposure";
         return Err(Problem::faults(&[Fault::new("/bucket_by", why)]));
     }
+    request.check_per_unit(&config, &edit)?;
+    let now_ms = request.call.core()?.sharing.time_ms();
+    if until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
+        return Err(Problem::faults(&[Fault::new(
+            "/until",
+            "must be in the future",
+        )]));
+    }
     if let Some(warning) = request.retention_warning(&config)? {
         edit.note(warning);
     }
     config.excludes_history = is_new && request.was_key_used(&config).await?;
     request.commit(&config, &edit, is_new).await
+}
+
+pub(crate) async fn edit(call: Call) -> Result<Answer, Problem> {
+    let request = Request::new(call).await?;
+    let body: api::ExperimentEdit = request.body()?;
+    let mut config: ExperimentConfig = request.stored(&request.object)?;
+    let mut edit = request.edit(&config);
+    if request.is_retry()? {
+        return request.commit(&config, &edit, body.traffic.is_some()).await;
+    }
+    if config.is_final() {
+        return Err(invalid(format!(
+            "the results of {} are final",
+            request.object
+        )));
+    }
+    if let Some(traffic) = body.traffic {
+        edit.set_traffic(traffic)
+            .map_err(|fault| Problem::faults(&[fault]))?;
+    }
+    config.one_time = body.one_time.unwrap_or(config.one_time);
+    config.per_unit = body.per_unit.unwrap_or(config.per_unit);
+    request.check_per_unit(&config, &edit)?;
+    request.commit(&config, &edit, body.traffic.is_some()).await
+}
+
+/// Says how many subjects of each metric will never be compared, because the stop ends their windows.
+fn never_matured(sums: &PhaseSums, unit: Option<&str>) -> Option<Warning> {
+    let all: u64 = sums
+        .cohorts
+        .iter()
+        .map(|one| one.units.unwrap_or(one.subjects))
+        .sum();
+    let counts = sums
+        .metrics
+        .iter()
+        .enumerate()
+        .filter_map(|(column, metric)| {
+            let matured = sums
+                .cohorts
+                .iter()
+                .filter_map(|one| one.moments.get(column)?.first());
+            let left_out = all.saturating_sub(matured.sum::<f64>() as u64);
+            (left_out > 0).then(|| format!("{left_out} for {metric}"))
+        });
+    let counts = Vec::from_iter(counts).join(", ");
+    let noun = unit.map_or("subjects".into(), |unit| format!("values of {unit}"));
+    (!counts.is_empty()).then(|| {
+        Code::Note.warning(format!(
+            "of {all} {noun}, these have no complete window and will never count: {counts}"
+        ))
+    })
 }
 
 /// Stops an experiment and stores its sums; with `ship`, also serves the variant in the body.
@@ -326,13 +479,21 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         let summed = request
             .call
             .core()?
-            .with_sums(request.experiment(&config), request.backend());
+            .with_sums(request.experiment(&config, STOP_WAIT)?, request.backend());
         config = summed.await.map_err(|why| request.no_sums(why))?;
     }
     let latest = config.phases.last().and_then(|phase| phase.sums.as_ref());
     for reason in latest.iter().flat_map(|sums| &sums.incomplete) {
         let message = format!("the results are incomplete: {reason}");
         edit.note(Code::Note.warning(message));
+    }
+    if let Some((sums, phase)) = latest.zip(config.phases.last())
+        && config.is_running()
+        && !config.one_time
+        && request.read.view.level() >= ANALYSIS
+        && let Some(warning) = never_matured(sums, phase.design.unit.as_deref())
+    {
+        edit.note(warning);
     }
     request
         .commit(&config, &edit, ship || config.is_running())
@@ -360,13 +521,20 @@ pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
     })?;
     config.target_effect = request.target_effect()?.or(config.target_effect);
     let (core, phase) = (call.core()?, &config.phases[at]);
-    let (backend, summed) = match (request.backend(), phase.final_sums()) {
+    let selection = request.selection()?;
+    let is_exploratory = selection.is_some();
+    let (backend, summed) = match (
+        request.backend(),
+        phase.final_sums().filter(|_| !is_exploratory),
+    ) {
         (None, Some(sums)) => (Backend::Final, sums.clone().into()),
         (backend, _) => {
             let is_current = request.catch_up().await?;
-            let summed = core
-                .phase_sums(request.experiment(&config), at, backend)
-                .await;
+            let experiment = Experiment {
+                selection: selection.as_ref(),
+                ..request.experiment(&config, RESULTS_WAIT)?
+            };
+            let summed = core.phase_sums(experiment, at, backend).await;
             let (backend, mut summed) = summed.map_err(|why| request.no_sums(why))?;
             summed.sums.incomplete.extend(
                 (!is_current)
@@ -390,6 +558,7 @@ pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
             .awaits_clickhouse
             .then(|| "ClickHouse has caught up, for up to a day".into()),
     };
+    let pauses = query::pauses(&request.read.view, &request.object, &config, phase);
     let (key, now_ms) = (request.object.key().into(), core.sharing.time_ms());
     let text = core.compute(move || {
         let report = Report {
@@ -397,6 +566,8 @@ pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
             phase: &config.phases[at],
             design: &design,
             summed: &summed,
+            pauses: &pauses,
+            is_exploratory,
             now_ms,
         };
         let mut results = report.results();

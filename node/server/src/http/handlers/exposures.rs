@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use http::StatusCode;
+use pennon_analysis::erased::Erased;
 use pennon_analysis::sums::describe;
 use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
@@ -74,6 +75,7 @@ pub(super) async fn page<T: Serialize + 'static>(
     };
     let losses = Vec::from_iter(store.losses(read.key.as_str(), None).iter().map(describe));
     let is_incomplete = is_behind || !losses.is_empty();
+    let erased = Erased::of(&core.view());
     let rendered = core.compute(move || {
         let is_resumed = after.is_some();
         let mut page = store
@@ -86,6 +88,8 @@ pub(super) async fn page<T: Serialize + 'static>(
             )
             .map_err(|why| why.to_string())?;
         page.gap &= is_resumed;
+        page.events
+            .retain(|(_, event)| !erased.hides(&event.subject_key, event.time_ms));
         let items = page.events.iter().filter_map(item);
         let text = match lines {
             true => items.map(|item| json::text(&item) + "\n").collect(),

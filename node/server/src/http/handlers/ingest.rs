@@ -35,6 +35,8 @@ const EVENT_LEN: usize = 100;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
     Events,
+    /// The same, but nothing is stored.
+    DryRun,
     Exposures,
     /// The exposures are from this node's own evaluations.
     PageReport,
@@ -132,6 +134,13 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
             Ok(())
         });
         sent.push((id, checked.err()));
+    }
+    if origin == Origin::DryRun {
+        return Ok(results(
+            sent,
+            &vec![Ok(Stored::New(0)); valid.len()],
+            from_browser,
+        ));
     }
     let stored = core
         .sharing

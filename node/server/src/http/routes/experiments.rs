@@ -20,13 +20,37 @@ const LATE: &[Param] = &[Param {
     kind: ParamKind::Duration {
         max: Duration::from_secs(90 * 86_400),
     },
-    about: "How long to wait for late events after the last window has closed. Default: 2d.",
+    about: "How long to wait for late events after the stop. Default: 2d.",
 }];
 const EFFECT: &[Param] = &[Param {
     name: "effect",
     kind: ParamKind::Text { max: 32 },
     about: "The target effect, as a fraction of the control's mean. Default: the experiment's.",
 }];
+const SELECTION: &[Param] = &[
+    Param {
+        name: "exposed_since",
+        kind: ParamKind::Text { max: 64 },
+        about: "Only the subjects that were first exposed at this time or later. Makes the results exploratory, as do the next three.",
+    },
+    Param {
+        name: "exposed_until",
+        kind: ParamKind::Text { max: 64 },
+        about: "Only those that were first exposed before this time.",
+    },
+    Param {
+        name: "exclude",
+        kind: ParamKind::Text { max: 4_096 },
+        about: "Subject keys to leave out, separated by commas.",
+    },
+    Param {
+        name: "exclude_segment",
+        kind: ParamKind::Text {
+            max: pennon_evaluator::KEY_LEN_MAX,
+        },
+        about: "A segment without rules, whose members are left out.",
+    },
+];
 const PHASE: &[Param] = &[Param {
     name: "phase",
     kind: ParamKind::Integer {
@@ -95,6 +119,11 @@ pub(super) const ROUTES: &[Route] = &[
         |call| Box::pin(ingest::post(call, Origin::Events)),
     )),
     report(derived(
+        ops::CheckEvents::SPEC,
+        "Check outcomes and exposures without recording them. A valid one is reported as accepted.",
+        |call| Box::pin(ingest::post(call, Origin::DryRun)),
+    )),
+    report(derived(
         sdk_post(
             "/v1/environments/{environment}/page-reports",
             "postPageReport",
@@ -125,10 +154,18 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
+        ..switch(
+            ops::EditExperiment::SPEC,
+            "Change the traffic or the analysis of an experiment.",
+            |call| Box::pin(experiments::edit(call)),
+        )
+    },
+    Route {
+        tag: "experiments",
         query: &[WRITE, BACKEND, LATE, DRY_RUN],
         ..switch(
             ops::StopExperiment::SPEC,
-            "Remove an experiment from its policy. Its results become final when its windows have closed.",
+            "Remove an experiment from its policy. Its results become final when late events have had their time.",
             |call| Box::pin(experiments::finish(call, false)),
         )
     },
@@ -143,7 +180,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[READ, BACKEND, PHASE, EFFECT],
+        query: &[READ, BACKEND, PHASE, EFFECT, SELECTION],
         conditions: Conditions::Nothing,
         errors: &[
             Slug::NotFound,

@@ -16,6 +16,7 @@ use pennon_raft_store::values::{
     PhaseSums, Ramp, StoredValue,
 };
 use serde_json::json;
+use tokio::time::Instant;
 
 use super::metric::{Arms, Observed, Terms, combined};
 use super::{GuardVerdict, Reading};
@@ -23,6 +24,8 @@ use crate::core::Core;
 use crate::core::results::SumsError;
 
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+/// How long one reading waits for ClickHouse before it uses this node's events.
+const CLICKHOUSE_MAX: Duration = Duration::from_secs(20);
 
 /// A started rollout with its experiment.
 struct Watched<'a> {
@@ -128,7 +131,12 @@ impl<'a> Watched<'a> {
             metric.browser_events = true;
             Some(metric)
         };
-        self.change.definitions.get(key).cloned().or_else(stored)
+        let mut metric = self.change.definitions.get(key).cloned().or_else(stored)?;
+        // The rollout keeps its copy, but a later answer to what the zeros mean applies.
+        if let Some(now) = stored().filter(|_| metric.may_miscount_zeros()) {
+            (metric.above, metric.any_event) = (now.above, now.any_event);
+        }
+        Some(metric)
     }
 
     /// Whether a metric and its denominator both allow events from browser tokens.
@@ -258,6 +266,8 @@ impl<'a> Watched<'a> {
             phase: &self.config.phases[self.config.phases.len() - 1],
             design: &self.design,
             summed,
+            pauses: &[],
+            is_exploratory: false,
             now_ms: self.now_ms,
         }
     }
@@ -322,7 +332,9 @@ impl<'a> Watched<'a> {
         let text = terms.explain(finding, &observed, self.names());
         let mut reading = Reading::new(key, finding.verdict(), text);
         // A rollback on weak evidence costs less than harm that stays live.
-        if let Some(flaw) = self.report(&summed.step).flaw()
+        let mut all = summed.phases[first..].iter().chain([&summed.step]);
+        let zeros = all.find_map(|one| self.report(one).counted_zeros(column));
+        if let Some(flaw) = self.report(&summed.step).flaw().or(zeros)
             && reading.verdict != GuardVerdict::Harm
         {
             reading = Reading::new(key, GuardVerdict::Blind, flaw);
@@ -344,9 +356,9 @@ impl<'a> Watched<'a> {
 
 /// The sums of all queries, if ClickHouse has all of their events.
 async fn from_clickhouse(core: &Core, queries: &[Query]) -> Option<Vec<Summed>> {
-    let mut all = Vec::new();
+    let (mut all, deadline) = (Vec::new(), Instant::now() + CLICKHOUSE_MAX);
     for query in queries {
-        let summed = core.clickhouse_sums(query).await.ok();
+        let summed = core.clickhouse_sums(query, deadline).await.ok();
         all.push(summed.filter(|summed| summed.sums.incomplete.is_empty())?);
     }
     Some(all)
