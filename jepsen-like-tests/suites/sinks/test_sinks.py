@@ -238,10 +238,10 @@ def test_backends_agree_on_a_journey(cluster, seed):
     steps = [
         f"experiment edit {key} --traffic 100 --yes",
         f"flag disable {key}",
-        f"flag enable {key} --yes",
+        f"flag enable {key}",
         f"flag rollout {key} a=55 b=45 --rule 1 --yes" if seed == 1 else "flag list",
         "flag list",
-        dice.choice([f"experiment stop {key} --yes", f"experiment ship {key} b --yes"]),
+        dice.choice([f"experiment stop {key}", f"experiment ship {key} b"]),
     ]
     for environment in ENVIRONMENTS:
         options = "--traffic 50 --min-subjects 30 --cuped 2d"
@@ -269,7 +269,7 @@ def test_backends_agree_on_a_journey(cluster, seed):
         variant = found["variants"][0]
         assert variant["metrics"][0]["matured"] < variant["subjects"]
         results(cluster, environment, key)
-        selection = f"--phase 1 --since 2025-01-01 --exclude {key}-0,{key}-1,{key}-2"
+        selection = f"--phase 1 --since 1h --exclude {key}-0,{key}-1,{key}-2"
         assert results(cluster, environment, key, selection)[1]["exploratory"]
 
 

@@ -236,6 +236,7 @@ mod tests {
             "sep=;\nname;id\n\"x;\ny\";=\"007\"\nz;auth0|b\n;\n",
             "007,\rauth0|b,",
             "Report\n\nname;id\nx;007\ny;auth0|b\nTotal;2",
+            "```csv\nid,n\n007,1\nauth0|b,2\n```",
             "Beta users\nid\n007\nauth0|b",
             "[\"007\",\"auth0|b\"]",
             "[{\"id\": \"007\"}, {\"name\": \"x\"}, {\"id\": \"auth0|b\"}]",

@@ -187,8 +187,9 @@ impl<'a> Delimited<'a> {
         while self.csv.read_record(&mut record)? {
             let (line, _) = self.csv.get_mut().record.take().unwrap_or_default();
             let text = record.as_slice().trim();
-            // As psql draws it under the header.
-            let is_rule = text.starts_with("---") && text.trim_matches(['-', '+', ' ']).is_empty();
+            // As psql draws it under the header, or Markdown around the table.
+            let is_rule = text.starts_with("```")
+                || text.starts_with("---") && text.trim_matches(['-', '+', ' ']).is_empty();
             if !text.is_empty() && !is_rule && record != self.header_record {
                 return Ok(Some((line, record)));
             }
