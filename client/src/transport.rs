@@ -33,7 +33,8 @@ use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_client_core::request::Requests;
-use pennon_client_core::response::{expect_frames, pull};
+use pennon_client_core::response::{expect_frames, pull_with};
+use pennon_evaluator::wire::Visibility;
 use pennon_evaluator::wire::{FrameDecoder, HEADER_NODE, PROTOCOL_FRAMES};
 use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::oneshot;
@@ -130,7 +131,7 @@ impl Driver {
                     Event::Start
                 }
                 () = alarm.ring() => Event::Tick,
-                event = self.link.next() => event,
+                event = self.link.next(&mut self.session) => event,
                 event = self.receipts.next() => event,
                 event = saved(&mut self.cache) => event,
                 () = self.exposures.next() => Event::Tick,
@@ -390,7 +391,7 @@ async fn saved(cache: &mut Option<Cache>) -> Event {
 }
 
 type Opening = Pin<Box<dyn Future<Output = Result<Connection, Error>> + Send>>;
-type Polling = Pin<Box<dyn Future<Output = Result<Polled, Refusal>> + Send>>;
+type Polling = Pin<Box<dyn Future<Output = Result<(Polled, Option<Visibility>), Refusal>> + Send>>;
 type Asking = Pin<Box<dyn Future<Output = Result<(Source, FrameDecoder), Refusal>> + Send>>;
 
 /// What a connection is opened for.
@@ -445,7 +446,7 @@ pub(crate) enum Link {
 
 impl Link {
     /// Waits for the next thing to tell the session. Dropping the future loses nothing.
-    async fn next(&mut self) -> Event {
+    async fn next(&mut self, session: &mut Session) -> Event {
         loop {
             match self {
                 Link::Closed | Link::Dialed { .. } => std::future::pending().await,
@@ -472,7 +473,10 @@ impl Link {
                     let (attempt, polled) = (*attempt, polling.await);
                     *self = Link::Closed;
                     return match polled {
-                        Ok(polled) => Event::Polled { attempt, polled },
+                        Ok((polled, visibility)) => {
+                            session.on_visibility(attempt, visibility);
+                            Event::Polled { attempt, polled }
+                        }
                         Err(refusal) => refusal.of(attempt),
                     };
                 }
@@ -482,7 +486,8 @@ impl Link {
                     source,
                     decoder,
                 } => {
-                    let event = match (pull(*attempt, decoder), &mut *source) {
+                    let note = &mut |visibility| session.on_visibility(*attempt, Some(visibility));
+                    let event = match (pull_with(*attempt, decoder, note), &mut *source) {
                         (Some(event), _) => event,
                         (None, Source::Body(connection, body)) => {
                             let frame = connection.drive(body.frame()).await;
@@ -490,8 +495,13 @@ impl Link {
                         }
                         (None, Source::Bare(bare)) => {
                             let news = bare.next(decoder).await;
-                            read_bare(*attempt, endpoint, news, decoder)
+                            read_bare(*attempt, endpoint, news)
                         }
+                    };
+                    // Most messages come in one piece: then that they came is no event of its own.
+                    let event = match event {
+                        Event::Bytes { .. } => pull_with(*attempt, decoder, note).unwrap_or(event),
+                        _ => event,
                     };
                     if let (Event::Message { .. }, Source::Bare(bare)) = (&event, source) {
                         bare.works();
@@ -595,8 +605,7 @@ fn read(
             if let Some(bytes) = frame.data_ref() {
                 decoder.push(bytes);
             }
-            // Most messages come in one piece: then that they came is no event of its own.
-            pull(attempt, decoder).unwrap_or(Event::Bytes { attempt })
+            Event::Bytes { attempt }
         }
         Some(Err(error)) => {
             let error = Error::unreachable(format!("the stream was cut off: {error}"));
@@ -607,14 +616,9 @@ fn read(
 }
 
 /// The same of a connection that is a stream itself.
-fn read_bare(
-    attempt: Attempt,
-    endpoint: &Endpoint,
-    news: io::Result<News>,
-    decoder: &mut FrameDecoder,
-) -> Event {
+fn read_bare(attempt: Attempt, endpoint: &Endpoint, news: io::Result<News>) -> Event {
     match news {
-        Ok(News::Bytes) => pull(attempt, decoder).unwrap_or(Event::Bytes { attempt }),
+        Ok(News::Bytes) => Event::Bytes { attempt },
         Ok(News::Sent(receipt)) => Event::ReceiptSent { receipt },
         Ok(News::End) => ended(attempt, endpoint),
         Err(error) => {

@@ -86,17 +86,27 @@ pub fn expect_frames(headers: &HeaderMap) -> Result<(), Error> {
 
 /// Takes the next complete message from the bytes of a stream.
 pub fn pull(attempt: Attempt, decoder: &mut FrameDecoder) -> Option<Event> {
+    pull_with(attempt, decoder, &mut drop)
+}
+
+/// The same for a stream that also says what browsers may see.
+pub fn pull_with(
+    attempt: Attempt,
+    decoder: &mut FrameDecoder,
+    on_visibility: &mut dyn FnMut(Visibility),
+) -> Option<Event> {
     match decoder.pull_frame() {
         Ok(Some(Frame::Message(ages, message))) => Some(Event::Message {
             attempt,
             ages,
             message,
         }),
-        Ok(Some(Frame::Visibility(visibility))) => Some(Event::Visibility {
-            attempt,
-            visibility,
-        }),
-        Ok(Some(_)) => pull(attempt, decoder),
+        Ok(Some(other)) => {
+            if let Frame::Visibility(visibility) = other {
+                on_visibility(visibility);
+            }
+            pull_with(attempt, decoder, on_visibility)
+        }
         Ok(None) => None,
         Err(error) => {
             let error = Error::protocol(format!("the stream is damaged: {error}"));
@@ -123,18 +133,22 @@ pub fn polled(
             Answer::Nothing { version } => StreamMessage::Heartbeat { version },
         },
     };
+    Ok(Polled {
+        meta,
+        fresh_age_ms,
+        message,
+    })
+}
+
+/// Reads what browsers may see from the body of a poll's response.
+pub fn visibility(body: Option<&[u8]>) -> Result<Option<Visibility>, Error> {
     #[derive(Deserialize)]
     struct Beside {
         visibility: Option<Visibility>,
     }
     let beside = body.map(serde_json::from_slice::<Beside>).transpose();
     let beside = beside.map_err(|why| Error::protocol(format!("invalid visibility: {why}")))?;
-    Ok(Polled {
-        visibility: beside.and_then(|beside| beside.visibility),
-        meta,
-        fresh_age_ms,
-        message,
-    })
+    Ok(beside.and_then(|beside| beside.visibility))
 }
 
 /// What an answer says of itself: its cluster, the staleness bound, its age in milliseconds.

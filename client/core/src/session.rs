@@ -84,11 +84,6 @@ pub enum Event {
         ages: Ages,
         message: StreamMessage,
     },
-    /// The stream said what browsers may see from its next message on.
-    Visibility {
-        attempt: Attempt,
-        visibility: Visibility,
-    },
     /// A poll was answered.
     Polled { attempt: Attempt, polled: Polled },
     /// The connection could not be opened, was refused, ended or brought nonsense.
@@ -116,7 +111,6 @@ pub struct Polled {
     pub fresh_age_ms: u64,
     /// A snapshot, a delta or a heartbeat.
     pub message: StreamMessage,
-    pub visibility: Option<Visibility>,
 }
 
 /// What is to be done, in this order.
@@ -320,6 +314,13 @@ impl Session {
         effects
     }
 
+    /// Takes what browsers may see from the attempt's next message on.
+    pub fn on_visibility(&mut self, attempt: Attempt, visibility: Option<Visibility>) {
+        if let Some(stream) = self.stream(attempt) {
+            stream.visibility = visibility.map(Arc::new);
+        }
+    }
+
     fn on_stream_event(&mut self, event: Event, now: Duration) -> Vec<Effect> {
         match event {
             Event::Restored(restored) => self.on_restored(restored),
@@ -351,16 +352,6 @@ impl Session {
                 ages,
                 message,
             } => self.on_message(attempt, ages, message, now),
-            Event::Visibility {
-                attempt,
-                visibility,
-            } => {
-                if let Some(stream) = self.stream(attempt) {
-                    stream.heard = now;
-                    stream.visibility = Some(Arc::new(visibility));
-                }
-                Vec::new()
-            }
             Event::Polled { attempt, polled } => self.on_polled(attempt, polled, now),
             Event::Failed {
                 attempt,
@@ -591,7 +582,6 @@ impl Session {
             fresh_age_ms: polled.fresh_age_ms,
         };
         let proof = stream.proof(ages, now);
-        stream.visibility = polled.visibility.map(Arc::new);
         self.is_token_rejected = false;
         let Polled { meta, message, .. } = polled;
         let (intent, version) = match &message {

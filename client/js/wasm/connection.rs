@@ -483,10 +483,10 @@ impl Connection {
             let len_max = match (&mut exchange.purpose, exchange.status?) {
                 (Purpose::Stream(attempt, decoder), StatusCode::OK) => {
                     decoder.push(std::mem::take(&mut bytes));
-                    match response::pull(*attempt, decoder) {
-                        Some(event @ (Event::Message { .. } | Event::Visibility { .. })) => {
-                            self.tell(event, flags)
-                        }
+                    let note =
+                        &mut |visibility| self.session.on_visibility(*attempt, Some(visibility));
+                    match response::pull_with(*attempt, decoder, note) {
+                        Some(event @ Event::Message { .. }) => self.tell(event, flags),
                         other => return other.or(Some(Event::Bytes { attempt: *attempt })),
                     }
                     continue;
@@ -539,6 +539,8 @@ impl Connection {
                 self.polls += 1;
                 let polled = status.and_then(|status| {
                     let body = Some(body).filter(|_| status != 304);
+                    let visibility = response::visibility(body).map_err(Refusal::no_answer)?;
+                    self.session.on_visibility(attempt, visibility);
                     let polled = response::polled(headers, body, &self.identity.environment);
                     polled.map_err(Refusal::no_answer)
                 });

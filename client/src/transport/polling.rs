@@ -12,6 +12,7 @@ use http::StatusCode;
 use pennon_client_core::response;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::wire::FRAME_LEN_MAX_DEFAULT;
+use pennon_evaluator::wire::Visibility;
 
 use crate::error::Error;
 use crate::net::endpoint::Endpoint;
@@ -32,7 +33,7 @@ impl Poll {
         mut connection: Connection,
         endpoint: Endpoint,
         reporter: super::usage::SharedReporter,
-    ) -> Result<Polled, Refusal> {
+    ) -> Result<(Polled, Option<Visibility>), Refusal> {
         let response = connection.send(&self.outgoing, &endpoint).await;
         let response = response.map_err(|e| Refusal::no_answer(e.into_error()))?;
         if !matches!(response.status(), StatusCode::OK | StatusCode::NOT_MODIFIED) {
@@ -42,11 +43,17 @@ impl Poll {
         reporter.learn(head.status, &head.headers);
         let at = |error: Error| Refusal::no_answer(error.at(&endpoint));
         if head.status == StatusCode::NOT_MODIFIED {
-            return response::polled(&head.headers, None, &self.environment).map_err(at);
+            return Ok((
+                response::polled(&head.headers, None, &self.environment).map_err(at)?,
+                None,
+            ));
         }
         let text = http1::read_body(body, FRAME_LEN_MAX_DEFAULT as usize).await;
         let text = text.map_err(at)?;
-        let reading = move || response::polled(&head.headers, Some(&text), &self.environment);
+        let reading = move || {
+            let polled = response::polled(&head.headers, Some(&text), &self.environment)?;
+            Ok((polled, response::visibility(Some(&text))?))
+        };
         let polled = tokio::task::spawn_blocking(reading).await;
         polled.unwrap_or_else(|_| Err(Error::stopped())).map_err(at)
     }

@@ -38,7 +38,6 @@ impl Script {
             },
             fresh_age_ms,
             message,
-            visibility: None,
         };
         self.tell(Event::Polled { attempt, polled });
         // The connection of a poll is gone with its answer.

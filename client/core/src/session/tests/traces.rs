@@ -164,7 +164,6 @@ pub(super) fn describe(event: &Event) -> Value {
             "open_ms": ages.open_ms,
             "fresh_age_ms": ages.fresh_age_ms.min(NUMBER_MAX),
         }),
-        Event::Visibility { .. } => unreachable!("the traces have no visibility"),
         Event::Polled { attempt, polled } => json!({
             "event": "polled",
             "attempt": attempt.0,

@@ -9,16 +9,7 @@ impl Script {
         let mut visibility = Visibility::default();
         visibility.server_only.insert(flag.into());
         let attempt = self.attempt();
-        assert_eq!(
-            self.session.on_event(
-                Event::Visibility {
-                    attempt,
-                    visibility
-                },
-                ms(self.now)
-            ),
-            []
-        );
+        self.session.on_visibility(attempt, Some(visibility));
     }
 
     fn hidden(&self) -> Option<&str> {
