@@ -23,6 +23,7 @@ final class BrowserFlags {
     metadata.put("config_version", flag.configVersion());
     putIfPresent(metadata, "experiment", outcome.experiment());
     putIfPresent(metadata, "detail", outcome.detail());
+    putIfPresent(metadata, "on_stale", flag.isDefaultWhenStale() ? "default" : null);
     Map<String, Object> item = new LinkedHashMap<>();
     item.put("key", flag.key());
     item.put("reason", isFresh ? ofrepReason(outcome.reason()) : "STALE");
