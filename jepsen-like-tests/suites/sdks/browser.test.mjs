@@ -125,6 +125,30 @@ test('a login never shows the earlier values, even during an outage', async (t) 
   assert.equal(await page.evaluate(`flags.getBooleanValue('${FLAG}', true)`), false);
 });
 
+test('a new attribute keeps the values until a request fails', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, { targets: [{ variant: 'on', subjects: ['ada'] }], default: { variant: 'off' } });
+  const page = await open('/main?user=ada');
+  await sees(page, 'New');
+  site.proxy.set('502');
+  const read = `flags.getBooleanValue('${FLAG}', false)`;
+  const change = "OpenFeature.setContext({ targetingKey: 'ada', plan: 'pro' })";
+  assert.deepEqual(await page.evaluate(`(async (changed) => [${read}, (await changed, ${read})])(${change})`), [true, false]);
+  site.proxy.set('open');
+});
+
+test('a purchase just before the tab closes survives an outage that nobody has noticed', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, {});
+  const page = await open('/main?user=hasty');
+  await sees(page, 'New');
+  await page.route('**/page-reports', (route) => route.abort());
+  await page.evaluate('document.querySelector("button").click(), dispatchEvent(new Event("pagehide"))');
+  await page.close();
+  await open('/main?user=next');
+  await until(async () => (await events('hasty')).some(({ metric }) => metric === 'purchase'));
+});
+
 test('a server-rendered page hydrates without flicker, errors or secrets', async (t) => {
   const { context, open } = await site.visitor(t);
   await putFlag('secret', {}, { type: 'string', variants: { on: 'hunter2', off: '' }, server_only: true });

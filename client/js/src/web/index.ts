@@ -39,6 +39,8 @@ export class PennonWebProvider extends Resolver implements Provider {
   #flags = new Map<string, FlagResult>();
   /** Whether the flags are all those of the context. */
   #isComplete = false;
+  /** Whether the flags are those of the subject's earlier context. */
+  #isInterim = false;
   #fetchedAt = 0;
   /** The highest version that was received or announced. No node may answer with a lower one. */
   #version = 0;
@@ -58,6 +60,7 @@ export class PennonWebProvider extends Resolver implements Provider {
     super();
     if (typeof options.url !== 'string' && !options.url?.length) throw new TypeError('the option url is required');
     if (!options.environment) throw new TypeError('the option environment is required');
+    if (/^pn_(?!browser_)/.test(options.token ?? '')) throw new TypeError('every visitor can read the token, so it must be a browser token');
     this.#nodes = new Nodes(options.url, options.environment, options.token);
     this.#reports = new Reports(this.#nodes);
   }
@@ -96,6 +99,7 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   track(metric: string, _: EvaluationContext, details?: TrackingEventDetails): void {
     const value = details?.value;
+    if (!this.#context.targetingKey && this.#isNew(' track')) warn('outcomes need a targetingKey in the context');
     if (value === undefined || Number.isFinite(value)) this.#reports.event(this.#context, { metric, value });
     else warn(`not recorded: the value of ${metric} is not a finite number`);
   }
@@ -111,11 +115,12 @@ export class PennonWebProvider extends Resolver implements Provider {
       if (this.#isNew(flag)) warn(`${details.errorMessage}, so the default in the code applies`);
       return details;
     }
+    if (details.reason === 'SPLIT' && !this.#context.targetingKey && this.#isNew(' split')) warn(`${flag} splits visitors, but the context has no targetingKey`);
     const isServed = found?.value !== undefined;
     this.#reports.count(this.#context, isServed ? { flag, result: 'variant', name: variant } : { flag, result: 'default' });
     // A variant of null is an exposure, but the default that replaces a stale value is not.
     const isSeen = isServed || !(details.reason === 'STALE' && flagMetadata?.on_stale);
-    if (variant && isSeen && this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)) this.#reports.event(this.#context, { flag, variant });
+    if (variant && isSeen && !this.#isInterim && this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)) this.#reports.event(this.#context, { flag, variant });
     return { ...details, flagMetadata: { ...flagMetadata, flagSetId: this.options.environment } };
   }
 
@@ -124,11 +129,19 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   #setContext(context: EvaluationContext): void {
+    const isSameSubject = Boolean(context.targetingKey) && context.targetingKey === this.#context.targetingKey;
     this.#context = JSON.parse(JSON.stringify(context)) as EvaluationContext;
+    // A subject keeps its values until the first attempt has ended, so that a new attribute causes no flicker.
+    this.#isInterim = true;
+    if (!isSameSubject) this.#dropInterim();
+    this.#seen.clear();
+  }
+
+  #dropInterim(): void {
+    if (!this.#isInterim) return;
     // These results are the same for everyone, so a kill switch holds while the others are unknown.
     this.#flags = new Map([...this.#flags].filter(([, { reason }]) => reason === 'DISABLED' || reason === 'STATIC'));
-    this.#isComplete = false;
-    this.#seen.clear();
+    this.#isComplete = this.#isInterim = false;
   }
 
   #listen(method: 'addEventListener' | 'removeEventListener'): void {
@@ -197,11 +210,13 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#flags = new Map(flags.map((one) => [one.key, one]));
     this.#version = Math.max(this.#version, version);
     this.#isComplete = true;
+    this.#isInterim = false;
     const keys = new Set([...before.keys(), ...this.#flags.keys()]);
     this.#announce([...keys].filter((key) => JSON.stringify(before.get(key)) !== JSON.stringify(this.#flags.get(key))));
   }
 
   #noteResult(error?: string): void {
+    this.#dropInterim();
     const hasTurned = Boolean(error) !== this.#failures > 0;
     if (error && error !== this.#error) warn(error);
     this.#error = error ?? '';

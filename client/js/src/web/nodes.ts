@@ -29,6 +29,8 @@ export class Nodes {
       throw new HttpError(response.status, problem.detail);
     } catch (error) {
       if (node === this.#current && (error as Error).name !== 'AbortError') this.skip();
+      // A browser hides why a request failed.
+      if (error instanceof TypeError) throw new Error(`${this.#bases[node]} is unreachable, or lacks --cors-origin ${location.origin}`, { cause: error });
       throw error;
     }
   }

@@ -63,11 +63,12 @@ export class Reports {
     await Promise.all(waiting.map(([report]) => this.#send(report)));
   }
 
-  /** The tab may be about to close. During an outage, the next page of this origin sends the events. */
+  /** The tab may be about to close. The next page of this origin repeats outcomes, and during an outage all events. */
   async leave(isOutage: boolean): Promise<void> {
     const sent = this.flush();
-    if ((isOutage || this.#failures > 0) && this.#unsent.size > 0) {
-      const reports = [...this.#unsent.keys()].map((report) => ({ ...report, counts: {} }));
+    const isKept = ({ events }: Report) => isOutage || this.#failures > 0 || events.some((event) => 'metric' in event);
+    const reports = [...this.#unsent.keys()].filter(isKept).map((report) => ({ ...report, counts: {} }));
+    if (reports.length > 0) {
       this.#withStorage((storage) => storage.setItem(`${this.nodes.name}:${this.#id}`, JSON.stringify(reports)));
     }
     await sent;
