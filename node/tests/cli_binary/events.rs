@@ -141,10 +141,12 @@ fn exposures_that_no_experiment_counts_get_a_warning() {
 #[test]
 fn a_dry_run_prints_the_events_and_records_nothing() {
     let node = node();
-    let said = import(&node, "--dry-run", "id,subject_key,metric\na,s,revenue").exits(0);
+    import(&node, "--dry-run", "id,subject_key,metric\na,s,revenue").exits(7);
+    let file = "id,subject_key,metric,value\na,s,revenue,t";
+    let said = import(&node, "--dry-run", file).exits(0);
     assert_eq!(
         said.json(),
-        json!({"id": "a", "subject_key": "s", "metric": "revenue"})
+        json!({"id": "a", "subject_key": "s", "metric": "revenue", "value": 1.0})
     );
     assert!(exported(&node).is_empty());
 }

@@ -14,7 +14,7 @@ use crate::table::{Delimited, Header, Lines, Table, cell, keys};
 /// Bounds memory. No segment can have as many.
 const IDS_MAX: usize = 2 * Limits::GREATEST.subjects_max;
 /// Column names, without case or punctuation, that are taken for a header.
-const ID_HEADERS: [&str; 10] = [
+const ID_HEADERS: [&str; 11] = [
     "id",
     "ids",
     "key",
@@ -24,6 +24,7 @@ const ID_HEADERS: [&str; 10] = [
     "targetingkey",
     "customerid",
     "accountid",
+    "distinctid",
     "email",
 ];
 
@@ -241,6 +242,8 @@ mod tests {
             "[\"007\",\"auth0|b\"]",
             "[{\"id\": \"007\"}, {\"name\": \"x\"}, {\"id\": \"auth0|b\"}]",
             "{\"userId\":\"007\",\"plan\":1}\n{\"userId\":\"auth0|b\"}\n",
+            "{\n  \"id\": \"007\"\n}\n{\n  \"id\": \"auth0|b\"\n}\n",
+            "distinct_id\n007\nauth0|b",
             "id|plan\n007|a\n\"auth0|b\"|b",
         ] {
             assert_eq!(read(text, None).unwrap(), ["007", "auth0|b"], "{text:?}");

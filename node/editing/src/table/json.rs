@@ -1,4 +1,4 @@
-//! The values of NDJSON, or the items of a JSON array.
+//! The values of NDJSON, indented objects as jq writes them, or the items of a JSON array.
 
 use std::io::{self, Read};
 
@@ -32,7 +32,9 @@ pub struct Json<'a> {
 
 impl<'a> Json<'a> {
     pub(super) fn new(lines: Lines<'a>) -> Self {
-        let depth = lines.start.trim_start().starts_with('[').then_some(0);
+        let start = lines.start.trim_start();
+        let is_indented = start.lines().next().map(str::trim_end) == Some("{");
+        let depth = (start.starts_with('[') || is_indented).then_some(0);
         Self { lines, depth }
     }
 
@@ -56,13 +58,17 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// The text up to the next comma or end of an outermost array. Several arrays can follow each other.
+    /// The next item of an outermost array, or the next outermost object. Several of either can follow each other.
     fn next_item(&mut self) -> io::Result<Option<(u64, String)>> {
         let (mut item, mut first_line) = (Vec::new(), None);
-        let (mut in_string, mut is_escaped) = (false, false);
+        let (mut in_string, mut is_escaped, mut is_outermost) = (false, false, false);
         let (depth, lines) = (self.depth.get_or_insert(0), &mut self.lines);
         let failed =
             |number: u64, why: &str| io::Error::other(format!("line {}: {why}", number + 1));
+        let finished = |item, number: u64| match String::from_utf8(item) {
+            Ok(text) => Ok(Some((number + 1, text))),
+            Err(_) => Err(failed(number, "invalid text encoding; save it as UTF-8")),
+        };
         for byte in lines.utf8.by_ref().bytes() {
             let byte = byte.map_err(|why| {
                 failed(
@@ -81,15 +87,21 @@ impl<'a> Json<'a> {
                     *depth = 1;
                     continue;
                 }
+                b'{' if *depth == 0 => (*depth, is_outermost) = (2, true),
                 _ if *depth == 0 => {
-                    return Err(failed(lines.number, "invalid JSON after the array"));
+                    return Err(failed(
+                        lines.number,
+                        "invalid JSON after the array or object",
+                    ));
+                }
+                b'}' if is_outermost && *depth == 2 => {
+                    *depth = 0;
+                    item.push(byte);
+                    return finished(item, first_line.unwrap_or(lines.number));
                 }
                 b',' | b']' if *depth == 1 => {
                     *depth -= u32::from(byte == b']');
-                    let text = String::from_utf8(item).map_err(|_| {
-                        failed(lines.number, "invalid text encoding; save it as UTF-8")
-                    })?;
-                    return Ok(Some((first_line.unwrap_or(lines.number) + 1, text)));
+                    return finished(item, first_line.unwrap_or(lines.number));
                 }
                 b'"' => in_string = true,
                 b'[' | b'{' => *depth += 1,
@@ -104,7 +116,10 @@ impl<'a> Json<'a> {
         }
         match depth {
             0 => Ok(None),
-            _ => Err(failed(lines.number, "the JSON array is not closed")),
+            _ => Err(failed(
+                lines.number,
+                "the JSON array or object is not closed",
+            )),
         }
     }
 }

@@ -74,7 +74,10 @@ pub(super) fn event(
     let version = number_text("version", fields)?
         .map(|text| text.strip_suffix(".0").unwrap_or(&text).parse())
         .transpose()
-        .map_err(|_| "version must be the version of the evaluated snapshot; if the column means something else, pass --map version=")?;
+        .map_err(|_| {
+            "version must be the version of the evaluated snapshot; if the column \
+             means something else, pass --map version="
+        })?;
     let event = build!(Event {
         id,
         r#type: field("type")?,

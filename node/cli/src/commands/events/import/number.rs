@@ -36,8 +36,9 @@ impl Numbers {
 
     pub(super) fn parse(&self, text: &str) -> Result<f64, String> {
         let number = match self.given {
-            _ if text.eq_ignore_ascii_case("true") => Some(1.0),
-            _ if text.eq_ignore_ascii_case("false") => Some(0.0),
+            // Postgres writes booleans as t and f.
+            _ if text == "t" || text.eq_ignore_ascii_case("true") => Some(1.0),
+            _ if text == "f" || text.eq_ignore_ascii_case("false") => Some(0.0),
             Some(DecimalMark::Point) => grouped(text, '.', ','),
             Some(DecimalMark::Comma) => grouped(text, ',', '.'),
             None if !self.has_semicolons => finite(text),
