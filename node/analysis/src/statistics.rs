@@ -308,6 +308,21 @@ impl Test {
         [self.estimate - half, self.estimate + half]
     }
 
+    /// The interval as a share of the control's mean, whose variance is `uncertainty`. `None` if it has no bounds.
+    ///
+    /// A fixed interval has no slack for the error of that mean, so it follows Fieller. Both exclude zero when [`Test::interval`] does.
+    pub(crate) fn relative_interval(self, mean: f64, uncertainty: f64) -> Option<[f64; 2]> {
+        let [low, high] = self.interval();
+        if !self.is_fixed {
+            return Some([low, high].map(|bound| bound / mean.abs()));
+        }
+        let noise = self.errors(self.subjects).powi(2) * uncertainty;
+        let a = mean.powi(2) - noise;
+        let b = self.estimate * mean.abs() + noise * mean.signum();
+        let root = (b * b - a * low * high).sqrt();
+        (a > 0.0 && root.is_finite()).then(|| [(b - root) / a, (b + root) / a])
+    }
+
     /// Where the interval lies beside zero.
     pub(crate) fn order(self) -> Ordering {
         match self.interval() {

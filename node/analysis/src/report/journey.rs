@@ -97,11 +97,21 @@ impl Run {
             is_enabled: true,
         };
         run.apply(&Command::Raise(FEATURE_LEVEL));
+        let variants = json!({"on": true, "off": false});
         run.put([
             (ObjectId::environment_object("e"), json!({})),
-            (ObjectId::flag("f"), json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"})),
-            (ObjectId::metric("minutes"), json!({"kind": "sum", "window_seconds": window_seconds})),
-            (policy(), json!({"enabled": true, "default": {"variant": "off"}})),
+            (
+                ObjectId::flag("f"),
+                json!({"type": "boolean", "variants": variants, "off_variant": "off"}),
+            ),
+            (
+                ObjectId::metric("minutes"),
+                json!({"kind": "sum", "window_seconds": window_seconds}),
+            ),
+            (
+                policy(),
+                json!({"enabled": true, "default": {"variant": "off"}}),
+            ),
         ]);
         run
     }

@@ -193,15 +193,18 @@ impl<'a> Table<'a> {
             Ok(_) => "worse",
         };
         let interval = test.as_ref().ok().map(|test| test.interval());
+        let mean = self.arms[0].moments[column].mean();
+        let relative_interval = test.as_ref().ok().and_then(|test| {
+            let [control, _] = self.pair(arm, column).cautious();
+            test.relative_interval(mean.filter(|mean| mean.is_normal())?, control.uncertainty())
+        });
         let mut comparison = build!(Comparison {
             metric: self.report.sums().metrics[column].clone(),
             variant: arm.result.variant.clone(),
             outcome: outcome.into(),
             detail: test.err(),
             interval,
-            relative_interval: interval
-                .zip(self.base(column))
-                .map(|(interval, base)| interval.map(|bound| bound / base))
+            relative_interval
         });
         if self.report.flaw().is_some() {
             return comparison;

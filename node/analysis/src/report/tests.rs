@@ -540,6 +540,24 @@ fn a_fixed_length_test_decides_once_and_needs_fewer_subjects() {
     assert_eq!(outcome(29, Some(28)), "inconclusive");
 }
 
+#[test]
+fn the_lift_of_a_fixed_length_test_allows_for_the_error_of_the_control() {
+    let mut trial = conversion();
+    for subject in 0..4_000 {
+        trial.expose(subject, 0);
+        if subject / 2 % 1_000 < [100, 200][subject % 2] {
+            trial.track(subject, 1, "buy", 1.0);
+        }
+    }
+    trial.phase.number = 1;
+    trial.config.until_ms = Some(START_MS + 29 * DAY_MS);
+    let results = trial.results();
+    // The interval of the risk ratio by Katz's logarithm is +71% to +134%. A known control would give +78% to +122%.
+    let [low, high] = results.comparisons[0].relative_interval.unwrap();
+    assert!((low - 0.71).abs() < 0.01 && (high - 1.35).abs() < 0.02);
+    assert!(results.verdict.text.contains("(+100.00%)"));
+}
+
 /// 400 subjects a day for 30 days, of which 20% convert in both variants.
 fn no_effect(target: f64) -> ExperimentResults {
     let mut trial = conversion();

@@ -66,7 +66,11 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     };
     let variant = &best.variant;
     let lift = best.relative_interval.map_or(String::new(), |[low, high]| {
-        format!(" ({:+.2}%)", 100.0 * f64::midpoint(low, high))
+        let estimate = best.relative.as_ref().map(|lift| lift.estimate);
+        format!(
+            " ({:+.2}%)",
+            100.0 * estimate.unwrap_or(f64::midpoint(low, high))
+        )
     });
     let harmed = secondary
         .iter()

@@ -150,7 +150,8 @@ fn about_cuped(report: Report<'_>, results: &ExperimentResults) -> Option<Warnin
     metrics.dedup();
     (!metrics.is_empty()).then(|| {
         Code::WeakCuped.warning(format!(
-            "CUPED does not apply to {}: no outcomes vary in the look-back, which ends a day before the first exposure",
+            "CUPED does not apply to {}: no outcomes vary in the look-back, which \
+             ends a day before the first exposure",
             metrics.join(", ")
         ))
     })

@@ -305,9 +305,10 @@ fn rows<'a>(
 /// The lift, its interval and their plot.
 fn figures(comparison: &Comparison, scale: f64) -> [String; 3] {
     let percent = |fraction: f64| format!("{:+.2}%", 100.0 * fraction);
+    let estimate = comparison.relative.as_ref().map(|lift| lift.estimate);
     match (relative_interval(comparison), comparison.interval) {
         (Some([low, high]), _) => [
-            percent(f64::midpoint(low, high)),
+            percent(estimate.unwrap_or(f64::midpoint(low, high))),
             format!("{} to {}", percent(low), percent(high)),
             plot([low, high], scale),
         ],
@@ -318,10 +319,7 @@ fn figures(comparison: &Comparison, scale: f64) -> [String; 3] {
             plot([low, high], high.max(-low)),
         ],
         (None, None) => {
-            let lift = comparison
-                .relative
-                .as_ref()
-                .map(|lift| percent(lift.estimate));
+            let lift = estimate.map(percent);
             [lift.unwrap_or_default(), String::new(), String::new()]
         }
     }

@@ -10,7 +10,7 @@ import { intervalPlot, signed, timePlot } from '../ui/plots.js';
 const grouped = (count) => count.toLocaleString();
 
 /** @param {Comparison} comparison */
-const liftOf = ({ relative_interval: interval }) => interval && { interval, estimate: (interval[0] + interval[1]) / 2 };
+const liftOf = ({ relative_interval: interval, relative }) => interval && { interval, estimate: relative?.estimate ?? (interval[0] + interval[1]) / 2 };
 
 /** @param {Comparison[]} comparisons */
 const limitOf = (comparisons) => Math.max(0.001, ...comparisons.flatMap((one) => one.relative_interval?.map(Math.abs) ?? []));
