@@ -6,6 +6,7 @@ use pennon_node::net::MemoryNetwork;
 use pennon_node::server::{Node, NodeOptions};
 use serde_json::{Value, json};
 
+use crate::backup::{backup_of, body_of};
 use crate::support::{Api, Reply, flag, furnished, options, start};
 
 pub(crate) const PROD: &str = "/v1/environments/prod";
@@ -571,6 +572,37 @@ async fn a_disabled_flag_pauses_its_experiment_in_the_same_phase() {
         )
         .await;
     assert!(forged.status.is_client_error());
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_restore_from_before_a_stop_does_not_count_the_time_since() {
+    let (node, api) = running().await;
+    send(&api, &[saw("s", "on", 0)]).await;
+    let backup = api.get("/v1/backup").await.ok();
+    api.post(&format!("{TRIAL}:stop"), json!({})).await.ok();
+    let restore = body_of(&backup_of(&backup.bytes));
+    api.post("/v1/cluster:restore", restore).await.ok();
+    let found = results(&api, "").await;
+    assert_eq!(
+        (&found["paused"], &found["phase"]),
+        (&Value::Null, &json!(1))
+    );
+    let record = api.get(&format!("{PROD}/pauses/trial")).await.ok().text;
+    assert!(record.contains("was restored"), "{record}");
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_metric_with_a_threshold_needs_a_value() {
+    let (node, api) = running().await;
+    api.create("/v1/metrics/ok", json!({"kind": "conversion", "above": 0}))
+        .await;
+    for (metric, rejected) in [("ok", 1), ("buy", 0)] {
+        let event = json!({"id": "a", "subject_key": "s", "metric": metric});
+        let reply = api.post(EVENTS, json!({"events": [event]})).await;
+        assert_eq!(reply.json["rejected"], rejected, "{}", reply.text);
+    }
     node.shutdown().await;
 }
 

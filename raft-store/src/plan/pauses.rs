@@ -44,9 +44,15 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
         let mut record = machine.pauses(&experiment);
         let value = match after(&experiment).map(|text| ExperimentConfig::parse(&text)) {
             None if machine.object(&object).is_some() => None,
-            Some(Ok(config))
-                if record.set(cause(&mut reach, &experiment, &config), draft.time_ms) =>
-            {
+            Some(Ok(config)) => {
+                let ended_ms = reopened(machine, &experiment, &config);
+                if let Some(ended_ms) = ended_ms {
+                    record.open_since("the phase had ended, and was restored", ended_ms);
+                }
+                let is_changed = record.set(cause(&mut reach, &experiment, &config), draft.time_ms);
+                if !is_changed && ended_ms.is_none() {
+                    continue;
+                }
                 Some(json!(record).to_string().into())
             }
             _ => continue,
@@ -59,6 +65,16 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
     }
     decided.writes.extend(writes);
     Ok(())
+}
+
+/// When the phase had ended that a restore makes run again.
+fn reopened(machine: &Machine, experiment: &ObjectId, config: &ExperimentConfig) -> Option<u64> {
+    let running = config.phases.last().filter(|_| config.is_running())?;
+    let before = ExperimentConfig::parse(&machine.object(experiment)?.value).ok()?;
+    let mut phases = before.phases.iter();
+    phases
+        .find(|phase| phase.started_ms == running.started_ms && phase.number == running.number)?
+        .ended_ms
 }
 
 /// Why a running experiment is paused, if it is.

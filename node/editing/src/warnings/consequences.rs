@@ -325,7 +325,8 @@ pub(crate) fn foreseen(
                 });
                 found.extend(users.map(|(key, _)| {
                     warning(format!(
-                        "rollout {key} keeps the definition of {} that it was requested with",
+                        "rollout {key} keeps the definition of {} that it was requested with, \
+                         except for `above` and `any_event`",
                         object.key()
                     ))
                 }));

@@ -7,7 +7,7 @@ use pennon_evaluator::{Code, EnvironmentKey};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::View;
-use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, MetricKind, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, StoredValue};
 use smol_str::SmolStr;
 
 use super::json::EventRejection;
@@ -20,9 +20,10 @@ pub(crate) struct Catalog<'a> {
     environment: &'a EnvironmentKey,
     from_browser: bool,
     application: Option<&'a str>,
-    own: BTreeMap<SmolStr, Option<MetricKind>>,
-    /// By event name, the kinds of the metrics that read it.
-    kinds: Option<BTreeMap<String, Vec<MetricKind>>>,
+    /// By event name, whether the metric of that name needs a value.
+    own: BTreeMap<SmolStr, Option<bool>>,
+    /// By event name, whether every metric that reads it needs a value.
+    needs: Option<BTreeMap<String, bool>>,
     awaited: BTreeMap<SmolStr, bool>,
     phases: BTreeMap<SmolStr, Vec<ExperimentPhase>>,
     flags: BTreeMap<SmolStr, Option<FlagState>>,
@@ -41,7 +42,7 @@ impl<'a> Catalog<'a> {
             from_browser,
             application,
             own: BTreeMap::new(),
-            kinds: None,
+            needs: None,
             awaited: BTreeMap::new(),
             phases: BTreeMap::new(),
             flags: BTreeMap::new(),
@@ -97,19 +98,18 @@ impl<'a> Catalog<'a> {
                 metric: name,
                 value,
             } => {
-                let is_sum = |kind: &MetricKind| *kind == MetricKind::Sum;
                 // Most events have a metric of their own name, which saves reading the others.
-                let own = *self
-                    .own
-                    .entry(name.clone())
-                    .or_insert_with(|| names::own_kind(&self.view, name));
-                if own.is_some_and(|kind| value.is_finite() || !is_sum(&kind)) {
-                    return Ok(());
-                }
-                let kinds = self
-                    .kinds
-                    .get_or_insert_with(|| names::kinds_by_event(&self.view));
-                match kinds.get(name.as_str()) {
+                let read =
+                    || names::own_metric(&self.view, name).map(|one| names::needs_value(&one));
+                let own = *self.own.entry(name.clone()).or_insert_with(read);
+                let of_others = || {
+                    let all = || names::needs_by_event(&self.view);
+                    self.needs
+                        .get_or_insert_with(all)
+                        .get(name.as_str())
+                        .copied()
+                };
+                match own.or_else(of_others) {
                     None => {
                         let is_awaited = || names::is_awaited(&self.view, self.environment, name);
                         if !*self.awaited.entry(name.clone()).or_insert_with(is_awaited) {
@@ -117,10 +117,10 @@ impl<'a> Catalog<'a> {
                             return Err(EventRejection::new(Code::UnknownMetric, why));
                         }
                     }
-                    Some(kinds)
-                        if value.is_nan() && (own.is_some() || kinds.iter().all(is_sum)) =>
-                    {
-                        return Err(format!("value is required by the sum metric {name}").into());
+                    Some(true) if value.is_nan() => {
+                        return Err(
+                            format!("value is required by the metric that reads {name}").into()
+                        );
                     }
                     Some(_) => {}
                 }

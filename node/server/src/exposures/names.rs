@@ -30,25 +30,26 @@ pub(crate) fn has(state: &FlagState, variant: &str, experiment: Option<&str>) ->
         && experiment.is_none_or(|key| state.experiments().any(|(_, one)| one.key.as_str() == key))
 }
 
-/// The kind of the metric that has an event's name as its key, if it reads that event.
-pub(super) fn own_kind(view: &Machine, event: &str) -> Option<MetricKind> {
-    stored::metric(view, event)
-        .filter(|one| one.event(event) == event)
-        .map(|one| one.kind)
+/// The metric that has an event's name as its key, if it reads that event.
+pub(super) fn own_metric(view: &Machine, event: &str) -> Option<Metric> {
+    stored::metric(view, event).filter(|one| one.event(event) == event)
 }
 
-/// By event name, the kinds of the metrics that read it.
-pub(super) fn kinds_by_event(view: &Machine) -> BTreeMap<String, Vec<MetricKind>> {
-    let mut kinds = BTreeMap::<_, Vec<_>>::new();
+/// Whether a metric has no use for an outcome without a value.
+pub(super) fn needs_value(metric: &Metric) -> bool {
+    metric.kind == MetricKind::Sum || metric.above.is_some()
+}
+
+/// By event name, whether every metric that reads it needs a value.
+pub(super) fn needs_by_event(view: &Machine) -> BTreeMap<String, bool> {
+    let mut needs = BTreeMap::new();
     for (id, object) in view.objects_of(Kind::Metric, None, None) {
         if let Ok(metric) = Metric::parse(&object.value) {
-            kinds
-                .entry(metric.event(id.key()).to_owned())
-                .or_default()
-                .push(metric.kind);
+            let event = metric.event(id.key()).to_owned();
+            *needs.entry(event).or_insert(true) &= needs_value(&metric);
         }
     }
-    kinds
+    needs
 }
 
 /// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.
@@ -84,7 +85,7 @@ pub(super) fn unknown_event(view: &Machine, name: &str) -> String {
 pub(crate) fn is_configured(view: &Machine, event: &Event) -> bool {
     match &event.body {
         Body::Outcome { metric, .. } => {
-            own_kind(view, metric).is_some() || kinds_by_event(view).contains_key(metric.as_str())
+            own_metric(view, metric).is_some() || needs_by_event(view).contains_key(metric.as_str())
         }
         Body::Exposure {
             flag,

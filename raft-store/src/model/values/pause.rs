@@ -58,6 +58,17 @@ impl PauseRecord {
         }
         true
     }
+
+    /// Opens a pause in the past, in place of those that began later.
+    pub(crate) fn open_since(&mut self, cause: &str, since_ms: u64) {
+        self.pauses.retain(|pause| pause.since_ms < since_ms);
+        match self.pauses.last_mut() {
+            Some(last) if last.until_ms.is_none_or(|until_ms| until_ms >= since_ms) => {
+                last.until_ms = None;
+            }
+            _ => _ = self.set(Some(cause.into()), since_ms),
+        }
+    }
 }
 
 impl StoredValue for PauseRecord {
