@@ -118,7 +118,10 @@ pub(super) fn read(
         .max();
     let found = payload.flags.len() as u64;
     out.unread = total.filter(|total| found < *total).map(|total| {
-        format!("the file has only {found} of {total} flags; add the other pages of the listing to it, or {USE_PAYLOAD}")
+        format!(
+            "the file has only {found} of {total} flags; add the other pages of the \
+             listing to it, or {USE_PAYLOAD}"
+        )
     });
     out.is_partial = !payload.is_whole && !is_whole_listing;
     Ok(payload)

@@ -76,7 +76,8 @@ fn translate(
         let at = time(now_ms.saturating_sub(event.ago_ms));
         let Some(flag) = event.flag else {
             events.push(json!({
-                "id": event.id, "at": at, "subject_key": subject.key(), "metric": event.metric, "value": event.value,
+                "id": event.id, "at": at, "subject_key": subject.key(),
+                "metric": event.metric, "value": event.value,
             }));
             continue;
         };
@@ -100,9 +101,10 @@ fn translate(
             .filter_map(|one| snapshot.exposure(one, subject));
         events.extend(exposures.enumerate().map(|(number, exposure)| {
             json!({
-                "id": format!("{}{ID_SEPARATOR}{number}", event.id), "at": at, "subject_key": subject.key(),
-                "flag": exposure.flag, "variant": exposure.variant, "version": snapshot.version(),
-                "experiment": exposure.experiment, "unit": exposure.unit, "attributes": exposure.attributes,
+                "id": format!("{}{ID_SEPARATOR}{number}", event.id), "at": at,
+                "subject_key": subject.key(), "flag": exposure.flag, "variant": exposure.variant,
+                "version": snapshot.version(), "experiment": exposure.experiment,
+                "unit": exposure.unit, "attributes": exposure.attributes,
             })
         }));
     }

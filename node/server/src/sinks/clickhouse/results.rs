@@ -243,7 +243,8 @@ impl Select<'_> {
     /// One row with the time of the first exposure in any phase, or 0. The sort key bounds it, because imported history has no bound in time.
     fn first_exposure(&self) -> String {
         format!(
-            "SELECT min(time_ms), {} FROM (SELECT time_ms FROM {} WHERE {} AND {} AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}) FORMAT TabSeparated",
+            "SELECT min(time_ms), {} FROM (SELECT time_ms FROM {} WHERE {} AND {} \
+             AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}) FORMAT TabSeparated",
             self.held(),
             self.table,
             is_here(&self.query.environment, self.epoch),
@@ -308,12 +309,14 @@ impl Select<'_> {
         let (mut sorted, mut distinct) = (String::new(), String::new());
         for (name, event) in arrays {
             sorted += &format!(
-                ", arraySort(groupArrayIf((time_ms, value, cityHash64(id)), metric = {})) AS all_{name}",
+                ", arraySort(groupArrayIf((time_ms, value, cityHash64(id)), metric = {})) \
+                 AS all_{name}",
                 literal(event)
             );
             // An outcome that nodes of two releases have sent is in the table twice.
             distinct += &format!(
-                ", arrayFilter((o, n) -> n = 1, all_{name}, arrayEnumerateUniq(arrayMap(o -> o.3, all_{name}))) AS {name}"
+                ", arrayFilter((o, n) -> n = 1, all_{name}, \
+                 arrayEnumerateUniq(arrayMap(o -> o.3, all_{name}))) AS {name}"
             );
         }
         let excluded = query
@@ -325,12 +328,14 @@ impl Select<'_> {
             keys => format!(" AND subject_key NOT IN ({keys})"),
         };
         let subjects = format!(
-            "SELECT subject_key, first_ms, first_unit, label, outdated, exposures > 0 AND {skipped} * earlier = 0{is_chosen} AS enrolled,
+            "SELECT subject_key, first_ms, first_unit, label, outdated,
+               exposures > 0 AND {skipped} * earlier = 0{is_chosen} AS enrolled,
                if(lowest = highest, toInt32(lowest) - 1, {MULTIPLE}) AS arm{distinct} FROM (
                SELECT subject_key, countIf({exposed}) AS exposures, countIf({earlier}) AS earlier,
                  countIf({earlier} AND time_ms >= {late} AND time_ms <= {until}) AS outdated,
                  minIf(time_ms, {exposed}) AS first_ms, {unit} AS first_unit, {label} AS label,
-                 minIf({variant}, {exposed}) AS lowest, maxIf({variant}, {exposed}) AS highest{sorted}
+                 minIf({variant}, {exposed}) AS lowest,
+                 maxIf({variant}, {exposed}) AS highest{sorted}
                FROM {table} FINAL
                WHERE {is_counted}{browsers}
                  AND (experiment = '' AND metric IN ({events}) OR {is_exposure})
@@ -617,7 +622,9 @@ fn is_whole(measure: Measure<'_>) -> Option<String> {
         .iter()
         .map(|Range { start, end }| format!("({start}, {end})"));
     Some(format!(
-        " AND {PAUSED_PARTS_MAX} * arraySum(p -> greatest(toInt64(0), least(toInt64(p.2), {end}) - greatest(toInt64(p.1), {end} - {window_ms})), [{}]) <= {window_ms}",
+        " AND {PAUSED_PARTS_MAX} * arraySum(p -> greatest(toInt64(0), \
+         least(toInt64(p.2), {end}) - greatest(toInt64(p.1), {end} - {window_ms})), \
+         [{}]) <= {window_ms}",
         Vec::from_iter(pauses).join(",")
     ))
 }
