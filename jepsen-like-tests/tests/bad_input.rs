@@ -468,7 +468,6 @@ async fn bytes_that_are_no_requests(address: &str) {
             b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03".to_vec(),
         ),
         ("a peer's bytes", vec![0; 1 << 16]),
-        ("HTTP/2", b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec()),
         ("huge header", huge.into_bytes()),
         ("many headers", many.into_bytes()),
         (

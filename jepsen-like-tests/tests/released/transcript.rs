@@ -5,7 +5,7 @@ use jepsen_like_tests::until;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Released, WITHIN, v0_2};
+use super::{Released, WITHIN, v0_2, v0_3};
 
 /// One line of `transcripts/NAME.jsonl`.
 #[derive(Deserialize)]
@@ -27,8 +27,10 @@ impl Released {
         let lines = text.lines();
         let mut exchanges = Vec::from_iter(lines.map(|line| serde_json::from_str(line).unwrap()));
         for exchange in &mut exchanges {
-            if self.commit == v0_2::COMMIT {
-                v0_2::adapt(exchange);
+            match self.commit {
+                v0_2::COMMIT => v0_2::adapt(exchange),
+                v0_3::COMMIT => v0_3::adapt(exchange),
+                _ => {}
             }
             remove_guard_reports(&mut exchange.response);
             remove_credentials(&mut exchange.response);

@@ -2,7 +2,6 @@
 //!
 //! Beside the transcripts, the tests state those facts themselves, so that a recording that lacks one fails.
 
-use std::collections::BTreeMap;
 use std::fs;
 
 use jepsen_like_tests::http1::Call;
@@ -11,14 +10,27 @@ use serde_json::{Value, json};
 
 use super::common::{open, unpack};
 use super::mock::Mock;
+use super::transcript::Exchange;
 use super::{Released, WITHIN};
 
-const COMMIT: &str = "0b47d679";
+pub(super) const COMMIT: &str = "0b47d679";
 /// The recorder names objects after where the data directory has them.
 const PLACES: [&str; 2] = ["in-snapshot", "in-log"];
 const LOSSY: &str = "/v1/environments/lossy";
 
 super::common::tests!(COMMIT);
+
+/// Removes what is corrected or reworded since 0.3.0.
+pub(super) fn adapt(exchange: &mut Exchange) {
+    let field = match exchange.path.rsplit_once("/experiments/") {
+        // It kept windows open after a ship.
+        Some((_, "shipped/results")) => "final_at",
+        // It counted lost rows by metric, not by day. Another test has today's texts.
+        Some((_, "restored/results?backend=clickhouse")) => "warnings",
+        _ => return,
+    };
+    exchange.response.as_object_mut().unwrap().remove(field);
+}
 
 /// Nodes whose history comes from the stored database, from the snapshot and the log, and from the backup.
 async fn from_each_source() -> [Released; 3] {
@@ -34,11 +46,20 @@ async fn from_each_source() -> [Released; 3] {
 /// The cluster with sinks and losses. Its ClickHouse accepts rows but does not count them, so the stored counts stay.
 async fn open_lossy() -> Released {
     let mut released = unpack(COMMIT);
-    let canned: BTreeMap<String, String> =
-        serde_json::from_str(&released.text("forgetful.json")).unwrap();
+    let no_outcomes = format!("0\t\t{}0", format!("{}\t", "0\t".repeat(9)).repeat(2));
     let respond = move |sql: &str| {
-        let found = canned.iter().find(|(start, _)| sql.starts_with(*start));
-        found.map(|(_, response)| response.clone())
+        let empty_table = [
+            ("EXISTS", "1"),
+            ("DESCRIBE", "id_scope\t"),
+            ("INSERT", ""),
+            ("SELECT min(time_ms)", "0\t0"),
+            ("SELECT countIf(enrolled)", "0\t0"),
+            ("SELECT sum(outdated)", &no_outcomes),
+            (" AS cell, arm, ", ""),
+            ("SELECT 1", "1"),
+        ];
+        let found = empty_table.iter().find(|(part, _)| sql.contains(part));
+        found.map(|(_, response)| response.to_string())
     };
     let clickhouse = Mock::start(Box::new(respond)).await;
     let sinks = released.text("sinks.toml");
@@ -232,9 +253,8 @@ async fn its_row_counts_and_losses_make_results_incomplete() {
         "the experiment was restored from a backup",
         "the cluster was recovered",
         "the budget for browser events was full",
-        &format!("lacks {} outcomes of purchase", status["evicted"]),
-        // The nodes counted three, and the table had seven more.
-        "has 0 of the 10 outcomes of errors",
+        &format!("lacks {} events", status["evicted"]),
+        "events that the nodes counted in the experiment's days",
     ] {
         assert_mentions(&results, reason);
     }
