@@ -315,6 +315,30 @@ impl Admin {
             .await
     }
 
+    /// Posts bytes once, with exactly these headers, and returns whatever a node answers.
+    ///
+    /// # Errors
+    /// No answer. See [`Error::outcome_unknown`].
+    #[doc(hidden)]
+    pub async fn forward(
+        &self,
+        path: String,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<(StatusCode, HeaderMap, Bytes), Error> {
+        let outgoing = Outgoing {
+            method: Method::POST,
+            path,
+            headers,
+            body,
+        };
+        let raw = self
+            .pool
+            .send(&outgoing, Repeat::Never, self.limits)
+            .await?;
+        Ok((raw.status, raw.headers, raw.body))
+    }
+
     async fn exchange<T>(
         &self,
         mut outgoing: Outgoing,

@@ -16,6 +16,7 @@
 mod application;
 mod derived;
 mod downgrade;
+mod excerpt;
 mod large;
 mod packed;
 mod predecessors;
@@ -44,6 +45,8 @@ use crate::storage::codec;
 use crate::storage::log::LogId;
 
 pub use self::downgrade::Downgrade;
+#[doc(hidden)]
+pub use self::excerpt::{Excerpt, ExcerptBase};
 pub(crate) use self::large::is_large;
 pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};
 pub use self::projects::{Creation, project_in};

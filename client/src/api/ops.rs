@@ -144,6 +144,10 @@ operations! {
     ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
         new(environment: &str) -> ClientList;
 
+    /// Lists the relays.
+    ListRelays "listRelays": Read Get "/v1/cluster/relays"
+        new() -> RelayList;
+
     /// Records outcomes and exposures. An event that is sent again counts once.
     PostEvents "postEvents": Action Post "/v1/environments/{environment}/events"
         new(environment: &str; events: Events) -> ExposuresTaken;

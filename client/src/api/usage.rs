@@ -167,6 +167,26 @@ api_types! {
         others_total: usize,
     }
 
+    /// The relays that have not stopped.
+    struct RelayList {
+        /// By name.
+        items: Vec<RelayStatus>,
+    }
+
+    /// A relay.
+    struct RelayStatus {
+        /// Its name.
+        name: String,
+        /// `connected` or `out-of-contact`.
+        state: String,
+        /// The version that it last reported.
+        version: u64,
+        /// Its open streams at that time.
+        streams: u64,
+        /// When it last reported, as RFC 3339.
+        last_seen_at: String,
+    }
+
     /// Clients that are gone, and may serve an older version if they still run.
     struct AbsentClients {
         /// How many fell silent.

@@ -109,6 +109,8 @@ api_types! {
         /// Of a writer token: editor:PROJECT, approver:PROJECT or on-call, by environment or "*". With this field, the
         /// default of `roles` is viewer.
         limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
+        /// Lets `pennon relay` run with a server token, which can then have several environments.
+        relay?: bool,
     }
 
     /// A person, as the identity provider names them.

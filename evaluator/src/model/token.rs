@@ -255,6 +255,7 @@ pub struct Token {
     roles: BTreeMap<String, TokenRole>,
     /// The same. Even if it is empty, the token is no editor by default.
     limited_roles: Option<BTreeMap<String, Vec<LimitedRole>>>,
+    is_relay: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -264,7 +265,7 @@ enum Environments {
 }
 
 impl Token {
-    const FIELDS: [&'static str; 12] = [
+    const FIELDS: [&'static str; 13] = [
         "key",
         "kind",
         "environments",
@@ -277,6 +278,7 @@ impl Token {
         "person",
         "roles",
         "limited_roles",
+        "relay",
     ];
     /// The most environments that a token names.
     pub const ENVIRONMENTS_MAX: usize = 100;
@@ -480,6 +482,12 @@ impl Token {
             && self.environments == other.environments
             && (&self.person, &self.roles) == (&other.person, &other.roles)
             && self.limited_roles == other.limited_roles
+            && self.is_relay == other.is_relay
+    }
+
+    /// Whether it is a server token that a relay can run with. It may have several environments.
+    pub fn is_relay(&self) -> bool {
+        self.is_relay
     }
 
     fn read(id: &TokenId, value: &Value, faults: &mut Faults) -> Option<Token> {
@@ -504,7 +512,20 @@ impl Token {
             hash
         });
         let names = fields.strings("environments", faults);
-        let environments = read_environments(kind?, &names, &root.key("environments"), faults);
+        let is_relay = fields.optional("relay").is_some_and(|value| {
+            if *value != true
+                || kind != Some(TokenKind::Server)
+                || fields.optional("application").is_some()
+            {
+                faults.push(
+                    &root.key("relay"),
+                    "must be true, and only on a server token without an application",
+                );
+            }
+            true
+        });
+        let like = if is_relay { TokenKind::Writer } else { kind? };
+        let environments = read_environments(like, &names, &root.key("environments"), faults);
         let mut optional = |field, wanted: &str, is_valid: &dyn Fn(&str) -> bool| {
             let text = fields.string(field, faults)?;
             if !is_valid(&text) {
@@ -572,6 +593,7 @@ impl Token {
                 .ok()
         });
         Some(Token {
+            is_relay,
             limited_roles,
             person,
             roles: roles.unwrap_or_default(),
@@ -612,9 +634,7 @@ fn read_environments(
         (TokenKind::Admin, 0) => return Some(Environments::Every),
         (TokenKind::Admin, _) => "an admin token applies to all environments; omit this field",
         (TokenKind::Writer, _) if every => return Some(Environments::Every),
-        (TokenKind::Writer, 0) => {
-            "list the environments that the token can write to, or \"*\" for all"
-        }
+        (TokenKind::Writer, 0) => "list the environments of the token, or \"*\" for all",
         (TokenKind::Server | TokenKind::Browser, count) if count != 1 || every => {
             "exactly one environment is required"
         }

@@ -26,7 +26,7 @@
 //! | 9 | units and attributes of exposures; derived metrics; CUPED; breakdowns and states of format 3; sums that become final later; a webhook's previous secret and token events; server-only flags; import records and the off variant of a policy |
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
-//! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures |
+//! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -107,6 +107,9 @@ pub const CANARIES: u32 = 12;
 
 /// The level from which experiments have pauses and further options, metrics a threshold, and subjects can be erased.
 pub const PAUSES: u32 = 12;
+
+/// The level from which there are relays and their tokens.
+pub const RELAYS: u32 = 12;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

@@ -9,7 +9,7 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
-use crate::model::level::{PROJECTS, RELEASES, TOKEN_GUARDS};
+use crate::model::level::{PROJECTS, RELAYS, RELEASES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -86,6 +86,7 @@ fn check_one(
         serde_json::from_str(write.value.as_deref().unwrap_or_default()).unwrap_or_default();
     let has = |names: &[&str]| names.iter().any(|name| fields.get(name).is_some());
     let needs = match has(&["person", "roles"]) {
+        _ if has(&["relay"]) => RELAYS,
         _ if has(&["limited_roles"]) => PROJECTS,
         true => RELEASES,
         false if has(&["name", "expires_at", "application", "rate_limit"]) => TOKEN_GUARDS,
