@@ -47,6 +47,7 @@ const SETTLE_TIME_MAX: Duration = Duration::from_secs(1);
 #[must_use]
 pub struct ClientBuilder {
     urls: Vec<String>,
+    fallback_urls: Vec<String>,
     environment: Option<String>,
     application: Option<String>,
     token: Result<Token, Error>,
@@ -85,7 +86,7 @@ impl Client {
     }
 
     /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
-    /// `PENNON_ENV`, `PENNON_PROXY`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_FALLBACK_URL`, `PENNON_ENV`, `PENNON_PROXY`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
     /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
     ///
     /// # Errors
@@ -103,6 +104,7 @@ impl ClientBuilder {
     {
         ClientBuilder {
             urls: urls.into_iter().map(Into::into).collect(),
+            fallback_urls: Vec::new(),
             environment: None,
             application: None,
             token: Ok(Token::default()),
@@ -146,6 +148,9 @@ impl ClientBuilder {
         let environment = needed("PENNON_ENV")?;
         let builder = ClientBuilder::new(urls.split(',').map(str::trim));
         let mut builder = builder.environment(environment.trim());
+        if let Some(urls) = set("PENNON_FALLBACK_URL") {
+            builder = builder.fallback_urls(urls.split(','));
+        }
         builder.proxy = set("PENNON_PROXY");
         if let Some(token) = set("PENNON_TOKEN") {
             builder = builder.token(token);
@@ -161,6 +166,16 @@ impl ClientBuilder {
             None => builder,
         };
         Ok(builder)
+    }
+
+    /// Sets URLs that are used only while none of the others is fresh, such as the cluster's behind a relay's.
+    pub fn fallback_urls<I>(mut self, urls: I) -> ClientBuilder
+    where
+        I: IntoIterator,
+        I::Item: Into<String>,
+    {
+        self.fallback_urls = urls.into_iter().map(Into::into).collect();
+        self
     }
 
     /// Sets the environment. There is no default.
@@ -478,7 +493,8 @@ impl ClientBuilder {
     }
 
     fn endpoints(&self) -> Result<Arc<[Endpoint]>, Error> {
-        let endpoints = Endpoint::parse_all(&self.urls)?;
+        let endpoints =
+            Endpoint::parse_all(settings::with_fallbacks(&self.urls, &self.fallback_urls))?;
         #[cfg(feature = "tls")]
         if !self.root_certificates.is_empty() {
             let tls = crate::net::tls::Tls::trusting(&self.root_certificates)?;
@@ -530,7 +546,7 @@ impl ClientBuilder {
                  stale on a healthy cluster; lower the environment's staleness bound instead"
             );
         }
-        let session = Session::new(Settings {
+        let mut session = Session::new(Settings {
             environment: environment.clone(),
             endpoints: endpoints.iter().map(ToString::to_string).collect(),
             staleness_max: self.staleness_max,
@@ -538,6 +554,7 @@ impl ClientBuilder {
             broken: self.broken,
             seed,
         });
+        session.prefer_first(self.urls.len());
         let destination = exposures::Destination {
             endpoints: Arc::clone(&endpoints),
             connector: Arc::clone(&self.connector),

@@ -32,6 +32,7 @@ use http::header::{CONNECTION, UPGRADE};
 use http::{HeaderValue, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
+use pennon_client_core::probes::Probes;
 use pennon_client_core::request::Requests;
 use pennon_client_core::response::{expect_frames, pull_with};
 use pennon_evaluator::wire::Visibility;
@@ -103,22 +104,29 @@ impl Driver {
     /// Runs until the last client is gone, or it is dropped.
     pub(crate) async fn run(mut self, mut gone: oneshot::Receiver<()>, _guard: TaskGuard) {
         self.restore().await;
-        let mut choosing = Some(Box::pin(probing::choose_endpoint(
-            Arc::clone(&self.connector),
-            Arc::clone(&self.shared.endpoints),
-            self.session.endpoint(),
-            Arc::clone(&self.shared.clock),
-        )));
+        let mut choosing = None;
         let mut now = self.tell(Event::Tick);
         let mut alarm = Alarm::new();
         let mut is_message = false;
         loop {
+            if choosing.is_none() {
+                choosing = self.session.due_probes(now).map(|probes| {
+                    let (connector, shared) = (Arc::clone(&self.connector), &self.shared);
+                    Box::pin(probing::run(
+                        connector,
+                        Arc::clone(&shared.endpoints),
+                        probes,
+                        Arc::clone(&shared.clock),
+                    ))
+                });
+            }
             let stream = self.session.connected_since();
             let exposures = match is_message {
                 true => self.exposures.turn_if_due(stream, now),
                 false => self.exposures.turn(stream, now),
             };
             let wake = self.session.wake_at(now).into_iter().chain([exposures]);
+            let wake = wake.chain(self.session.probes_at().filter(|_| choosing.is_none()));
             alarm.set(wake.chain(self.reload_token_at()).min(), now);
             let held = self.session.held().map(Arc::as_ref);
             self.usage
@@ -126,10 +134,7 @@ impl Driver {
             let event = tokio::select! {
                 biased;
                 _ = &mut gone => break,
-                endpoint = once(&mut choosing) => {
-                    self.session.start_at(endpoint);
-                    Event::Start
-                }
+                probes = once(&mut choosing) => self.on_probed(&probes),
                 () = alarm.ring() => Event::Tick,
                 event = self.link.next(&mut self.session) => event,
                 event = self.receipts.next() => event,
@@ -166,6 +171,16 @@ impl Driver {
             self.usage
                 .close(requests!(self), self.session.endpoint(), held),
         );
+    }
+
+    fn on_probed(&mut self, probes: &Probes) -> Event {
+        if !self.session.on_probed(probes, self.shared.clock.now()) {
+            return Event::Tick;
+        }
+        if self.session.has_fallbacks() {
+            self.exposures.select(probes.best());
+        }
+        Event::Start
     }
 
     fn reload_token_at(&self) -> Option<Duration> {

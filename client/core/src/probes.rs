@@ -66,6 +66,7 @@ pub struct Probes {
     outstanding: usize,
     best: usize,
     has_response: bool,
+    is_fresh: bool,
     next_at: Duration,
     until: Duration,
 }
@@ -73,17 +74,35 @@ pub struct Probes {
 impl Probes {
     /// Begins with the endpoint `first`, which is also the choice if none responds. A single endpoint is not probed.
     pub fn new(count: usize, first: usize, now: Duration) -> Probes {
+        let untried = (first..count).chain(0..first).filter(|_| count > 1);
+        Probes::among(untried.collect(), first, now, TIME_MAX)
+    }
+
+    /// Probes these endpoints in their order, for at most `within`. `best` is the choice if none responds.
+    pub(crate) fn among(
+        untried: VecDeque<usize>,
+        best: usize,
+        now: Duration,
+        within: Duration,
+    ) -> Probes {
         Probes {
-            untried: match count {
-                1 => VecDeque::new(),
-                _ => (first..count).chain(0..first).collect(),
-            },
+            untried,
             failed: VecDeque::new(),
             outstanding: 0,
-            best: first,
+            best,
             has_response: false,
+            is_fresh: false,
             next_at: now,
-            until: now.saturating_add(TIME_MAX),
+            until: now.saturating_add(within),
+        }
+    }
+
+    /// What the best endpoint has answered.
+    pub(crate) fn result(&self) -> ProbeResult {
+        match (self.is_fresh, self.has_response) {
+            (true, _) => ProbeResult::Fresh,
+            (false, true) => ProbeResult::Stale,
+            (false, false) => ProbeResult::Failed,
         }
     }
 
@@ -128,6 +147,7 @@ impl Probes {
         match result {
             ProbeResult::Fresh => {
                 self.best = endpoint;
+                self.is_fresh = true;
                 self.until = now;
             }
             ProbeResult::Stale if self.has_response => {}

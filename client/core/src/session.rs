@@ -20,6 +20,7 @@
 //! endpoint comes next (`endpoints.rs`), when to poll instead (`polls.rs`), when a receipt (`receipts.rs`) or a write to the disk cache
 //! (`saves.rs`) is due. Left out: connections (`transport.rs`), who reads the state (`eval/flags.rs`).
 
+mod choice;
 mod counters;
 mod endpoints;
 mod messages;
@@ -35,6 +36,7 @@ use std::time::Duration;
 use pennon_evaluator::wire::{Ages, Intent, StreamMessage, Visibility};
 use pennon_evaluator::{EnvironmentKey, Freshness, Version};
 
+use self::choice::Choice;
 pub use self::counters::Counters;
 use self::endpoints::{Endpoints, Failure};
 use self::messages::Trouble;
@@ -68,7 +70,7 @@ pub enum Event {
     Restored(Restored),
     /// The disk cache may be written.
     Caching,
-    /// Begin.
+    /// Begin, or move to the endpoint that probes have chosen.
     Start,
     /// Time has passed.
     Tick,
@@ -184,6 +186,7 @@ pub struct Session {
     phase: Phase,
     held: Option<Arc<Held>>,
     endpoints: Endpoints,
+    choice: Choice,
     attempts: u64,
     /// When the last one began.
     began: Duration,
@@ -212,6 +215,7 @@ impl Session {
             phase: Phase::Idle,
             held: None,
             endpoints,
+            choice: Choice::default(),
             attempts: 0,
             began: Duration::ZERO,
             full_wanted: false,
@@ -235,12 +239,6 @@ impl Session {
     /// Returns the endpoint that is, or will be, talked to.
     pub fn endpoint(&self) -> usize {
         self.endpoints.current()
-    }
-
-    /// Sets the endpoint of the first attempt. Only before the start.
-    pub fn start_at(&mut self, endpoint: usize) {
-        debug_assert!(matches!(self.phase, Phase::Idle));
-        self.endpoints.select(endpoint);
     }
 
     /// Returns since when the stream brings messages, if it does.
@@ -330,7 +328,7 @@ impl Session {
             }
             Event::Start => match self.phase {
                 Phase::Idle => vec![self.connect(now)],
-                _ => Vec::new(),
+                _ => self.return_to_first_choice(now),
             },
             Event::Tick => self.on_tick(now),
             Event::Reached { attempt } => {

@@ -85,6 +85,23 @@ impl fmt::Display for Address {
     }
 }
 
+/// The first choices, and after them the fallbacks that are not among those.
+pub fn with_fallbacks<'a>(
+    urls: &'a [String],
+    fallbacks: &'a [String],
+) -> impl Iterator<Item = &'a str> {
+    let first = urls.iter().map(|url| url.trim());
+    let is_new = |url: &&str| !url.is_empty() && urls.iter().all(|one| one.trim() != *url);
+    // Without a first choice there is no endpoint, which is an error.
+    first.chain(
+        fallbacks
+            .iter()
+            .map(|url| url.trim())
+            .filter(is_new)
+            .filter(|_| !urls.is_empty()),
+    )
+}
+
 /// Checks the number of endpoints.
 pub fn check_count(endpoints: usize) -> Result<(), Error> {
     match endpoints {

@@ -16,7 +16,7 @@ const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
-const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'connectTimeoutMs'];
+const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'connectTimeoutMs'];
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
@@ -93,6 +93,7 @@ export class Client extends BaseClient {
       ...options, environment, token,
       tokenFile: options.tokenFile ?? (token === undefined ? variable('TOKEN_FILE') : undefined),
       ca: options.ca ?? (caFile && readText(caFile)),
+      fallbackUrls: options.fallbackUrls ?? variable('FALLBACK_URL'),
       proxy: options.proxy ?? variable('PROXY'),
     });
   }

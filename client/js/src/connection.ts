@@ -23,7 +23,8 @@ export class Connection {
     options: Options,
   ) {
     const { tokenFile, cacheFile, bootstrap, clientId, polling } = options;
-    const settings = { ...connectionOptions(urls, options), clientId, polling, seed: [...crypto.randomBytes(32)] };
+    const fallbackUrls = typeof options.fallbackUrls === 'string' ? options.fallbackUrls.split(',') : options.fallbackUrls;
+    const settings = { ...connectionOptions(urls, options), fallbackUrls, clientId, polling, seed: [...crypto.randomBytes(32)] };
     settings.service ??= programName();
     settings.host ??= os.hostname();
     if (tokenFile !== undefined && settings.token !== undefined) {

@@ -39,6 +39,8 @@ export interface Options extends CommonOptions {
   tokenFile?: string;
   /** PEM certificates to trust instead of those of Node.js. */
   ca?: string | Uint8Array;
+  /** URLs that are used only while none of the others is fresh. */
+  fallbackUrls?: string | readonly string[];
   /** An HTTP proxy to tunnel through: `http://[user:password@]host[:port]`. */
   proxy?: string;
   /** Saves the snapshot, so that the process can restart during an outage. */

@@ -56,7 +56,6 @@ pub(crate) struct Connection {
     client_id: String,
     instance: u64,
     token: Option<HeaderValue>,
-    /// Only between `Io::Start` and the start of the session.
     probes: Option<Probes>,
     session: Session,
     uploads: Uploads,
@@ -75,21 +74,24 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) fn new(options: Options) -> Result<Connection, Error> {
-        let addresses = options.urls.iter().map(|url| Address::parse(url.trim()));
+        let addresses =
+            settings::with_fallbacks(&options.urls, &options.fallback_urls).map(Address::parse);
         let addresses: Vec<Address> = addresses.collect::<Result<_, _>>()?;
         settings::check_count(addresses.len())?;
         settings::check_client_id(&options.client_id)?;
         let identity = settings::identity(options.environment.as_deref(), options.application)?;
         let mut rng = StdRng::from_seed(options.seed);
+        let mut session = Session::new(Settings {
+            environment: identity.environment.clone(),
+            endpoints: addresses.iter().map(ToString::to_string).collect(),
+            staleness_max: options.staleness_max_ms.map(from_ms),
+            polling: options.polling.into(),
+            broken: None,
+            seed: rng.random(),
+        });
+        session.prefer_first(options.urls.len());
         Ok(Connection {
-            session: Session::new(Settings {
-                environment: identity.environment.clone(),
-                endpoints: addresses.iter().map(ToString::to_string).collect(),
-                staleness_max: options.staleness_max_ms.map(from_ms),
-                polling: options.polling.into(),
-                broken: None,
-                seed: rng.random(),
-            }),
+            session,
             probes: None,
             instance: rng.random(),
             uploads: Uploads::new(addresses.len(), rng),
@@ -129,8 +131,7 @@ impl Connection {
             Io::Cache => Some(self.restore(cache::decode(bytes, &self.identity)?)),
             Io::Bootstrap => Some(self.restore(cache::bootstrap_of(bytes, &self.identity)?)),
             Io::Start => {
-                let first = self.session.endpoint();
-                self.probes = Some(Probes::new(self.addresses.len(), first, HostClock.now()));
+                self.probes = self.session.due_probes(HostClock.now());
                 Some(Event::Caching)
             }
             Io::Tick => Some(Event::Tick),
@@ -145,6 +146,7 @@ impl Connection {
             }
             Io::Close => {
                 self.probes = None;
+                self.abort(|purpose| matches!(purpose, Purpose::Probe));
                 self.disconnect();
                 self.is_closed = true;
                 self.rejoin(flags);
@@ -231,11 +233,21 @@ impl Connection {
     /// Sends the probes that are due, or starts the session at the best endpoint.
     fn probe(&mut self, flags: &mut Flags) {
         let now = HostClock.now();
+        let is_return_due = self.session.probes_at().is_some_and(|at| at <= now);
+        if is_return_due && self.probes.is_none() && !self.is_closed {
+            self.probes = self.session.due_probes(now);
+        }
         if let Some(probes) = self.probes.take_if(|probes| probes.are_done(now)) {
             self.abort(|purpose| matches!(purpose, Purpose::Probe));
-            self.session.start_at(probes.best());
-            self.tell(Event::Start, flags);
-        } else if let Some(probes) = &mut self.probes {
+            if self.session.on_probed(&probes, now) {
+                if self.session.has_fallbacks() {
+                    self.uploads.select(probes.best());
+                }
+                self.tell(Event::Start, flags);
+            }
+            self.probes = self.session.due_probes(now);
+        }
+        if let Some(probes) = &mut self.probes {
             for endpoint in probes.due(now) {
                 self.send(Purpose::Probe, endpoint, probes::request());
             }
@@ -283,7 +295,8 @@ impl Connection {
         }
         let wake = wake.into_iter().chain(self.uploads.wake_at());
         let wake = wake.chain(self.usage_in_flight().map(|(_, deadline)| deadline));
-        let wake = wake.chain(self.probes.as_ref().map(Probes::wake_at));
+        let probes_at = self.session.probes_at().filter(|_| !self.is_closed);
+        let wake = wake.chain(self.probes.as_ref().map(Probes::wake_at).or(probes_at));
         reply["wakeAt"] = json!(to_ms(wake.fold(self.look_at, Duration::min)));
         reply["idle"] = json!(self.exchanges.is_empty() && self.uploads.are_empty());
         reply["reporting"] = json!(self.usage_in_flight().is_some());
@@ -442,7 +455,12 @@ impl Connection {
     }
 
     fn disconnect(&mut self) {
-        self.abort(|purpose| !matches!(purpose, Purpose::Upload(_) | Purpose::Usage { .. }));
+        self.abort(|purpose| {
+            !matches!(
+                purpose,
+                Purpose::Upload(_) | Purpose::Usage { .. } | Purpose::Probe
+            )
+        });
     }
 
     fn abort(&mut self, which: impl Fn(&Purpose) -> bool) {

@@ -103,6 +103,8 @@ pub(crate) enum Io {
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Options {
     pub(crate) urls: Vec<String>,
+    #[serde(default)]
+    pub(crate) fallback_urls: Vec<String>,
     pub(crate) environment: Option<String>,
     pub(crate) application: Option<String>,
     pub(crate) token: Option<String>,

@@ -33,6 +33,7 @@ class Client(Flags):
         urls: str | Sequence[str],
         *,
         environment: str,
+        fallback_urls: str | Sequence[str] = (),
         token: str | None = None,
         token_file: str | os.PathLike[str] | None = None,
         application: str | None = None,
@@ -58,9 +59,10 @@ class Client(Flags):
             token = _read_text(Path(token_file))
             if not os.path.isfile(token_file):
                 token_file = None  # A pipe can be read only once.
-        urls = urls.split(",") if isinstance(urls, str) else list(urls)
+        urls = _listed(urls)
         options: dict[str, object] = {
             "urls": urls,
+            "fallback_urls": _listed(fallback_urls),
             "environment": environment,
             "token": token,
             "token_file": os.path.abspath(token_file) if token_file else None,
@@ -96,6 +98,7 @@ class Client(Flags):
         """Connects with the PENNON_* variables. Arguments take precedence."""
         names = {
             "urls": "PENNON_URL",
+            "fallback_urls": "PENNON_FALLBACK_URL",
             "environment": "PENNON_ENV",
             "ca_file": "PENNON_CA_FILE",
             "proxy": "PENNON_PROXY",
@@ -186,6 +189,10 @@ class Client(Flags):
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _listed(urls: str | Sequence[str]) -> list[str]:
+    return urls.split(",") if isinstance(urls, str) else list(urls)
 
 
 def _default_service() -> str:

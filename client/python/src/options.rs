@@ -11,6 +11,7 @@ use pyo3::prelude::*;
 #[pyo3(from_item_all)]
 pub(crate) struct Options {
     urls: Vec<String>,
+    fallback_urls: Vec<String>,
     environment: String,
     token: Option<String>,
     token_file: Option<PathBuf>,
@@ -43,6 +44,7 @@ impl Options {
             ("off", Exposures::Off),
         ];
         let mut builder = Client::builder(&self.urls)
+            .fallback_urls(&self.fallback_urls)
             .environment(&self.environment)
             .language("python")
             .service(&self.service)

@@ -229,6 +229,10 @@ impl Sender {
         }
     }
 
+    pub(crate) fn select(&mut self, endpoint: usize) {
+        self.uploads.select(endpoint);
+    }
+
     fn send(&mut self, upload: Upload, now: Duration) {
         self.sent = now;
         let Destination {

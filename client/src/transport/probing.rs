@@ -1,4 +1,4 @@
-//! Sends the probes that choose the first endpoint. The decisions are in `pennon_client_core::probes`.
+//! Sends the probes that choose an endpoint. The decisions are in `pennon_client_core::probes`.
 
 use std::sync::Arc;
 
@@ -9,14 +9,13 @@ use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::Connection;
 use crate::platform::clock::Clock;
 
-/// Returns the endpoint to start at. The remaining probes are cancelled then, or when the future is dropped.
-pub(super) async fn choose_endpoint(
+/// Returns the probes once they are done. The remaining ones are cancelled then, or when the future is dropped.
+pub(super) async fn run(
     connector: Arc<dyn Connector>,
     endpoints: Arc<[Endpoint]>,
-    first: usize,
+    mut probes: Probes,
     clock: Arc<dyn Clock>,
-) -> usize {
-    let mut probes = Probes::new(endpoints.len(), first, clock.now());
+) -> Probes {
     let mut running = JoinSet::new();
     while !probes.are_done(clock.now()) {
         for index in probes.due(clock.now()) {
@@ -30,7 +29,7 @@ pub(super) async fn choose_endpoint(
             () = tokio::time::sleep(wait) => {}
         }
     }
-    probes.best()
+    probes
 }
 
 /// Returns none without a response. If that matters, the session's attempt fails too and reports why.

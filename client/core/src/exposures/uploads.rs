@@ -225,6 +225,11 @@ impl Uploads {
         }
     }
 
+    /// Sends to this endpoint from now on, until it fails.
+    pub fn select(&mut self, endpoint: usize) {
+        self.endpoint = endpoint;
+    }
+
     /// What became of everything so far.
     pub fn settled(&self) -> Settled {
         self.settled

@@ -8,6 +8,8 @@
 //!
 //! Left out: what counts as a failure (`session.rs`), connections (`transport.rs`).
 
+use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use super::RETRY_MAX;
@@ -31,6 +33,8 @@ const DENIED_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Endpoints {
     all: Vec<Health>,
     current: usize,
+    /// The number of first choices. The others are fallbacks.
+    preferred: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -75,7 +79,24 @@ impl Endpoints {
         Endpoints {
             all: vec![Health::default(); len.max(1)],
             current: rng.index(len),
+            preferred: len.max(1),
         }
+    }
+
+    pub(super) fn prefer_first(&mut self, count: usize) {
+        self.preferred = count.clamp(1, self.all.len());
+        self.current %= self.preferred;
+    }
+
+    pub(super) fn fallbacks(&self) -> Range<usize> {
+        self.preferred..self.all.len()
+    }
+
+    /// The first choices that are not passed over, from a random one on.
+    pub(super) fn ready_first_choices(&self, rng: &mut Random, now: Duration) -> VecDeque<usize> {
+        let first = rng.index(self.preferred);
+        let all = (first..self.preferred).chain(0..first);
+        all.filter(|n| self.all[*n].until <= now).collect()
     }
 
     /// The one that is, or will be, talked to.
@@ -139,6 +160,11 @@ impl Endpoints {
         let mut ready: Vec<usize> = (0..all.len()).filter(|n| all[*n].until <= now).collect();
         if ready.len() > 1 {
             ready.retain(|n| *n != self.current);
+        }
+        // One that has failed since its last proof is left to probes, so that dead first choices cannot take turns forever.
+        let is_preferred = |n: &usize| *n < self.preferred && all[*n].failures == 0;
+        if !self.fallbacks().is_empty() && ready.iter().any(is_preferred) {
+            ready.retain(is_preferred);
         }
         if let Some(best) = ready.iter().map(|n| all[*n].failed).min() {
             ready.retain(|n| all[*n].failed == best);

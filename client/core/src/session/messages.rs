@@ -291,6 +291,13 @@ impl Session {
         hello.proof = hello.proof.fresher(proof);
         if judge(proof.age_max(now), hello.bound) == Freshness::Fresh {
             self.endpoints.good();
+            if !self
+                .endpoints
+                .fallbacks()
+                .contains(&self.endpoints.current())
+            {
+                self.choice.returns = 0;
+            }
         }
     }
 

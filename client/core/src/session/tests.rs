@@ -6,6 +6,7 @@ use pennon_evaluator::wire::Intent;
 use pennon_evaluator::{Digest, Snapshot};
 
 mod endpoints;
+mod fallbacks;
 mod polls;
 mod receipts;
 mod restored;
