@@ -27,6 +27,7 @@ mod offload;
 pub mod oidc;
 pub mod outbound;
 pub mod peer;
+mod plane;
 pub mod releases;
 pub mod server;
 pub mod settings;

@@ -57,6 +57,16 @@ pub(crate) struct Sample {
     pub(crate) ready: Vec<(&'static str, bool)>,
     /// `None` until the node belongs to a cluster.
     pub(crate) member: Option<MemberSample>,
+    pub(crate) is_relay: bool,
+    pub(crate) relay: Option<RelaySample>,
+}
+
+/// The part of a [`Sample`] that a relay has once it serves.
+pub(crate) struct RelaySample {
+    pub(crate) version: u64,
+    pub(crate) staleness: Option<Duration>,
+    pub(crate) streams: u64,
+    pub(crate) dropped_exposures: u64,
 }
 
 /// The part of a [`Sample`] that only a cluster member has.
@@ -95,6 +105,8 @@ pub struct Metrics {
     request_times: Family<Labels<1>, Histogram, fn() -> Histogram>,
     log_writes: Histogram,
     pub(crate) propagation: Histogram,
+    pub(crate) connections: Gauge,
+    pub(crate) connections_max: Gauge,
     /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
     slow_writes: Value,
     /// By what they are for.
@@ -108,6 +120,8 @@ impl Default for Metrics {
             request_times: Family::new_with_constructor(times),
             log_writes: times(),
             propagation: times(),
+            connections: Gauge::default(),
+            connections_max: Gauge::default(),
             slow_writes: Value::default(),
             certificates: Family::default(),
         }
@@ -180,6 +194,16 @@ impl Metrics {
             "Expiry time of this node's certificate, in Unix seconds",
             self.certificates.clone(),
         );
+        page.0.register(
+            "pennon_connections",
+            "Open connections to the API",
+            self.connections.clone(),
+        );
+        page.0.register(
+            "pennon_connections_limit",
+            "Maximum open connections to the API",
+            self.connections_max.clone(),
+        );
         let release = env!("CARGO_PKG_VERSION").to_owned();
         let mut about = vec![("node", sample.name), ("release", release)];
         if let Some(member) = &sample.member {
@@ -188,11 +212,12 @@ impl Metrics {
         // Parsers of the classic text format refuse the type `info`.
         let info = Family::<_, Gauge>::default();
         info.get_or_create(&about).set(1);
-        page.0.register(
-            "pennon_node_info",
-            "Node name, release and cluster ID",
-            info,
-        );
+        // Alerts take whatever has `pennon_node_info` for a member.
+        let (name, help) = match sample.is_relay {
+            true => ("pennon_relay_info", "Relay name and release"),
+            false => ("pennon_node_info", "Node name, release and cluster ID"),
+        };
+        page.0.register(name, help, info);
         let ready = sample.ready.into_iter();
         let ready = ready.map(|(purpose, is_ready)| ("for", purpose, truth(is_ready)));
         page.several(
@@ -206,6 +231,9 @@ impl Metrics {
             page.events(member);
             page.obstacles(&member.obstacles);
             page.webhooks(&member.webhooks);
+        }
+        if let Some(relay) = &sample.relay {
+            page.relay(relay);
         }
         page.process();
         let mut text = String::new();
@@ -439,6 +467,23 @@ impl Page {
             family.get_or_create(&[(label, of.to_owned())]).set(value);
         }
         self.0.register(name, help, family);
+    }
+
+    fn relay(&mut self, relay: &RelaySample) {
+        self.one(
+            "pennon_version",
+            "Latest version applied on this relay",
+            whole(relay.version),
+        );
+        self.one("pennon_streams", "Open streams", whole(relay.streams));
+        if let Some(staleness) = relay.staleness {
+            let help = "Upper bound on this relay's lag behind the cluster";
+            self.one("pennon_staleness_seconds", help, staleness.as_secs_f64());
+        }
+        let dropped = Counter::<u64>::default();
+        dropped.inc_by(relay.dropped_exposures);
+        let help = "Exposures of evaluations on this relay that were not recorded";
+        self.0.register("pennon_exposures_dropped", help, dropped);
     }
 
     /// How the cluster is, as far as this node knows.

@@ -243,6 +243,10 @@ pub struct Additional {
     #[arg(long, env = "PENNON_CLIENT_RETENTION", value_name = "DURATION")]
     pub client_retention: Option<Delay>,
 
+    /// Open API connections at most, and never over three quarters of the open-file limit [default: 20000]
+    #[arg(long, env = "PENNON_MAX_CONNECTIONS", value_name = "N")]
+    pub max_connections: Option<std::num::NonZeroUsize>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
@@ -330,6 +334,7 @@ impl Additional {
             ofrep_disabled_reason: self.ofrep_disabled_reason.or(below.ofrep_disabled_reason),
             shutdown_delay: self.shutdown_delay.or(below.shutdown_delay),
             client_retention: self.client_retention.or(below.client_retention),
+            max_connections: self.max_connections.or(below.max_connections),
             log_format: self.log_format.or(below.log_format),
         }
     }

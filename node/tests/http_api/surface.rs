@@ -55,6 +55,7 @@ async fn every_route_answers_as_documented() {
         "/v1/environments/prod/status",
         "/v1/environments/prod/status/a",
         "/v1/cluster",
+        "/v1/cluster/relays",
         "/livez",
         "/metrics",
         "/readyz",
@@ -187,6 +188,8 @@ async fn every_route_answers_as_documented() {
     // A cluster of one has no member to spare; `simulation/learners.rs` has three.
     documented.retain(|operation| !operation.contains("/cluster/members/"));
     documented.retain(|operation| !operation.ends_with(":transfer-leader"));
+    // `simulation/relays.rs` has a relay.
+    documented.retain(|operation| !operation.contains("/v1/relay:"));
     // These need an identity provider or a destination; `scripts/console` and `scripts/releases` have them.
     documented.retain(|operation| {
         !["POST /v1/sign-in", "DELETE /v1/session", "/v1/webhooks/"]

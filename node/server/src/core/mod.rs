@@ -1,8 +1,7 @@
 //! What a node can do, for whoever speaks to people: reads at a stated freshness, writes through
 //! the leader, streams, status. The HTTP layer and tests call this and nothing below it.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_analysis::index::Indexes;
@@ -18,7 +17,6 @@ use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::broken::Broken;
 use crate::cluster::failover::Failover;
 use crate::cluster::health::Probe;
 use crate::cluster::membership::{Membership, MembershipError};
@@ -28,6 +26,7 @@ use crate::exposures::sharing::Sharing;
 use crate::exposures::{Collector, ExposureError, retention};
 use crate::peer::compat::ClientKey;
 use crate::peer::{PeerClient, Transfers};
+use crate::plane::DataPlane;
 use crate::sinks::Sinks;
 pub use crate::store::read_index::ReadError;
 use crate::store::replica::{self, Replica};
@@ -42,9 +41,6 @@ use crate::webhook_queues::WebhookQueues;
 mod peer_handler;
 pub(crate) mod results;
 
-/// How long after its start a node waits for a leader before it serves its stored state.
-const CATCH_UP_MAX: Duration = Duration::from_secs(1);
-
 /// A facade over a node's services, none of which depends on it.
 pub struct Core {
     pub(crate) name: String,
@@ -55,8 +51,7 @@ pub struct Core {
     pub(crate) space: Arc<SpaceWatch>,
     pub(crate) peers: PeerClient,
     pub(crate) transfers: Transfers,
-    /// When it began to serve, on the monotonic clock.
-    pub(crate) started: Duration,
+    pub(crate) plane: Arc<DataPlane>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) membership: Arc<Membership>,
@@ -75,11 +70,8 @@ pub struct Core {
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).
     pub(crate) complaint: tokio::sync::watch::Receiver<Option<String>>,
-    pub(crate) loaded: Mutex<BTreeMap<EnvironmentKey, Arc<Snapshot>>>,
     /// Where work runs that would hold up other requests.
     pub(crate) blocking: Blocking,
-    /// What it breaks on purpose.
-    pub(crate) broken: Option<Broken>,
 }
 
 impl Core {
@@ -146,16 +138,7 @@ impl Core {
     /// # Errors
     /// `NoQuorum` when that takes longer than `within`.
     pub async fn proved(&self, within: Duration) -> Result<(), ReadError> {
-        tokio::time::timeout(within, self.replica.confirm.first_proof())
-            .await
-            .map_err(|_| ReadError::NoQuorum)
-    }
-
-    /// Gives a node that has just started a moment to catch up. Without a quorum it then serves what it has stored.
-    pub(crate) async fn catch_up_briefly(&self, within: Duration) {
-        let left = (self.started + CATCH_UP_MAX).saturating_sub(self.now());
-        // Either outcome will do.
-        let _ = self.proved(within.min(left)).await;
+        self.plane.proved(within).await
     }
 
     /// A view that holds everything committed before this call (I1), at most after `within`.
@@ -211,14 +194,7 @@ impl Core {
     /// The environment ready for evaluation, at the version of this view. Loaded once a version
     /// and shared.
     pub fn snapshot(&self, view: &View, environment: &EnvironmentKey) -> Option<Arc<Snapshot>> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let have = loaded.get(environment).cloned();
-        let snapshot = crate::streams::hub::load(view, environment, have.as_ref())?;
-        // A request that waited with an older view must not take the cache back.
-        if have.is_none_or(|have| have.version() <= snapshot.version()) {
-            loaded.insert(environment.clone(), snapshot.clone());
-        }
-        Some(snapshot)
+        self.plane.snapshot(view, environment)
     }
 
     /// The newest changes of one object with a version below `before`, newest first, at most
@@ -278,18 +254,6 @@ impl Core {
     /// The streams.
     pub fn hub(&self) -> &Hub {
         &self.hub
-    }
-
-    /// As [`Hub::open`], with `client` in place of the subscription's plain id.
-    pub(crate) fn open_stream(
-        &self,
-        subscription: Subscription,
-        client: Option<&ClientKey>,
-        started: Duration,
-    ) -> Streaming {
-        let hub = self.hub.clone();
-        let draining = self.draining.clone();
-        Hub::subscribe(hub, subscription, client, started, draining, self.blocking)
     }
 
     /// Whether a client that may lack state format 2 streams from any member, or polled one within
@@ -503,6 +467,7 @@ impl Hub {
     /// has made sure that this node has reached `since`.
     pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
         let client = subscription.client.as_deref().map(ClientKey::plain);
-        core.open_stream(subscription, client.as_ref(), started)
+        core.plane
+            .open_stream(subscription, client.as_ref(), started)
     }
 }

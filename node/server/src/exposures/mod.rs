@@ -45,7 +45,7 @@ pub const RATE_DEFAULT: u32 = 20_000;
 pub const HELD_DEFAULT: u64 = 5_000_000;
 
 /// The browser tokens of an environment, which are public, get this fraction of the rate.
-const BROWSER_DIVISOR: u32 = 20;
+pub(crate) const BROWSER_DIVISOR: u32 = 20;
 
 /// Requests of clients that are worked on at once.
 const REQUESTS_MAX: usize = 16;

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::json::SUBJECT_LEN_MAX;
 use super::sharing::Sharing;
 use crate::clock::Clock;
+use crate::net::BoxFuture;
 
 const QUEUE_LEN_MAX: usize = 100_000;
 /// The number of exposures that are remembered to suppress repeats.
@@ -23,8 +24,44 @@ const SEEN_MAX: usize = 200_000;
 const GATHER_TIME: Duration = Duration::from_millis(200);
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
+/// Where the exposures go.
+pub(crate) trait EventSink: Send + Sync {
+    /// The time of day.
+    fn time_ms(&self) -> u64;
+
+    /// Whether the browser tokens of an environment may cause one more.
+    fn admits_browser(&self, environment: &str, now: Duration) -> bool;
+
+    /// Returns how many were rejected; `None` if they must be sent again.
+    fn store(&self, events: Vec<Event>, tried: Option<Duration>) -> BoxFuture<'_, Option<usize>>;
+}
+
+impl EventSink for Sharing {
+    fn time_ms(&self) -> u64 {
+        self.time_ms()
+    }
+
+    fn admits_browser(&self, environment: &str, now: Duration) -> bool {
+        self.exposures.admit_browser(environment, 1, now).is_ok()
+    }
+
+    fn store(&self, events: Vec<Event>, tried: Option<Duration>) -> BoxFuture<'_, Option<usize>> {
+        Box::pin(async move {
+            let stored = self.take_exposures(events, tried, ATTEMPT_MAX).await.ok()?;
+            Some(
+                stored
+                    .iter()
+                    .filter(|one| !one.is_ok_and(|one| one.period().is_some()))
+                    .count(),
+            )
+        })
+    }
+}
+
 pub(crate) struct Recorder {
-    sharing: Arc<Sharing>,
+    sink: Arc<dyn EventSink>,
+    clock: Arc<dyn Clock>,
+    node: u64,
     /// Makes ids unique across restarts.
     run: u64,
     state: Mutex<State>,
@@ -55,9 +92,16 @@ impl State {
 }
 
 impl Recorder {
-    pub(crate) fn new(sharing: Arc<Sharing>, run: u64) -> Self {
+    pub(crate) fn new(
+        sink: Arc<dyn EventSink>,
+        clock: Arc<dyn Clock>,
+        node: u64,
+        run: u64,
+    ) -> Self {
         Self {
-            sharing,
+            sink,
+            clock,
+            node,
             run,
             state: Mutex::default(),
             queued: Notify::new(),
@@ -100,10 +144,7 @@ impl Recorder {
         subject: &Subject,
         from_browser: bool,
     ) {
-        let (environment, now) = (
-            snapshot.environment().as_str(),
-            self.sharing.clock.monotonic(),
-        );
+        let (environment, now) = (snapshot.environment().as_str(), self.clock.monotonic());
         let mut state = self.state();
         if state.seen.len() >= SEEN_MAX || now > state.seen_since + EXPOSURE_WINDOW {
             state.seen.clear();
@@ -119,24 +160,19 @@ impl Recorder {
         let Some(exposure) = snapshot.exposure(decision, subject) else {
             return;
         };
-        let is_limited = from_browser
-            && self
-                .sharing
-                .exposures
-                .admit_browser(environment, 1, now)
-                .is_err();
+        let is_limited = from_browser && !self.sink.admits_browser(environment, now);
         if is_limited || state.queue.len() >= QUEUE_LEN_MAX || subject.key().len() > SUBJECT_LEN_MAX
         {
             return state.count_drop();
         }
         state.seen.insert(hash);
         state.recorded += 1;
-        let id = format_smolstr!("{:x}-{:x}-{}", self.sharing.node, self.run, state.recorded);
+        let id = format_smolstr!("{:x}-{:x}-{}", self.node, self.run, state.recorded);
         let mut event = Event {
             id,
             environment: environment.into(),
             subject_key: subject.key().into(),
-            time_ms: self.sharing.time_ms(),
+            time_ms: self.sink.time_ms(),
             corrects: None,
             body: Body::Exposure {
                 flag: exposure.flag.into(),
@@ -165,16 +201,13 @@ impl Recorder {
             let tried = attempt.map(|(first, _)| first.elapsed());
             let (_, len) = *attempt.get_or_insert((Instant::now(), left.min(EVENTS_MAX)));
             let batch = self.state().queue.range(..len).cloned().collect();
-            let Ok(stored) = self.sharing.take_exposures(batch, tried, ATTEMPT_MAX).await else {
+            let Some(rejected) = self.sink.store(batch, tried).await else {
                 sleep(GATHER_TIME).await;
                 continue;
             };
             let mut state = self.state();
             state.queue.drain(..len);
-            stored
-                .iter()
-                .filter(|one| !one.is_ok_and(|one| one.period().is_some()))
-                .for_each(|_| state.count_drop());
+            (0..rejected).for_each(|_| state.count_drop());
             (*attempt, left) = (None, left - len);
         }
     }

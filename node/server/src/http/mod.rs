@@ -9,6 +9,8 @@ use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
 use crate::oidc::Provider;
+use crate::peer::upstream::Upstream;
+use crate::plane::DataPlane;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
 
@@ -30,6 +32,10 @@ pub struct App {
     name: String,
     admin_tokens: AdminTokens,
     core: OnceLock<Arc<Core>>,
+    plane: OnceLock<Arc<DataPlane>>,
+    /// Set on a relay, which never has a core.
+    pub(crate) upstream: Option<Arc<Upstream>>,
+    pub(crate) connections_max: Option<usize>,
     waiting: Mutex<String>,
     draining: CancellationToken,
     /// Cancelled when the node is about to drain.
@@ -51,6 +57,9 @@ impl App {
             name,
             admin_tokens,
             core: OnceLock::new(),
+            plane: OnceLock::new(),
+            upstream: None,
+            connections_max: None,
             waiting: Mutex::new("this node is starting".into()),
             draining: CancellationToken::new(),
             leaving: CancellationToken::new(),
@@ -106,7 +115,17 @@ impl App {
 
     pub(crate) fn set_core(&self, core: Arc<Core>) {
         // Set once: the server starts Raft once.
+        let plane = core.plane.clone();
         let _ = self.core.set(core);
+        self.set_plane(plane);
+    }
+
+    pub(crate) fn plane(&self) -> Option<&Arc<DataPlane>> {
+        self.plane.get()
+    }
+
+    pub(crate) fn set_plane(&self, plane: Arc<DataPlane>) {
+        let _ = self.plane.set(plane);
     }
 
     /// Notes what is waited for; true when it is something new.

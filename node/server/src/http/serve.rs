@@ -120,14 +120,26 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Serves the API until `stop`, then until every open connection is done.
 pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: CancellationToken) {
+    let most = app.connections_max.unwrap_or(API_CONNECTIONS_MAX.most);
+    let limit = Share {
+        most,
+        ..API_CONNECTIONS_MAX
+    }
+    .now();
+    let open = app.metrics().connections.clone();
+    app.metrics().connections_max.set(limit as i64);
     let router = super::routes::router(app);
-    let limit = API_CONNECTIONS_MAX.now();
     accept(
         listener,
         [limit, limit / RESERVE_DIVISOR],
         stop,
         move |io, place, stop| {
-            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+            let (router, open) = (router.clone(), open.clone());
+            async move {
+                open.inc();
+                serve_client(Stalling::new(io, STALL_MAX), router, place, stop).await;
+                open.dec();
+            }
         },
     )
     .await;
@@ -386,7 +398,7 @@ async fn accept<F>(
                     warned = Some(tokio::time::Instant::now());
                     tracing::warn!(
                         limit = regular,
-                        "the connection limit is reached; new streams are refused. Raise the open-file limit, or add learners"
+                        "the connection limit is reached; new streams are refused. Raise --max-connections and the open-file limit, or add relays"
                     );
                 }
                 let connection = serve(io, place, stop.clone());

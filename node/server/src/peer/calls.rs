@@ -139,7 +139,9 @@ calls! {
 calls! {
     "applied", Http: AppliedCall { version: Version, within_ms: u64 } -> bool;
     "receipts", Http: ReceiptsCall { environment: EnvironmentKey, version: Version, within_ms: u64 } -> Said;
-    "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally;
+    "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally where {
+        fn response_tail(tally: &mut Tally) -> Option<&mut Tail> { Some(&mut tally.tail) }
+    };
     "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
     /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
     "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)>;

@@ -204,6 +204,7 @@ impl PeerClient {
                 Some(Tally {
                     said,
                     counted: None,
+                    tail: Default::default(),
                     remembered: Vec::new(),
                     lost: Vec::new(),
                 })

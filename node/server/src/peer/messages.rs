@@ -245,6 +245,8 @@ pub(crate) struct Tally {
     pub(crate) remembered: Vec<(u64, ClientList)>,
     /// The clients that members had before a recent restart, and the milliseconds since it was noticed.
     pub(crate) lost: Vec<(u64, ClientList, u64)>,
+    #[serde(skip)]
+    pub(crate) tail: pennon_raft_store::tail::Tail,
 }
 
 /// What a member says of a version in an environment.

@@ -15,9 +15,11 @@ pub(crate) mod line;
 mod lines;
 pub(crate) mod messages;
 mod pieces;
+pub(crate) mod relays;
 mod server;
 pub(crate) mod sessions;
 mod transport;
+pub(crate) mod upstream;
 #[cfg(test)]
 mod vectors;
 

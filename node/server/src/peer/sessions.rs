@@ -66,12 +66,19 @@ impl Session {
     }
 }
 
-/// One run of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// One run of a node or relay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Run {
     pub(crate) node: String,
     /// When it was last known to be running.
     pub(crate) alive_ms: u64,
+    pub(crate) relay: Option<RelayRun>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RelayRun {
+    pub(crate) version: Version,
+    pub(crate) has_stopped: bool,
 }
 
 /// What changed in a table after a revision.

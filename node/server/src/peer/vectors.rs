@@ -238,7 +238,15 @@ fn counts_and_rosters_are_frozen() {
     let (node, alive_ms) = ("n1".into(), 6);
     let changes = Changes {
         sessions: vec![((environment, ClientKey::new("web", Some("i"), 2)), session)],
-        runs: [(1, Run { node, alive_ms })].into(),
+        runs: [(
+            1,
+            Run {
+                node,
+                alive_ms,
+                relay: None,
+            },
+        )]
+        .into(),
         revision: 9,
         has_more: false,
     };
@@ -392,6 +400,7 @@ fn questions_are_frozen() {
     let tally = Tally {
         said,
         counted: Some(5),
+        tail: Default::default(),
         remembered: vec![(2, present.clone().into())],
         lost: vec![(3, present.clone().into(), 9)],
     };

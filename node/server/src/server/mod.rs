@@ -36,6 +36,7 @@ use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Connect;
 use crate::peer::{Greeter, PeerClient, Transfers};
+use crate::plane::DataPlane;
 use crate::releases::{finalizer, scheduler, webhooks};
 use crate::sinks::{Sink, Sinks};
 use crate::store::read_index::Confirm;
@@ -55,7 +56,7 @@ mod joining;
 mod markers;
 mod options;
 mod scrape;
-mod store;
+pub(crate) mod store;
 mod survivors;
 
 pub use options::{Extensions, NodeOptions, Storage, Surroundings};
@@ -150,6 +151,7 @@ impl Node {
             integrations,
             shutdown_delay,
             client_retention,
+            connections_max,
         } = extensions;
         let Surroundings {
             storage,
@@ -179,6 +181,7 @@ impl Node {
         app.allowed_hosts = AllowedHosts::new(&api.address(), &member.api, &allowed_hosts);
         app.cors_origins = CorsOrigins(cors_origins);
         app.disabled_reason = disabled_reason;
+        app.connections_max = connections_max;
         (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
             app: Arc::new(app),
@@ -610,7 +613,7 @@ impl Shared {
         let confirm = Confirm::start(raft.clone(), peers.clone(), clock(), interval, stop());
         let exposures = self.collect_exposures(raft);
         let space = SpaceWatch::start(raft.clone(), peers.clone(), stop());
-        let hub = Hub::start(raft.clone(), confirm.clone(), clock(), first, stop());
+        let hub = Hub::over(confirm.clone(), clock(), first, stop());
         let complaint = verify::start(raft.clone(), confirm.clone(), blocking, stop());
         let unchecked = agreed.clone();
         let checked = Box::pin(async move { unchecked.checked().await });
@@ -636,13 +639,36 @@ impl Shared {
         let name = &self.options.name;
         // A simulation may start a node with the same seed again.
         let run = self.seed ^ sharing.time_ms();
+        let usage = Arc::new(Usage::new(sharing.clone(), name.clone(), run));
+        let roster = Arc::new(Roster::new(
+            sharing.clone(),
+            name.clone(),
+            run,
+            self.client_retention,
+        ));
+        let recorder = Arc::new(Recorder::new(sharing.clone(), clock(), node, self.seed));
+        let plane = DataPlane {
+            confirm: confirm.clone(),
+            clock: clock(),
+            started: self.clock.monotonic(),
+            hub: hub.clone(),
+            sessions: roster.local.clone(),
+            usage: usage.clone(),
+            recorder: recorder.clone(),
+            draining: self.app.draining().clone(),
+            loaded: Mutex::default(),
+            blocking,
+            broken: self.options.broken,
+        };
         Core {
             name: name.clone(),
+            plane: Arc::new(plane),
             tracker: Arc::new(Tracker {
                 replica: replica.clone(),
                 peers: peers.clone(),
                 hub: hub.clone(),
                 rolls: Rolls::default(),
+                relays: Default::default(),
             }),
             membership: Arc::new(Membership {
                 node,
@@ -658,21 +684,15 @@ impl Shared {
             }),
             probes: watch::Sender::default(),
             transfers: Transfers::new(self.seed),
-            started: self.clock.monotonic(),
-            recorder: Arc::new(Recorder::new(sharing.clone(), self.seed)),
+            recorder,
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             indexes: Arc::default(),
             webhook_queues: Arc::new(WebhookQueues::open(
                 sharing.clone(),
                 self.store.disk.clone(),
             )),
-            usage: Arc::new(Usage::new(sharing.clone(), name.clone(), run)),
-            roster: Arc::new(Roster::new(
-                sharing.clone(),
-                name.clone(),
-                run,
-                self.client_retention,
-            )),
+            usage,
+            roster,
             sharing,
             failover: Arc::new(failover),
             raft: raft.clone(),
@@ -683,9 +703,7 @@ impl Shared {
             space,
             peers,
             draining: self.app.draining().clone(),
-            loaded: Mutex::default(),
             blocking,
-            broken: self.options.broken,
         }
     }
 

@@ -113,6 +113,8 @@ pub struct Extensions {
     pub shutdown_delay: Duration,
     /// How long a client that is out of contact or rejected stays listed; a day by default.
     pub client_retention: Option<Duration>,
+    /// Open connections to the API at most; by default 20,000.
+    pub connections_max: Option<usize>,
 }
 
 /// Where a node keeps its data.

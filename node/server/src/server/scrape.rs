@@ -6,7 +6,7 @@ use crate::cluster::autopilot;
 use crate::cluster::health::{Shortfall, failure_tolerance};
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
-use crate::metrics::{MemberSample, Sample, Source};
+use crate::metrics::{MemberSample, RelaySample, Sample, Source};
 use crate::peer::messages::EventCopy;
 
 impl Source for Arc<App> {
@@ -15,6 +15,16 @@ impl Source for Arc<App> {
         Sample {
             name: self.name().to_owned(),
             ready: PURPOSES.map(ready).into(),
+            is_relay: self.upstream.is_some(),
+            relay: self
+                .plane()
+                .filter(|_| self.upstream.is_some())
+                .map(|plane| RelaySample {
+                    version: plane.view().version().get(),
+                    staleness: plane.staleness(),
+                    streams: plane.hub.streams(),
+                    dropped_exposures: plane.recorder.dropped(),
+                }),
             member: self.core().map(|core| MemberSample {
                 replica: core.replica.clone(),
                 space: core.space.report(),

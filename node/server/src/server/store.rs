@@ -29,16 +29,16 @@ type Opened = (
 );
 
 /// The data directory, opened.
-pub(super) struct Store {
-    pub(super) disk: Arc<dyn Disk>,
+pub(crate) struct Store {
+    pub(crate) disk: Arc<dyn Disk>,
     directory: Option<PathBuf>,
-    pub(super) blocking: Blocking,
+    pub(crate) blocking: Blocking,
     #[expect(dead_code, reason = "held for its Drop")]
     lock: Option<DirectoryLock>,
 }
 
 impl Store {
-    pub(super) async fn open(storage: Storage) -> Result<Self, NodeError> {
+    pub(crate) async fn open(storage: Storage) -> Result<Self, NodeError> {
         match storage {
             Storage::Memory(disk) => Ok(Self {
                 disk,

@@ -98,6 +98,53 @@ impl Confirm {
         }
     }
 
+    /// For a relay, whose rounds are requests to a node.
+    pub(crate) fn driven(views: watch::Receiver<View>) -> (Self, Prover) {
+        // Round 1 stands for the proofs that nobody asked for.
+        let (begun_tx, begun) = watch::channel(1);
+        let (proofs_tx, proofs) = watch::channel(Proof::default());
+        let wanted = Arc::new(watch::Sender::new(0));
+        let prover = Prover {
+            begun: begun_tx,
+            proofs: proofs_tx,
+            wanted: wanted.subscribe(),
+        };
+        (
+            Self {
+                begun,
+                proofs,
+                wanted,
+                raft_views: views,
+            },
+            prover,
+        )
+    }
+
+    pub(crate) fn view(&self) -> View {
+        self.raft_views.borrow().clone()
+    }
+
+    pub(crate) fn views(&self) -> watch::Receiver<View> {
+        self.raft_views.clone()
+    }
+
+    /// A view at this version or a later one, at most after `within`.
+    pub(crate) async fn at_least(
+        &self,
+        version: Version,
+        within: Duration,
+    ) -> Result<View, ReadError> {
+        let mut views = self.views();
+        let reached = views.wait_for(|view| view.version() >= version);
+        match tokio::time::timeout(within, reached).await {
+            Ok(Ok(view)) => Ok(view.clone()),
+            _ => Err(ReadError::NotFreshEnough {
+                wanted: version,
+                have: self.view().version(),
+            }),
+        }
+    }
+
     /// The start of the last successful round; `None` before the first.
     pub fn fresh_at(&self) -> Option<Duration> {
         let proof = *self.proofs.borrow();
@@ -143,6 +190,36 @@ impl Confirm {
         let mut proofs = self.proofs.clone();
         // The sender lives as long as the node; without it nobody waits any more.
         let _ = proofs.wait_for(|proof| proof.round > 0).await;
+    }
+}
+
+/// The other end of [`Confirm::driven`].
+pub(crate) struct Prover {
+    begun: watch::Sender<u64>,
+    proofs: watch::Sender<Proof>,
+    wanted: watch::Receiver<u64>,
+}
+
+impl Prover {
+    /// Waits until a reader wants a round, and begins it.
+    pub(crate) async fn begin(&self) -> u64 {
+        let round = *self.begun.borrow() + 1;
+        // The sender lives as long as any reader.
+        let _ = self
+            .wanted
+            .clone()
+            .wait_for(|wanted| *wanted >= round)
+            .await;
+        self.begun.send_replace(round);
+        round
+    }
+
+    /// Notes that the view has everything that was committed before `fresh_at`, which is after the start of `round` if that is given.
+    pub(crate) fn prove(&self, round: Option<u64>, fresh_at: Duration) {
+        self.proofs.send_modify(|proof| {
+            proof.round = proof.round.max(round.unwrap_or(1));
+            proof.began = proof.began.max(fresh_at);
+        });
     }
 }
 

@@ -39,15 +39,7 @@ impl Replica {
         version: Version,
         within: Duration,
     ) -> Result<View, ReadError> {
-        let mut views = self.raft.views();
-        let reached = views.wait_for(|view| view.version() >= version);
-        match tokio::time::timeout(within, reached).await {
-            Ok(Ok(view)) => Ok(view.clone()),
-            _ => Err(ReadError::NotFreshEnough {
-                wanted: version,
-                have: self.raft.view().version(),
-            }),
-        }
+        self.confirm.at_least(version, within).await
     }
 }
 

@@ -18,24 +18,31 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::{Change, MemberStatus};
+use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use crate::peer::PeerClient;
 use crate::peer::compat::{ClientKey, ClientList};
 use crate::peer::messages::{Said, Tally, TallyQuery};
+use crate::peer::relays::{RELAY_PARTS, RelayPart};
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
 
 mod evaluators;
+mod relays;
 mod rolls;
 mod tally;
 
+pub(crate) use self::relays::{Relays, summarize};
 pub(crate) use self::rolls::{Rolls, call_rolls};
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
 const LOOK: Duration = Duration::from_millis(250);
+
+/// Between two rounds that wait for relays.
+const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
 /// One member's part in a receipt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -155,6 +162,7 @@ struct Heard {
     remembered: ClientList,
     /// Who was connected to it before it restarted.
     lost: Lost,
+    relays: Vec<RelayPart>,
 }
 
 /// Who was connected to a member before it restarted.
@@ -317,6 +325,7 @@ pub(crate) struct Tracker {
     pub(crate) peers: PeerClient,
     pub(crate) hub: Arc<Hub>,
     pub(crate) rolls: Rolls,
+    pub(crate) relays: Relays,
 }
 
 impl Tracker {
@@ -399,26 +408,36 @@ impl Tracker {
         let looks = async {
             loop {
                 tokio::time::sleep(LOOK).await;
-                let found = self.ask_all(environment, version, Instant::now()).await;
+                let (found, _) = self.ask_all(environment, version, Instant::now()).await;
                 if found.is_delivered() && found.is_applied() {
                     return found;
                 }
             }
         };
+        let deadline = Instant::now() + within;
+        let waits = async {
+            loop {
+                let (found, awaits_relays) = self.ask_all(environment, version, deadline).await;
+                if !awaits_relays || Instant::now() + RELAY_PAUSE >= deadline {
+                    return found;
+                }
+                tokio::time::sleep(RELAY_PAUSE).await;
+            }
+        };
         tokio::select! {
             biased;
-            found = self.ask_all(environment, version, Instant::now() + within) => found,
+            found = waits => found,
             found = looks => found,
         }
     }
 
-    /// Asks every member, each of which waits for its own evaluators until the deadline.
+    /// Asks every member, each of which waits for its own evaluators until the deadline. Also says whether a relay lacks receipts.
     async fn ask_all(
         &self,
         environment: &EnvironmentKey,
         version: Version,
         deadline: Instant,
-    ) -> Delivery {
+    ) -> (Delivery, bool) {
         let members = self.replica.raft.status().members;
         let mut query = TallyQuery::default();
         let mut heard = self
@@ -477,7 +496,13 @@ impl Tracker {
         heard.sort_by(|a, b| a.name.cmp(&b.name));
         let bound = replica::environment(&view, environment).unwrap_or_default();
         // Who was cut off before it was lowered does not know. (I5)
-        let told = heard.iter().map(Heard::bound_ms).max().unwrap_or(0);
+        let relayed = relays::latest(heard.iter_mut().flat_map(|member| member.relays.drain(..)));
+        let told = heard
+            .iter()
+            .map(Heard::bound_ms)
+            .chain(relayed.iter().map(|part| part.bound_ms))
+            .max()
+            .unwrap_or(0);
         let bound = bound.staleness_bound_ms.max(told).max(untold);
         let since = self.replica.now().saturating_sub(self.hub.reached(version));
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
@@ -505,7 +530,17 @@ impl Tracker {
                 });
             }
         }
-        delivery
+        let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
+        for part in relayed {
+            relays::add(
+                &mut delivery,
+                part,
+                environment,
+                version,
+                [bound, left_of(bound, since)],
+            );
+        }
+        (delivery, awaits_relays)
     }
 
     /// One round of calls, to the members at the positions that `asks` selects.
@@ -563,6 +598,10 @@ impl Tracker {
                     .remove(&member.id)
                     .unwrap_or_else(|| self.rolls.lost(member.id, environment, self.replica.now())),
                 counted: tally.as_ref().and_then(|tally| tally.counted),
+                relays: tally
+                    .as_ref()
+                    .and_then(|tally| tally.tail.get(&RELAY_PARTS))
+                    .unwrap_or_default(),
                 said: tally.map(|tally| tally.said),
                 at,
             });
@@ -577,7 +616,18 @@ impl Tracker {
         query: &TallyQuery,
         deadline: Instant,
     ) -> Tally {
+        if deadline > Instant::now() {
+            let asked = self
+                .relays
+                .delivered(environment, version, self.replica.now());
+            let _ = tokio::time::timeout_at(deadline, asked).await;
+        }
         let mut said = self.say(environment, version, deadline).await;
+        let mut tail = Tail::default();
+        let parts = self.relays.parts(environment, version, self.replica.now());
+        if !parts.is_empty() {
+            tail.set(&RELAY_PARTS, &parts);
+        }
         let bound =
             replica::environment(&self.replica.raft.view(), environment).unwrap_or_default();
         let bound_ms = bound.staleness_bound_ms.max(said.count.bound_ms);
@@ -592,6 +642,7 @@ impl Tracker {
             )
         });
         Tally {
+            tail,
             said,
             counted: counted.flatten(),
             remembered: query
@@ -673,6 +724,7 @@ mod tests {
         Heard {
             at: Duration::ZERO,
             counted: None,
+            relays: Vec::new(),
             name: name.into(),
             said: Some(Said {
                 applied: true,
@@ -817,6 +869,7 @@ mod tests {
         let silent = Heard {
             at: Duration::ZERO,
             counted: None,
+            relays: Vec::new(),
             name: "n3".into(),
             said: None,
             remembered: ClientList {
@@ -868,6 +921,7 @@ mod tests {
         let silent = Heard {
             at: Duration::ZERO,
             counted: None,
+            relays: Vec::new(),
             name: "n3".into(),
             said: None,
             remembered: ClientList::default(),

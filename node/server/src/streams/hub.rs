@@ -37,15 +37,14 @@ pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
 pub use self::cursor::{Cursor, Step};
 use self::receipts::{Receipts, Seat, Start};
-pub(crate) use self::shown::Reads;
-use self::shown::heartbeat_of;
+pub(crate) use self::shown::{Reads, heartbeat_of};
 pub use self::shown::{Scope, Shown};
 use crate::auth::{Caller, is_expired};
 use crate::clock::Clock;
 use crate::peer::compat::ClientKey;
 use crate::store::read_index::Confirm;
 use crate::streams::json::JsonEncodings;
-use crate::streams::roster::{Attendance, Roster};
+use crate::streams::roster::{Attendance, Sessions};
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.
@@ -80,7 +79,6 @@ struct Reached(VecDeque<(Version, Duration)>);
 
 /// Where the hub learns what is committed, and how fresh that is.
 struct Source {
-    raft: Raft,
     confirm: Confirm,
     clock: Arc<dyn Clock>,
 }
@@ -89,7 +87,7 @@ impl Source {
     /// The proof, and the view that it covers: read in this order. (I5)
     fn newest(&self) -> (Option<Duration>, View) {
         let fresh_at = self.confirm.fresh_at();
-        (fresh_at, self.raft.view())
+        (fresh_at, self.confirm.view())
     }
 }
 
@@ -111,7 +109,17 @@ pub struct Subscription {
 impl Hub {
     /// Starts without streams; `first` says that this node never served any before.
     pub fn start(
-        raft: Raft,
+        _raft: Raft,
+        confirm: Confirm,
+        clock: Arc<dyn Clock>,
+        first: bool,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        Self::over(confirm, clock, first, stop)
+    }
+
+    /// The same on a node or a relay.
+    pub(crate) fn over(
         confirm: Confirm,
         clock: Arc<dyn Clock>,
         first: bool,
@@ -119,11 +127,7 @@ impl Hub {
     ) -> Arc<Self> {
         let again = (!first).then(|| clock.monotonic());
         let receipts = Arc::new(Receipts::new(Start::at(clock.unix_ms()), again));
-        let source = Source {
-            raft,
-            confirm,
-            clock,
-        };
+        let source = Source { confirm, clock };
         let hub = Arc::new(Self {
             source,
             channels: Mutex::default(),
@@ -194,7 +198,7 @@ impl Hub {
         }
         Streaming {
             shown: channel.follow(),
-            cluster: hub.source.raft.cluster().to_string(),
+            cluster: hub.source.confirm.view().cluster().to_string(),
             open: Open { hub, channel, seat },
             drained: Box::pin(draining.clone().cancelled_owned()),
             timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
@@ -280,7 +284,7 @@ impl Reached {
 
 /// Shows the channels what is committed, as it comes.
 async fn pump(hub: Arc<Hub>) {
-    let mut views = hub.source.raft.views();
+    let mut views = hub.source.confirm.views();
     loop {
         views.mark_unchanged();
         let (pause, fresh_at, wants_proof) = hub.offer_all();
@@ -345,7 +349,7 @@ pub(crate) struct Receiving {
     hub: Arc<Hub>,
     environment: EnvironmentKey,
     client: Option<ClientKey>,
-    roster: Option<Arc<Roster>>,
+    roster: Option<Arc<Sessions>>,
 }
 
 impl Receiving {
@@ -355,7 +359,7 @@ impl Receiving {
             return;
         };
         // Nobody has what this node, from which it would have it, does not have.
-        let version = version.min(self.hub.source.raft.view().version());
+        let version = version.min(self.hub.source.confirm.view().version());
         let (receipts, now) = (&self.hub.receipts, self.hub.source.clock.monotonic());
         receipts.acknowledge_on(Some(self.stream), &self.environment, client, version, now);
         if let Some(roster) = &self.roster {
@@ -380,7 +384,7 @@ impl Streaming {
             environment: self.subscription.scope.environment.clone(),
             client: self.open.seat.client(),
             stream: self.open.seat.number(),
-            roster: self.attendance.as_ref().map(Attendance::roster),
+            roster: self.attendance.as_ref().map(Attendance::sessions),
         }
     }
 

@@ -4,20 +4,22 @@
 //! known for much longer. Nothing waits for the roster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::Machine;
 
+pub(crate) use self::sessions::{Attendance, Sessions};
 use self::table::Table;
 use crate::exposures::sharing::Sharing;
-use crate::net::Breakage;
-use crate::peer::compat::ClientKey;
-pub(crate) use crate::peer::sessions::{Changes, Credential, Key, Presence, Profile, Run, Session};
+pub(crate) use crate::peer::sessions::{
+    Changes, Credential, Key, Presence, Profile, RelayRun, Run, Session,
+};
 use crate::store::replica;
 
 mod exchange;
+mod sessions;
 mod table;
 
 /// How long a client that is out of contact or rejected stays listed, unless configured.
@@ -26,8 +28,10 @@ pub(crate) const RETENTION_DEFAULT: Duration = Duration::from_hours(24);
 const BRIEFLY_MS: u64 = 10 * 60_000;
 /// A client without a stream is noted again only after this time.
 const REFRESH_MS: u64 = 10_000;
-/// A client that changes from polls to a stream may poll for so long after the stream began.
-const OVERLAP_MS: u64 = 30_000;
+/// A relay reports every second, and members copy that within two more.
+const RELAY_SILENCE_MS: u64 = 6_000;
+/// Tells a relay from a node where either can stand.
+pub(crate) const RELAY_PREFIX: &str = "relay ";
 /// A token in use is reported this long before it expires.
 const EXPIRY_NOTICE_MS: u64 = 7 * 24 * 3_600_000;
 
@@ -70,6 +74,7 @@ pub(crate) struct Listed<'a> {
     pub(crate) environment: &'a EnvironmentKey,
     pub(crate) id: &'a str,
     pub(crate) node: &'a str,
+    pub(crate) is_relayed: bool,
     pub(crate) contact: ClientState,
     pub(crate) seen_ms: u64,
     pub(crate) may_be_fresh: bool,
@@ -80,41 +85,12 @@ pub(crate) struct Listed<'a> {
 pub(crate) struct Roster {
     sharing: Arc<Sharing>,
     node_name: String,
-    run: u64,
     retention_ms: u64,
-    table: Mutex<Table>,
+    pub(crate) local: Arc<Sessions>,
     /// By member: the run and the revision up to which its table was copied.
     copied: Mutex<BTreeMap<u64, (u64, u64)>>,
     /// The revision on disk, once that was read.
     saved: tokio::sync::Mutex<Option<u64>>,
-}
-
-/// Held by a stream. Its drop records how the stream ended.
-pub(crate) struct Attendance {
-    roster: Arc<Roster>,
-    key: Key,
-    session: Session,
-    breakage: Breakage,
-    /// Whether the node ended the stream, so that the client should come back.
-    pub(crate) is_dismissed: bool,
-}
-
-impl Attendance {
-    pub(crate) fn roster(&self) -> Arc<Roster> {
-        self.roster.clone()
-    }
-}
-
-impl Drop for Attendance {
-    fn drop(&mut self) {
-        let mut session = self.session.clone();
-        session.presence = match self.is_dismissed || self.breakage.is_broken() {
-            true => Presence::Silent,
-            false => Presence::Closed,
-        };
-        session.seen_ms = self.roster.sharing.time_ms();
-        self.roster.table().put(self.key.clone(), session);
-    }
 }
 
 impl Roster {
@@ -126,18 +102,66 @@ impl Roster {
         retention: Duration,
     ) -> Self {
         Self {
+            local: Arc::new(Sessions::new(sharing.clock.clone(), run)),
             sharing,
             node_name,
-            run,
             retention_ms: retention.as_millis() as u64,
-            table: Mutex::default(),
             copied: Mutex::default(),
             saved: tokio::sync::Mutex::default(),
         }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.local.table()
+    }
+
+    /// Takes in the sessions of a relay, which is running now.
+    pub(crate) fn absorb(
+        &self,
+        run: u64,
+        name: &str,
+        relay: RelayRun,
+        mut sessions: Vec<(Key, Session)>,
+    ) {
+        sessions
+            .iter_mut()
+            .for_each(|(_, session)| session.run = run);
+        let alive = Run {
+            node: relay_label(name),
+            alive_ms: self.sharing.time_ms(),
+            relay: Some(relay),
+        };
+        self.table().merge(Changes {
+            sessions,
+            runs: [(run, alive)].into(),
+            ..Changes::default()
+        });
+    }
+
+    /// The latest run of each relay that has not stopped, whether it is in contact, and the number of its streams.
+    pub(crate) fn relays(&self) -> Vec<(Run, bool, usize)> {
+        let (table, now_ms) = (self.table(), self.sharing.time_ms());
+        let mut streams = BTreeMap::<u64, usize>::new();
+        for (_, session) in table
+            .sessions()
+            .filter(|(_, one)| one.presence == Presence::Streaming)
+        {
+            *streams.entry(session.run).or_default() += 1;
+        }
+        let mut all = Vec::from_iter(table.runs.iter().filter(|(_, run)| run.relay.is_some()));
+        all.sort_by_key(|(_, run)| (&run.node, std::cmp::Reverse(run.alive_ms)));
+        // Relays that run at the same time can share a name.
+        all.dedup_by(|(_, earlier), (_, later)| {
+            earlier.node == later.node && !is_in_contact(earlier, now_ms)
+        });
+        all.retain(|(_, run)| run.relay.is_some_and(|relay| !relay.has_stopped));
+        Vec::from_iter(all.into_iter().map(|(id, run)| {
+            (
+                run.clone(),
+                is_in_contact(run, now_ms),
+                streams.get(id).copied().unwrap_or(0),
+            )
+        }))
     }
 
     /// The table, in which this run is alive now.
@@ -145,81 +169,11 @@ impl Roster {
         let run = Run {
             node: self.node_name.clone(),
             alive_ms: self.sharing.time_ms(),
+            relay: None,
         };
         let mut table = self.table();
-        table.runs.insert(self.run, run);
+        table.runs.insert(self.local.run, run);
         table
-    }
-
-    fn begin(&self, key: &Key, presence: Presence, version: Version, profile: Profile) -> Session {
-        let now_ms = self.sharing.time_ms();
-        let mut table = self.table();
-        // Another node's clock may be ahead.
-        let earliest_ms = table.get(key).map_or(0, |known| known.began_ms + 1);
-        let session = Session {
-            run: self.run,
-            began_ms: now_ms.max(earliest_ms),
-            seen_ms: now_ms,
-            presence,
-            version,
-            profile,
-        };
-        table.put(key.clone(), session.clone());
-        session
-    }
-
-    /// Notes that a stream was opened by a client that has `version`.
-    pub(crate) fn streams(
-        self: &Arc<Self>,
-        key: Key,
-        version: Version,
-        profile: Profile,
-        breakage: Breakage,
-    ) -> Attendance {
-        Attendance {
-            roster: self.clone(),
-            session: self.begin(&key, Presence::Streaming, version, profile),
-            key,
-            breakage,
-            is_dismissed: false,
-        }
-    }
-
-    /// Notes a poll or a remote evaluation.
-    pub(crate) fn calls(&self, key: Key, presence: Presence, version: Version, profile: Profile) {
-        let now_ms = self.sharing.time_ms();
-        let is_known = self
-            .table()
-            .get(&key)
-            .is_some_and(|known| match known.presence {
-                Presence::Streaming => now_ms < known.began_ms + OVERLAP_MS,
-                _ => {
-                    (known.presence, &known.profile) == (presence, &profile)
-                        && known.version >= version
-                        && now_ms < known.seen_ms + REFRESH_MS
-                }
-            });
-        if !is_known {
-            self.begin(&key, presence, version, profile);
-        }
-    }
-
-    /// Notes a goodbye. Without an instance it could be that of another process.
-    pub(crate) fn leaves(&self, key: &Key, profile: Profile) {
-        if !key.1.has_instance() {
-            return;
-        }
-        let now_ms = self.sharing.time_ms();
-        let mut table = self.table();
-        let session = Session {
-            run: self.run,
-            began_ms: table.get(key).map_or(now_ms, |known| known.began_ms),
-            seen_ms: now_ms,
-            presence: Presence::Left,
-            version: Version::ZERO,
-            profile,
-        };
-        table.put(key.clone(), session);
     }
 
     /// Visits the latest session of every process in an environment, also of those that are no longer listed, with the
@@ -235,16 +189,6 @@ impl Roster {
         }
     }
 
-    pub(crate) fn acknowledge(
-        &self,
-        environment: &EnvironmentKey,
-        client: &ClientKey,
-        version: Version,
-    ) {
-        let key = (environment.clone(), client.clone());
-        self.table().acknowledge(key, version);
-    }
-
     /// Visits the clients as this node knows them. The streams of nodes that are not `answering` count as lost.
     pub(crate) fn list(&self, answering: &BTreeSet<&str>, mut visit: impl FnMut(Listed<'_>)) {
         let view = self.sharing.raft.view();
@@ -257,7 +201,14 @@ impl Roster {
                 Some((key, replica::environment(&view, key)?.staleness_bound_ms))
             }));
         let table = self.current_table();
-        let running = table.current_runs(answering);
+        let mut running = table.current_runs(answering);
+        running.extend(
+            table
+                .runs
+                .iter()
+                .filter(|(_, run)| is_in_contact(run, now_ms))
+                .map(|(id, _)| *id),
+        );
         for (key, session) in table.sessions() {
             let (environment, client) = key;
             let Some(bound_ms) = bounds.get(environment) else {
@@ -294,6 +245,10 @@ impl Roster {
                 environment,
                 id: client.id(),
                 node: table.runs.get(&session.run).map_or("", |run| &run.node),
+                is_relayed: table
+                    .runs
+                    .get(&session.run)
+                    .is_some_and(|run| run.relay.is_some()),
                 contact,
                 seen_ms,
                 version: session.version,
@@ -326,6 +281,15 @@ impl Roster {
             .filter(|token| !token.is_sign_in() && token.is_expired(soon_ms))
             .count()
     }
+}
+
+/// How a relay is shown in place of a node.
+pub(crate) fn relay_label(name: &str) -> String {
+    format!("{RELAY_PREFIX}{name}")
+}
+
+fn is_in_contact(run: &Run, now_ms: u64) -> bool {
+    run.relay.is_some_and(|relay| !relay.has_stopped) && now_ms <= run.alive_ms + RELAY_SILENCE_MS
 }
 
 fn is_accepted(credential: &Credential, view: &Machine, now_ms: u64) -> bool {

@@ -64,6 +64,64 @@ pub(crate) fn shortened(mut name: String) -> String {
     name
 }
 
+/// Where the reads that clients report, and those of remote evaluation, go.
+pub(crate) trait UsageSink: Send + Sync {
+    /// Whether counts are kept yet.
+    fn keeps_counts(&self) -> bool;
+
+    /// Records the use of flags, ignoring those that do not exist.
+    fn note(&self, environment: &EnvironmentKey, flags: &[String]);
+
+    /// Counts the reads of a service, perhaps on one host.
+    fn count(
+        &self,
+        environment: &EnvironmentKey,
+        service: &str,
+        host: Option<String>,
+        reads: Vec<(Series, u64)>,
+    );
+
+    /// Records that a client may use any flag, now and while the result is held.
+    fn note_unreported(&self, environment: &EnvironmentKey, client: String) -> Arc<str>;
+}
+
+impl UsageSink for Usage {
+    fn keeps_counts(&self) -> bool {
+        self.counts.are_kept()
+    }
+
+    fn note(&self, environment: &EnvironmentKey, flags: &[String]) {
+        self.note(environment, flags.iter().map(String::as_str));
+    }
+
+    fn count(
+        &self,
+        environment: &EnvironmentKey,
+        service: &str,
+        host: Option<String>,
+        reads: Vec<(Series, u64)>,
+    ) {
+        if let Some(host) = host {
+            let reader = Reader {
+                service: service.into(),
+                host,
+            };
+            self.hosts.note(
+                &self.sharing.raft.view(),
+                environment,
+                &reader,
+                &reads,
+                self.sharing.time_ms(),
+            );
+        }
+        self.count(environment, service, reads);
+    }
+
+    fn note_unreported(&self, environment: &EnvironmentKey, client: String) -> Arc<str> {
+        self.note_unreported(environment, client)
+    }
+}
+
 impl Usage {
     pub(crate) fn new(sharing: Arc<Sharing>, node_name: String, run: u64) -> Self {
         Self {

@@ -188,6 +188,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         ofrep_disabled_reason,
         shutdown_delay,
         client_retention,
+        max_connections,
         log_format,
     } = additional;
     // First, because the senders below take their proxy and CAs from it.
@@ -215,6 +216,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
         shutdown_delay: shutdown_delay.unwrap_or_default().0,
         client_retention: client_retention.map(|time| time.0),
+        connections_max: max_connections.map(Into::into),
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
@@ -304,7 +306,7 @@ fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wir
 }
 
 /// Reads certificates; `own` is where other nodes reach this one, if they are for those.
-fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Identity>, Failure> {
+pub(super) fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Identity>, Failure> {
     let host = own.map(tls::host_of);
     Identity::read(files.clone(), host).map_err(|why| {
         let failure = Failure::usage(format!("invalid node certificate: {why}"))
@@ -465,6 +467,6 @@ pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure>
     set.map_err(|why| Failure::other(format!("cannot initialize logging: {why}")))
 }
 
-fn unusable(error: SettingsError) -> Failure {
+pub(super) fn unusable(error: SettingsError) -> Failure {
     Failure::usage(error.to_string())
 }

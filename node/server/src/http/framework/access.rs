@@ -38,8 +38,8 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
     if let (Caller::Anybody, Some(hosts)) = (&caller, &call.app.allowed_hosts) {
         hosts.check(call.header("Host")?)?;
     }
-    if let (Some(token), Ok(core)) = (caller.token(), call.core()) {
-        if is_expired(&caller, &*core.replica.clock) {
+    if let (Some(token), Ok(plane)) = (caller.token(), call.plane()) {
+        if is_expired(&caller, &*plane.clock) {
             return Err(Problem::unauthenticated(match token.is_sign_in() {
                 true => "the sign-in has ended; sign in again, or run pennon login",
                 false => "invalid token: it has expired; create a new one with pennon token create",
@@ -48,7 +48,7 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         // A kill switch is never limited, and neither is aborting a rollout.
         if call.is_dry_run() || !(call.route.disables() || call.route.action().1 == Some("cancel"))
         {
-            call.app.rate_limits.admit(token, core.now())?;
+            call.app.rate_limits.admit(token, plane.now())?;
         }
     }
     if let Some((own, _)) = caller
@@ -62,8 +62,9 @@ pub(crate) async fn admit(call: &Call) -> Result<Caller, Problem> {
         )));
     }
     // Only writes and their previews take a large body.
-    let is_for_editors =
-        call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX) && !is_small_review(call);
+    let is_for_editors = call.route.body.is_some_and(|body| body.max > USUAL_LEN_MAX)
+        && !is_small_review(call)
+        && permission != Permission::Relay;
     match allows(&caller, call.route, named_environment(call)) {
         true if is_for_editors
             && caller.best_role(None) < Some(TokenRole::Editor)
@@ -111,13 +112,13 @@ fn named_environment(call: &Call) -> Option<&str> {
 async fn identify(call: &Call) -> Result<Caller, Problem> {
     if let Some(channel) = call.param("channel") {
         let environment = call.named_environment().unwrap_or_default();
-        return Caller::of_channel(channel, environment, &call.core()?.view())
+        return Caller::of_channel(channel, environment, &call.plane()?.view())
             .ok_or_else(|| Problem::unauthenticated(UNKNOWN));
     }
     let tokens = call.app.admin_tokens();
     let shown = bearer(call)?;
     let known = |view: Option<&View>| shown.and_then(|text| tokens.caller(text, view));
-    let here = call.core().ok().map(|core| core.view());
+    let here = call.plane().ok().map(|plane| plane.view());
     if let Some(caller) = known(here.as_ref()) {
         return Ok(caller);
     }
@@ -125,7 +126,7 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     if tokens.are_given() && !may_exist {
         return Err(unknown(shown));
     }
-    let core = call.core()?;
+    let plane = call.plane()?;
     // After a restart without a quorum, a state from before the first token is still served.
     let is_open = !tokens.are_given() && here.is_some_and(|view| !view.has_tokens());
     let serves = matches!(
@@ -137,20 +138,25 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     }
     let mut confirmed = None;
     if may_exist {
-        confirmed = core.confirmed(CONFIRM_MAX).await.ok();
+        confirmed = plane.confirmed(CONFIRM_MAX).await.ok();
     }
     let is_sure = confirmed.is_some() || !may_exist;
     let view = match confirmed {
         Some(view) => view,
         None => {
-            let proved = core.proved(CONFIRM_MAX).await;
-            proved.map_err(|_| Problem::unproved(core.cluster()))?;
-            core.view()
+            let proved = plane.proved(CONFIRM_MAX).await;
+            proved.map_err(|_| Problem::unproved(plane.cluster()))?;
+            plane.view()
         }
     };
     match known(Some(&view)) {
         Some(caller) => Ok(caller),
         None if !view.has_tokens() && !tokens.are_given() => Ok(Caller::Anybody),
+        None if is_sure && shown.is_some() && call.app.upstream.is_some() => {
+            Err(Problem::unauthenticated(
+                "invalid token: a relay accepts only the server and browser tokens of its environments, and this is none of them",
+            ))
+        }
         None if is_sure => Err(unknown(shown)),
         None => Err(Problem::read(&ReadError::NoQuorum)),
     }
@@ -176,13 +182,15 @@ fn bearer(call: &Call) -> Result<Option<&str>, Problem> {
 /// Whether somebody may use a route, in this environment if one is named. The leader checks the project of each write.
 fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
     let Caller::Holder(token) = caller else {
-        return true;
+        // The state of a relay is closed only by the token in it.
+        return route.permission != Permission::Relay || matches!(caller, Caller::Anybody);
     };
     let within = || environment.is_some_and(|environment| token.covers(environment));
     let edits = |environment| token.best_role(environment) >= Some(TokenRole::Editor);
     let is_on_flags = route.kind.is_some_and(|spec| spec.kind == Kind::Flag);
     let disables = route.disables();
     match (token.kind, route.permission) {
+        (_, Permission::Relay) => token.is_relay(),
         (TokenKind::Admin, _) | (_, Permission::Public) => true,
         (_, Permission::Admin) => false,
         (TokenKind::Writer, Permission::Read) => environment.is_none() || within(),
@@ -219,6 +227,9 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
                 "the editor role in {}",
                 environment.unwrap_or("all environments")
             )
+        }
+        (Permission::Relay, _) => {
+            "a relay token; create one with pennon token create --kind relay".to_owned()
         }
         (Permission::Admin, _) | (Permission::Public, _) => "an admin token".to_owned(),
         (Permission::Write { scoped: false } | Permission::WriteEach, _) => {

@@ -102,20 +102,18 @@ impl Answer {
     /// Stamps the answer. What was not decided at a version of its own was decided at the node's
     /// newest one.
     pub(crate) fn into_response(self, app: &App) -> Response {
-        let core = app.core();
+        let plane = app.plane();
         // The proof before the view, so that it covers it. (I5)
-        let fresh_at = core.as_ref().and_then(|core| core.fresh_at());
+        let fresh_at = plane.and_then(|plane| plane.fresh_at());
         let now = || Decided {
-            version: core
-                .as_ref()
-                .map_or(Version::ZERO, |core| core.view().version()),
+            version: plane.map_or(Version::ZERO, |plane| plane.view().version()),
             fresh_at,
         };
         let decided = self.decided.unwrap_or_else(now);
         let age = decided
             .fresh_at
-            .zip(core.as_ref())
-            .map(|(at, core)| core.now().saturating_sub(at));
+            .zip(plane)
+            .map(|(at, plane)| plane.now().saturating_sub(at));
         let mut response = Response::new(self.body);
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;

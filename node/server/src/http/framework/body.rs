@@ -159,7 +159,7 @@ pub(super) async fn weigh<'a>(
     }
     call.size = match len > USUAL_LEN_MAX {
         true => call
-            .core()?
+            .plane()?
             .compute(count)
             .await
             .map_err(|why| Problem::internal(&why))?,
@@ -169,9 +169,9 @@ pub(super) async fn weigh<'a>(
         // A restore has as many objects as the cluster had.
         Permission::Admin => {}
         Permission::WriteEach => {
-            json::check_values(call.size.largest_item, call.core()?.view().limits())?
+            json::check_values(call.size.largest_item, call.plane()?.view().limits())?
         }
-        _ => json::check_values(call.size.values, call.core()?.view().limits())?,
+        _ => json::check_values(call.size.values, call.plane()?.view().limits())?,
     }
     let pool = budgets.pool(len, !call.caller.may_see_rules());
     pool.values.take(call.size.values).await.map(Some)

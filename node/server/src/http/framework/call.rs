@@ -22,6 +22,7 @@ use super::route::{ParamKind, Permission, Route, template_names};
 use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::App;
+use crate::plane::DataPlane;
 
 /// Objects in one page of a list unless asked otherwise, and at most.
 pub(crate) const LIMIT_DEFAULT: usize = 1_000;
@@ -80,7 +81,7 @@ impl Call {
             }
         }
         let core = app.core();
-        let started = core.as_ref().map_or(Duration::ZERO, |core| core.now());
+        let started = app.plane().map_or(Duration::ZERO, |plane| plane.now());
         Ok(Self {
             app,
             route,
@@ -101,6 +102,13 @@ impl Call {
     pub(crate) fn core(&self) -> Result<&Arc<Core>, Problem> {
         self.core
             .as_ref()
+            .ok_or_else(|| Problem::not_formed(&self.app.waits_for()))
+    }
+
+    /// What serves streams and evaluations, on a node or a relay.
+    pub(crate) fn plane(&self) -> Result<&Arc<DataPlane>, Problem> {
+        self.app
+            .plane()
             .ok_or_else(|| Problem::not_formed(&self.app.waits_for()))
     }
 

@@ -63,9 +63,14 @@ pub(crate) fn router(table: &'static [Route], app: Arc<App>) -> axum::Router {
     router.fallback(move |request: Request| {
         let app = app.clone();
         async move {
-            Problem::unknown_path(request.uri().path())
-                .into_answer()
-                .into_response(&app)
+            let mut problem = Problem::unknown_path(request.uri().path());
+            if app.upstream.is_some() {
+                problem = problem.reworded(
+                    "a relay serves only clients; send this request to a node of the cluster"
+                        .into(),
+                );
+            }
+            problem.into_answer().into_response(&app)
         }
     })
 }
@@ -197,7 +202,7 @@ async fn answer(
         false => (route.handler)(call).await,
     };
     // What was read is older than this look: it is nothing of after the end of a token. What was written stands.
-    let view = app.core().map(|core| core.view());
+    let view = app.plane().map(|plane| plane.view());
     let asks = route.permission != Permission::Public && !route.is_change();
     match view.is_some_and(|view| asks && !caller.stands(&view)) {
         true => Err(access::fallen(&caller)), // I12
@@ -207,13 +212,16 @@ async fn answer(
 
 /// Whether the handler may read megabytes of pending changes, however small the request is.
 fn reads_large_pending(app: &App, route: &Route) -> bool {
-    use Permission::{Evaluate, Public, Report, Stream};
-    if matches!(route.permission, Public | Evaluate | Stream | Report) {
+    use Permission::{Evaluate, Public, Relay, Report, Stream};
+    if matches!(
+        route.permission,
+        Public | Evaluate | Stream | Report | Relay
+    ) {
         return false;
     }
-    let core = app.core();
+    let plane = app.plane();
     route.path.starts_with("/v1/pending-changes")
-        || core.is_some_and(|core| core.view().has_large_pending_change())
+        || plane.is_some_and(|plane| plane.view().has_large_pending_change())
 }
 
 /// The rows that a path fits, and what stands for the template's names. The action of

@@ -20,6 +20,7 @@ use super::call::Call;
 use super::problem::Problem;
 use crate::broken::Broken;
 use crate::core::Core;
+use crate::plane::DataPlane;
 
 /// What proving a read takes is not waited for freshness: also who waits for nothing gets so long.
 const ROUND_MIN: Duration = Duration::from_millis(500);
@@ -58,7 +59,7 @@ pub(crate) struct EnvironmentRead {
 
 impl Read {
     fn new(
-        core: &Core,
+        plane: &DataPlane,
         view: View,
         fresh_at: Option<Duration>,
         bound: Duration,
@@ -69,7 +70,7 @@ impl Read {
             fresh_at,
         };
         if how == Consistency::Bounded {
-            let age = fresh_at.map(|at| core.now().saturating_sub(at));
+            let age = fresh_at.map(|at| plane.now().saturating_sub(at));
             if age.is_none_or(|age| judge(age, bound) == Freshness::Stale) {
                 let problem = Problem::past_bound(millis_up(age), bound.as_millis() as u64); // I5
                 return Err(problem.decided(decided));
@@ -94,10 +95,10 @@ pub(crate) async fn global_at(
         consistency(call, default)?,
         call.min_version()?.max(since.unwrap_or(Version::ZERO)),
     );
-    let core = call.core()?;
-    let (view, fresh_at) = fetch(core, how, min_version, call.wait()?).await?;
+    let plane = call.plane()?;
+    let (view, fresh_at) = fetch(plane, how, min_version, call.wait()?).await?;
     Read::new(
-        core,
+        plane,
         view,
         fresh_at,
         Environment::default().staleness_bound(),
@@ -118,12 +119,12 @@ pub(crate) async fn environment(
     );
     let deadline = Instant::now() + call.wait()?;
     let left = || deadline.saturating_duration_since(Instant::now());
-    let core = call.core()?;
-    let (mut view, mut fresh_at) = fetch(core, how, min_version, left()).await?;
+    let plane = call.plane()?;
+    let (mut view, mut fresh_at) = fetch(plane, how, min_version, left()).await?;
     if matches!(how, Consistency::Bounded | Consistency::LastGood)
         && Core::environment(&view, &key).is_none()
     {
-        (view, fresh_at) = fetch(core, Consistency::Linearizable, min_version, left()).await?;
+        (view, fresh_at) = fetch(plane, Consistency::Linearizable, min_version, left()).await?;
     }
     let Some(environment) = Core::environment(&view, &key) else {
         let decided = Decided {
@@ -133,7 +134,7 @@ pub(crate) async fn environment(
         return Err(Problem::missing(&ObjectId::environment_object(key.shared())).decided(decided));
     };
     let Read { view, decided } =
-        Read::new(core, view, fresh_at, environment.staleness_bound(), how)?;
+        Read::new(plane, view, fresh_at, environment.staleness_bound(), how)?;
     Ok(EnvironmentRead {
         view,
         decided,
@@ -143,21 +144,25 @@ pub(crate) async fn environment(
 }
 
 /// Makes sure that there is an application.
-pub(crate) async fn application(core: &Core, key: &str, within: Duration) -> Result<(), Problem> {
-    exists(core, &ObjectId::application(key), within).await
+pub(crate) async fn application(
+    plane: &DataPlane,
+    key: &str,
+    within: Duration,
+) -> Result<(), Problem> {
+    exists(plane, &ObjectId::application(key), within).await
 }
 
 /// Makes sure that there is an object. A node that may be behind does not deny it.
 pub(crate) async fn exists(
-    core: &Core,
+    plane: &DataPlane,
     object: &ObjectId,
     within: Duration,
 ) -> Result<(), Problem> {
-    if core.view().object(object).is_some() {
+    if plane.view().object(object).is_some() {
         return Ok(());
     }
-    let began = core.now();
-    let view = core.confirmed(within).await;
+    let began = plane.now();
+    let view = plane.confirmed(within).await;
     let view = view.map_err(|why| Problem::read(&why))?;
     let decided = Decided {
         version: view.version(),
@@ -188,41 +193,42 @@ fn consistency(call: &Call, default: Consistency) -> Result<Consistency, Problem
 
 /// A view and the moment before which everything committed is in it.
 async fn fetch(
-    core: &Core,
+    plane: &DataPlane,
     how: Consistency,
     min_version: Version,
     wait: Duration,
 ) -> Result<(View, Option<Duration>), Problem> {
     let deadline = Instant::now() + wait;
-    let began = core.now();
+    let began = plane.now();
     let left = || deadline.saturating_duration_since(Instant::now());
     let failed = |why| Problem::read(&why);
     match how {
         Consistency::Linearizable => {
             let within = left().max(ROUND_MIN);
-            let view = match Broken::LocalReads.is(core.broken) {
-                true => core.view(),
-                false => core.confirmed(within).await.map_err(failed)?, // I1
+            let view = match Broken::LocalReads.is(plane.broken) {
+                true => plane.view(),
+                false => plane.confirmed(within).await.map_err(failed)?, // I1
             };
             let view = match view.version() >= min_version {
                 true => view,
-                false => core.at_least(min_version, left()).await.map_err(failed)?,
+                false => plane.at_least(min_version, left()).await.map_err(failed)?,
             };
             Ok((view, Some(began))) // I5
         }
         Consistency::Bounded | Consistency::LastGood | Consistency::Stale => {
-            if how == Consistency::LastGood && core.fresh_at().is_none() {
-                core.catch_up_briefly(left()).await;
+            if how == Consistency::LastGood && plane.fresh_at().is_none() {
+                plane.catch_up_briefly(left()).await;
             }
-            if how == Consistency::Bounded && core.fresh_at().is_none() {
-                core.proved(left())
+            if how == Consistency::Bounded && plane.fresh_at().is_none() {
+                plane
+                    .proved(left())
                     .await
-                    .map_err(|_| Problem::unproved(core.cluster()))?;
+                    .map_err(|_| Problem::unproved(plane.cluster()))?;
             }
-            core.at_least(min_version, left()).await.map_err(failed)?;
+            plane.at_least(min_version, left()).await.map_err(failed)?;
             // The proof before the view, so that it covers it. (I5)
-            let fresh_at = core.fresh_at();
-            Ok((core.view(), fresh_at))
+            let fresh_at = plane.fresh_at();
+            Ok((plane.view(), fresh_at))
         }
     }
 }

@@ -44,6 +44,8 @@ pub(crate) enum Permission {
     WriteEach,
     /// Report events: any token of the environment.
     Report,
+    /// Follow the cluster and report for clients: a relay token.
+    Relay,
     /// Everything.
     Admin,
 }
@@ -57,6 +59,7 @@ impl Permission {
             Self::Evaluate => "evaluate",
             Self::Stream => "stream",
             Self::Report => "report",
+            Self::Relay => "relay",
             Self::Write { scoped: true } => "write-environment",
             Self::Write { scoped: false } => "write",
             Self::WriteEach => "write-each",
@@ -187,7 +190,11 @@ impl Route {
     pub(crate) fn is_change(&self) -> bool {
         let tells = matches!(
             self.permission,
-            Permission::Admin | Permission::Stream | Permission::Report | Permission::Public
+            Permission::Admin
+                | Permission::Stream
+                | Permission::Report
+                | Permission::Relay
+                | Permission::Public
         );
         self.conditions.is_write() || (tells && self.method != Verb::Get)
     }

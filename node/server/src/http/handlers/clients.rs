@@ -45,7 +45,7 @@ impl Reports {
         Ok(match call.header(HEADER_USAGE)?.map(str::parse::<u8>) {
             None => Self::Nothing,
             Some(Ok(0)) => Self::NoEvaluations,
-            Some(Ok(2..)) if call.core()?.usage.counts.are_kept() => Self::Counts,
+            Some(Ok(2..)) if call.plane()?.usage.keeps_counts() => Self::Counts,
             Some(_) => Self::Keys,
         })
     }
@@ -230,7 +230,15 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let answering = refreshed(core, &delivery).await;
     let present = BTreeSet::from_iter(delivery.laggards.iter().map(|one| one.id.as_str()));
     let mut details = BTreeMap::new();
-    let mut others = Vec::new();
+    let (mut others, mut relayed, mut floors) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for one in delivery
+        .laggards
+        .iter()
+        .filter(|one| one.lag == Lag::Connected)
+    {
+        let floor = floors.entry(one.node.as_str()).or_insert(one.version);
+        *floor = one.version.max(*floor);
+    }
     let mut goodbyes = Goodbyes::default();
     core.roster.list(&answering, |client| {
         if *client.environment != read.key {
@@ -243,6 +251,13 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         match client.contact {
             ClientState::Left => {}
             ClientState::Rejected | ClientState::Remote => others.push((client.contact, status())),
+            ClientState::Streaming if client.is_relayed && !present.contains(client.id) => {
+                // A relay names the clients that lag most, so this one has at least their version.
+                let version = client
+                    .version
+                    .max(floors.get(client.node).copied().unwrap_or(Version::ZERO));
+                relayed.push(shown(&read.view, &Listed { version, ..client }, changed_at));
+            }
             ClientState::Streaming | ClientState::Polling => {
                 drop(details.insert(client.id.to_owned(), status()))
             }
@@ -254,7 +269,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let mut all = delivery.laggards;
     all.sort_by_key(|one| one.version.min(changed_at));
     others.sort_by_key(|(contact, _)| *contact);
-    let total = all.len();
+    let total = all.len() + relayed.len();
     let items = all.into_iter().take(LIMIT_MAX).map(|one| {
         let mut status = details.get(&one.id).cloned().unwrap_or_default();
         status.id = one.id;
@@ -265,7 +280,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         status
     });
     let body = build!(api::ClientList {
-        items: items.collect(),
+        items: items.chain(relayed).take(LIMIT_MAX).collect(),
         total,
         changed_at: changed_at.get(),
         others_total: others.len(),

@@ -21,7 +21,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::peer::sessions::Reader;
 use crate::streams::roster::ClientState;
 use crate::usage::retirement::is_served;
 use crate::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
@@ -41,15 +40,15 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)
     })?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
-    let core = call.core()?;
+    let plane = call.plane()?;
     let profile = clients::profile(&call, Reports::Counts);
     if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
         let client = stream::evaluator(&call, &shortened_id(id))?;
-        core.roster
+        plane
+            .sessions
             .leaves(&(read.key.clone(), client), profile.clone());
     }
-    core.usage
-        .note(&read.key, report.flags.iter().map(String::as_str));
+    plane.usage.note(&read.key, &report.flags);
     let lost = report.lost.filter(|count| *count > 0);
     let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
     let counts = report.counts.into_iter().flatten().map(|entry| {
@@ -67,20 +66,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     });
     let service = clients::service(&profile);
     let counts = Vec::from_iter(counts.chain(lost));
-    if let Some(host) = profile.host {
-        let reader = Reader {
-            service: service.clone(),
-            host,
-        };
-        core.usage.hosts.note(
-            &read.view,
-            &read.key,
-            &reader,
-            &counts,
-            core.sharing.time_ms(),
-        );
-    }
-    core.usage.count(&read.key, &service, counts);
+    plane.usage.count(&read.key, &service, profile.host, counts);
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 

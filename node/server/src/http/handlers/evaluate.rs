@@ -28,7 +28,6 @@ use serde_json::{Map, Value, json};
 use super::clients::{self, Reports};
 use super::earlier::{self, Point};
 use crate::auth::Caller;
-use crate::core::Core;
 use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -37,6 +36,7 @@ use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
 use crate::peer::compat::ClientKey;
+use crate::plane::DataPlane;
 use crate::streams::roster::{Presence, Profile};
 use crate::usage_ledger::{ReadResult, Series};
 
@@ -44,6 +44,8 @@ use crate::usage_ledger::{ReadResult, Series};
 pub(crate) const RECORD: &str = "Pennon-Record";
 /// Set to `true`, it marks an evaluation as a test, which does not count as use of the flag.
 pub(crate) const TRIAL: &str = "Pennon-Trial";
+
+const QUICK_LEN_MAX: usize = 1 << 10;
 
 /// Evaluates one flag.
 pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
@@ -103,7 +105,7 @@ async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<A
     let earlier = earlier::at(&call, &view, key.clone(), Point::Time(time_ms)).await?;
     let flag = call.flag()?;
     let caller = call.caller.clone();
-    let text = call.core()?.compute(move || {
+    let text = call.plane()?.compute(move || {
         let needed = earlier.needed_by(&view, flag.as_str());
         let values = needed
             .iter()
@@ -281,7 +283,7 @@ async fn answer<T: Serialize>(
 
 /// The subject in the body, and the names of what was ignored in it.
 fn read_subject(call: &Call) -> Result<(Subject, Option<Vec<String>>), Problem> {
-    let limits = *call.core()?.view().limits();
+    let limits = *call.plane()?.view().limits();
     let mut body = json::parse(&well_formed(&call.body))?;
     drop_browser_host(call, body.get_mut("attributes"));
     let ignored = convert(&mut body).into_names();
@@ -305,7 +307,7 @@ pub(super) async fn decided<T: Send + 'static>(
 ) -> Result<(Decided, T), Problem> {
     let read = read::environment(call, consistency, None).await?;
     let (decided, freshness) = (read.decided, freshness(call, &read)?);
-    let core = call.core()?.clone();
+    let plane = call.plane()?.clone();
     let switch = |name, default| {
         let value = call.header(name)?.map_or(Ok(default), str::parse);
         value.map_err(|_| Problem::in_header(name, "must be true or false"))
@@ -317,21 +319,25 @@ pub(super) async fn decided<T: Send + 'static>(
             "a browser token cannot set {NOW}"
         )));
     }
-    let subject = subject.at(core.sharing.time_ms());
+    let subject = subject.at(plane.time_ms());
     let is_counted = !is_trial && call.route.permission == Permission::Evaluate;
-    let service = is_counted.then(|| note_caller(call, &core, &read.key));
+    let service = is_counted.then(|| note_caller(call, &plane, &read.key));
     let flag = call.segment("flag").map(str::to_owned);
     // A page that reports each read leaves no doubt about which of all flags it uses.
     let reports_reads = flag.is_none() && Reports::agreed(call)? == Reports::Counts;
     let service = service.filter(|_| !reports_reads);
     let caller = call.caller.clone();
+    // One flag and a small context cost less than a change of threads.
+    let is_quick = flag.is_some() && call.body.len() <= QUICK_LEN_MAX && is_counted;
+    let loaded = plane.loaded_snapshot(&read.view, &read.key);
+    let is_inline = is_quick && loaded.is_some();
     let work = move || {
-        let snapshot = core
-            .snapshot(&read.view, &read.key)
+        let snapshot = loaded
+            .or_else(|| plane.snapshot(&read.view, &read.key))
             .ok_or("the environment could not be loaded")?;
         // The cached snapshot can be newer than the view, and hold a flag that was hidden or created in between.
         let is_ahead = snapshot.version() > read.view.version();
-        let newer = (is_ahead && caller.has_hidden_flags()).then(|| core.view());
+        let newer = (is_ahead && caller.has_hidden_flags()).then(|| plane.view());
         let was_visible = caller.visible_flags(&read.view);
         let stays_visible = newer.as_ref().map(|view| {
             let is_visible = caller.visible_flags(view);
@@ -341,7 +347,7 @@ pub(super) async fn decided<T: Send + 'static>(
             snapshot: &snapshot,
             view: &read.view,
             subject: &subject,
-            recorder: records.then_some(&core.recorder),
+            recorder: records.then_some(&plane.recorder),
             is_visible: &|flag| {
                 was_visible(flag) && stays_visible.as_ref().is_none_or(|is| is(flag))
             },
@@ -349,17 +355,20 @@ pub(super) async fn decided<T: Send + 'static>(
         };
         if let Some(service) = service {
             let reads = asked.reads(&caller, flag);
-            core.usage.count(&read.key, &service, reads);
+            plane.usage.count(&read.key, &service, None, reads);
         }
         Ok::<_, String>((decide(asked), snapshot.version()))
     };
-    let done = call.core()?.compute(work).await.flatten();
+    let done = match is_inline {
+        true => work(),
+        false => call.plane()?.compute(work).await.flatten(),
+    };
     let (told, version) = done.map_err(|why| Problem::internal(&why))?;
     Ok((Decided { version, ..decided }, told))
 }
 
 /// Lists an application that has this node evaluate among the clients. Returns its service.
-pub(super) fn note_caller(call: &Call, core: &Core, environment: &EnvironmentKey) -> String {
+pub(super) fn note_caller(call: &Call, plane: &DataPlane, environment: &EnvironmentKey) -> String {
     let profile = clients::profile(call, Reports::Counts);
     let service = clients::service(&profile);
     let token = call.caller.token();
@@ -376,7 +385,8 @@ pub(super) fn note_caller(call: &Call, core: &Core, environment: &EnvironmentKey
             host: None,
             ..profile
         };
-        core.roster
+        plane
+            .sessions
             .calls(key, Presence::Remote, Version::ZERO, profile);
     }
     service
@@ -413,7 +423,7 @@ fn page(
 }
 
 fn freshness(call: &Call, read: &EnvironmentRead) -> Result<Freshness, Problem> {
-    let now = call.core()?.now();
+    let now = call.plane()?.now();
     let age = read.decided.fresh_at.map(|at| now.saturating_sub(at));
     Ok(age.map_or(Freshness::Stale, |age| {
         judge(age, read.environment.staleness_bound())

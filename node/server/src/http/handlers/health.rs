@@ -21,6 +21,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::metrics::CONTENT_TYPE;
 use crate::peer::messages::EventCopy;
+use crate::plane::DataPlane;
 
 /// How far past the staleness bound a node still calls itself ready: readiness that flickers with
 /// every election moves clients about for nothing.
@@ -59,6 +60,12 @@ pub(crate) struct Looked {
 
 /// Looks whether the node should get traffic for a purpose.
 pub(crate) fn look(app: &App, purpose: &str) -> Looked {
+    if app.upstream.is_some() {
+        return Looked {
+            reasons: super::relayed::obstacles(app, purpose),
+            on: None,
+        };
+    }
     let mut reasons = Vec::new();
     if app.draining().is_cancelled() || app.leaving.is_cancelled() {
         reasons.push("the node is draining".to_owned());
@@ -91,7 +98,7 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     }
     // OFREP serves a state of any age.
     if purpose != "ofrep" || view.environments().next().is_none() {
-        reasons.extend(stale(&core, &view, fresh_at));
+        reasons.extend(stale(&core.plane, fresh_at, &view));
     }
     let on = Some((core, view, fresh_at));
     Looked { reasons, on }
@@ -101,7 +108,7 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
 fn is_in_outage(core: &Core) -> bool {
     let unproved = core
         .now()
-        .saturating_sub(core.fresh_at().unwrap_or(core.started));
+        .saturating_sub(core.fresh_at().unwrap_or(core.plane.started));
     let is_unheard = core
         .raft
         .heard()
@@ -152,8 +159,8 @@ pub(crate) async fn metrics(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::text(http::StatusCode::OK, CONTENT_TYPE, text))
 }
 
-fn stale(core: &Core, view: &View, fresh_at: Option<Duration>) -> Option<String> {
-    let Some(age) = fresh_at.map(|at| core.now().saturating_sub(at)) else {
+pub(super) fn stale(plane: &DataPlane, fresh_at: Option<Duration>, view: &View) -> Option<String> {
+    let Some(age) = fresh_at.map(|at| plane.now().saturating_sub(at)) else {
         return Some("this node has not synchronized with a leader since it started".into());
     };
     let bounds = view

@@ -81,7 +81,7 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
         false => Ok(()),
     };
     read::exists(
-        core,
+        &core.plane,
         &ObjectId::environment_object(environment.shared()),
         WAIT_DEFAULT,
     )

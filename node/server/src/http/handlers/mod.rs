@@ -26,6 +26,8 @@ pub(crate) mod page_reports;
 pub(crate) mod pending;
 pub(crate) mod preview;
 pub(super) mod receipts;
+pub(super) mod relayed;
+pub(super) mod relays;
 pub(super) mod settings;
 mod shape;
 pub(crate) mod sign_in;

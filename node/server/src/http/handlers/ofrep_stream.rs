@@ -24,6 +24,7 @@ use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
+use crate::plane::DataPlane;
 
 /// The least time between two events. Providers wait for a pause of 50 ms before they fetch.
 const GAP: Duration = Duration::from_millis(200);
@@ -55,10 +56,10 @@ pub(super) fn advertised(call: &Call) -> Option<Vec<api::OpenFeatureEventStream>
 /// Opens the stream. The first event comes at once, for changes since the provider's last fetch.
 pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::LastGood, None).await?;
-    let core = call.core()?.clone();
+    let plane = call.plane()?.clone();
     let notifier = Notifier {
-        views: core.views(),
-        core,
+        views: plane.confirm.views(),
+        plane,
         caller: call.caller.clone(),
         environment: read.key,
         compared: None,
@@ -76,7 +77,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
 }
 
 struct Notifier {
-    core: Arc<Core>,
+    plane: Arc<DataPlane>,
     views: watch::Receiver<View>,
     caller: Caller,
     environment: EnvironmentKey,
@@ -157,7 +158,7 @@ impl Notifier {
             let view = self.views.borrow_and_update().clone();
             let version = self.version_to_announce(&view)?;
             let bound = Core::environment(&view, &self.environment)?.staleness_bound();
-            let clock = &*self.core.replica.clock;
+            let clock = &*self.plane.clock;
             if !self.caller.stands(&view) || is_expired(&self.caller, clock) {
                 return None; // I12
             }
@@ -175,13 +176,13 @@ impl Notifier {
             if now >= self.sent + KEEP_ALIVE {
                 self.sent = now;
                 // A stale node hears of no changes, so the browser should try another.
-                let is_fresh = self.core.staleness().is_some_and(|age| age <= bound);
+                let is_fresh = self.plane.staleness().is_some_and(|age| age <= bound);
                 return is_fresh.then(|| ":\n\n".to_owned());
             }
             tokio::select! {
                 changed = self.views.changed() => changed.ok()?,
                 () = sleep_until(self.sent + KEEP_ALIVE) => {}
-                () = self.core.draining().cancelled() => return None,
+                () = self.plane.draining.cancelled() => return None,
             }
         }
     }

@@ -78,7 +78,7 @@ pub(crate) async fn one(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     // The event may have come from a node that is ahead of this one.
     if let Some(Ok(version)) = call.param("flagConfigEtag").map(str::parse) {
-        let reached = call.core()?.at_least(version, call.wait()?).await;
+        let reached = call.plane()?.at_least(version, call.wait()?).await;
         reached.map_err(|why| Problem::read(&why))?;
     }
     let reads_more = !is_agent(&call, &AGENTS_THAT_READ_ONLY_FLAGS);
@@ -156,7 +156,7 @@ pub(super) fn parse_body(call: &Call) -> Result<Value, Problem> {
 /// The subject of a body with a `context`, without what the caller may not set.
 pub(super) fn read_context(call: &Call, mut body: Value) -> Result<(Subject, Ignored), Problem> {
     evaluate::drop_browser_host(call, body.get_mut("context"));
-    let subject = subject(body, call.core()?.view().limits());
+    let subject = subject(body, call.plane()?.view().limits());
     subject.map_err(|why| coded(Problem::faults(&why), "INVALID_CONTEXT"))
 }
 

@@ -137,7 +137,7 @@ fn count(
         let flag = entry.flag;
         Some((Series { flag, result, name }, entry.count))
     });
-    let service = evaluate::note_caller(call, core, environment);
+    let service = evaluate::note_caller(call, &core.plane, environment);
     core.usage
         .count(environment, &service, Vec::from_iter(series));
     Ok(())

@@ -23,7 +23,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::route::WAIT_MAX;
-use crate::streams::delivery::{Delivery, Laggard, NodePart, environments_of};
+use crate::streams::delivery::{Delivery, Lag, Laggard, NodePart, environments_of};
 use crate::streams::hub::receipts::Known;
 use pennon_evaluator::Fault;
 
@@ -98,8 +98,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let environment = call.environment()?;
     let (client, version) =
         receipt(&json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
-    let core = call.core()?;
-    let view = core.view();
+    let plane = call.plane()?;
+    let view = plane.view();
     if Core::environment(&view, &environment).is_none() {
         let object = ObjectId::environment_object(environment.shared());
         return Err(Problem::missing(&object));
@@ -107,10 +107,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let client = stream::evaluator(&call, &client)?;
     // Nobody has what this node, from which it would have it, does not have.
     let version = version.min(view.version());
-    core.hub()
+    plane
+        .hub
         .receipts()
-        .acknowledge_on(None, &environment, &client, version, core.now());
-    core.roster.acknowledge(&environment, &client, version);
+        .acknowledge_on(None, &environment, &client, version, plane.now());
+    plane.sessions.acknowledge(&environment, &client, version);
     stream::note_needs_upgrade(&call, &client)?;
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
@@ -286,6 +287,15 @@ async fn shown(
 ) -> api::Delivery {
     let absent = clients::add_absent(core, environments, &mut delivery, version).await;
     let named = delivery.laggards.iter().take(NAMED_MAX);
+    // A relay names only some of its laggards.
+    let connected = delivery
+        .laggards
+        .iter()
+        .filter(|one| one.lag == Lag::Connected)
+        .count();
+    let unlisted = delivery
+        .connected
+        .saturating_sub(delivery.acknowledged + connected);
     let mut nodes = shown_nodes(&delivery.nodes);
     for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
         shown.doubt = Some(Duration::from_millis(node.doubt_ms));
@@ -295,7 +305,7 @@ async fn shown(
         acknowledged: Some(delivery.acknowledged as u64),
         unnamed: Some(delivery.unnamed),
         laggards: Some(named.map(|one| shown_laggard(one, version)).collect()),
-        laggards_total: Some(delivery.laggards.len() as u64),
+        laggards_total: Some((delivery.laggards.len() + unlisted) as u64),
         nodes,
         settled_in_ms: Some(delivery.settled_ms),
         absent: Some(absent).filter(|absent| *absent != Default::default())
@@ -303,8 +313,7 @@ async fn shown(
 }
 
 fn shown_laggard(laggard: &Laggard, version: Version) -> api::Laggard {
-    let needs_upgrade =
-        laggard.lag == crate::streams::delivery::Lag::Connected && laggard.version >= version;
+    let needs_upgrade = laggard.lag == Lag::Connected && laggard.version >= version;
     api::Laggard {
         id: laggard.id.clone(),
         environment: laggard.environment.to_string(),

@@ -34,16 +34,16 @@ use crate::streams::roster::Presence;
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let client = stream::client(&call)?;
-    let core = call.core()?;
+    let plane = call.plane()?;
     let (since, tags) = match (call.version("since")?, call.tags()?) {
-        _ if stream::is_foreign(&call, core) => (None, Tags::Of(Vec::new())),
+        _ if stream::is_foreign(&call, plane) => (None, Tags::Of(Vec::new())),
         have => have,
     };
     let have = match &tags {
         Tags::Of(versions) => since.max(versions.iter().max().copied()),
         Tags::Any => since,
     };
-    let receipts = core.hub().receipts();
+    let receipts = plane.hub.receipts();
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
     let reports = Reports::agreed(&call)?;
     // A tool that evaluates nothing leaves no doubt in receipts.
@@ -51,7 +51,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     if reports != Reports::NoEvaluations {
         loop {
             let bound = read.environment.staleness_bound();
-            let least = receipts.polled(&read.key, client.as_ref(), since, bound, core.now()); // I5
+            let least = receipts.polled(&read.key, client.as_ref(), since, bound, plane.now()); // I5
             if read.decided.version >= least {
                 break;
             }
@@ -70,11 +70,11 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let profile = clients::profile(&call, reports);
     if reports.may_hide_reads() && (client.is_some() || have.is_some()) {
         let name = clients::described(client.as_ref(), &profile);
-        core.usage.note_unreported(&read.key, name);
+        plane.usage.note_unreported(&read.key, name);
     }
     if let Some(client) = client {
         let key = (read.key.clone(), client);
-        core.roster.calls(
+        plane.sessions.calls(
             key,
             Presence::Polling,
             since.unwrap_or(Version::ZERO),
@@ -86,7 +86,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
             Reports::Nothing => answer,
             _ => answer.named(HEADER_USAGE, reports.number()),
         };
-        let answer = answer.etag(version).named(HEADER_CLUSTER, core.cluster());
+        let answer = answer.etag(version).named(HEADER_CLUSTER, plane.cluster());
         negotiated(answer.named(HEADER_STALENESS_BOUND_MS, bound), encodings)
     };
     // The version does not tell which visibility the caller has.
@@ -119,7 +119,7 @@ async fn rendered(
     render: impl FnOnce() -> Result<String, String> + Send + 'static,
 ) -> Result<Answer, Problem> {
     let compresses = gzip::is_accepted(call.headers());
-    let answer = call.core()?.compute(move || {
+    let answer = call.plane()?.compute(move || {
         let text = render()?;
         Ok(
             match compresses
@@ -151,7 +151,7 @@ impl Part {
         let Some(application) = call.param("app").or(call.caller.application()) else {
             return Ok(Self::Whole);
         };
-        read::application(call.core()?, application, call.wait()?).await?;
+        read::application(call.plane()?, application, call.wait()?).await?;
         let object = ObjectId::application(application);
         let found = read.view.object(&object).map(|object| object.version);
         let members = read.view.members(&read.key, application);
@@ -299,7 +299,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
         version: wanted,
         ..read.decided
     };
-    let cluster = call.core()?.cluster();
+    let cluster = call.plane()?.cluster();
     let public = matches!(call.caller, Caller::Anybody);
     let finished = |answer: Answer| {
         immutable(

@@ -26,13 +26,13 @@ use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use tokio::time::Instant;
 
 use super::clients::{self, Reports};
-use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
 use crate::peer::compat::ClientKey;
+use crate::plane::DataPlane;
 use crate::streams::hub::{Encoding, Reads, Scope, Subscription};
 use crate::streams::json::JsonEncodings;
 use pennon_raft_store::command::ObjectId;
@@ -48,21 +48,21 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::new(Slug::NotAcceptable, detail));
     };
     let client = client(&call)?;
-    let core = call.core()?;
-    let since = since(&call, core)?;
+    let plane = call.plane()?;
+    let since = since(&call, plane)?;
     let deadline = Instant::now() + call.wait()?;
     let left = || deadline.saturating_duration_since(Instant::now());
-    core.catch_up_briefly(left()).await;
+    plane.catch_up_briefly(left()).await;
     let object = ObjectId::environment_object(environment.shared());
-    if core.view().object(&object).is_none() {
-        let view = core
+    if plane.view().object(&object).is_none() {
+        let view = plane
             .confirmed(left())
             .await
             .map_err(|why| Problem::read(&why))?;
         if view.object(&object).is_none() {
             let decided = Decided {
                 version: view.version(),
-                fresh_at: core.fresh_at(),
+                fresh_at: plane.fresh_at(),
             };
             return Err(Problem::missing(&object).decided(decided));
         }
@@ -72,28 +72,30 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         .or(call.caller.application())
         .map(str::to_owned);
     if let Some(application) = &application {
-        read::application(core, application, left()).await?;
+        read::application(plane, application, left()).await?;
     }
     if let Some(since) = since {
-        core.at_least(since, left())
+        plane
+            .at_least(since, left())
             .await
             .map_err(|why| Problem::read(&why))?; // I6
     }
-    let fresh_at = core.fresh_at();
+    let fresh_at = plane.fresh_at();
     let decided = Decided {
-        version: core.view().version(),
+        version: plane.view().version(),
         fresh_at,
     };
     let reports = Reports::agreed(&call)?;
     let profile = clients::profile(&call, reports);
     let unreported = reports.may_hide_reads().then(|| {
         let name = clients::described(client.as_ref(), &profile);
-        core.usage.note_unreported(&environment, name)
+        plane.usage.note_unreported(&environment, name)
     });
     let attendance = client.clone().map(|client| {
         let key = (environment.clone(), client);
         let breakage = call.breakage.clone().unwrap_or_default();
-        core.roster
+        plane
+            .sessions
             .streams(key, since.unwrap_or(Version::ZERO), profile, breakage)
     });
     let subscription = Subscription {
@@ -106,7 +108,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         encoding,
         caller: call.caller.clone(),
     };
-    let mut streaming = core.open_stream(subscription, client.as_ref(), call.started());
+    let mut streaming = plane.open_stream(subscription, client.as_ref(), call.started());
     let is_frames = encoding == Encoding::Frames;
     let json = match is_frames {
         true => JsonEncodings::default(),
@@ -173,9 +175,10 @@ pub(super) fn with_encodings(answer: Answer, encodings: JsonEncodings) -> Answer
 /// Notes the version that the client says it has applied but cannot fully evaluate, if any.
 pub(super) fn note_needs_upgrade(call: &Call, client: &ClientKey) -> Result<(), Problem> {
     if let Some(version) = call.version_header(HEADER_NEEDS_UPGRADE)? {
-        let core = call.core()?;
-        let version = version.min(core.view().version());
-        core.hub()
+        let plane = call.plane()?;
+        let version = version.min(plane.view().version());
+        plane
+            .hub
             .receipts()
             .needs_upgrade(&call.environment()?, client, version);
     }
@@ -184,18 +187,18 @@ pub(super) fn note_needs_upgrade(call: &Call, client: &ClientKey) -> Result<(), 
 
 /// The version the client has of this cluster. A reconnecting EventSource repeats the query it
 /// began with and adds the id it saw last, which is the newer one.
-fn since(call: &Call, core: &Core) -> Result<Option<Version>, Problem> {
+fn since(call: &Call, plane: &DataPlane) -> Result<Option<Version>, Problem> {
     let since = call
         .version("since")?
         .max(call.version_header("Last-Event-ID")?);
     // Versions of another cluster say nothing here: the client gets everything, and decides.
-    Ok(since.filter(|_| !is_foreign(call, core)))
+    Ok(since.filter(|_| !is_foreign(call, plane)))
 }
 
 /// Whether the caller speaks of versions of another cluster.
-pub(super) fn is_foreign(call: &Call, core: &Core) -> bool {
+pub(super) fn is_foreign(call: &Call, plane: &DataPlane) -> bool {
     let cluster = call.param("cluster");
-    cluster.is_some_and(|cluster| cluster != core.cluster().to_string())
+    cluster.is_some_and(|cluster| cluster != plane.cluster().to_string())
 }
 
 /// The key of the evaluator that the query names. The route has checked the length of the id.

@@ -32,6 +32,8 @@ pub(super) fn all() -> Value {
     all["OpenApi"] = json!({ "type": "object", "additionalProperties": true });
     all["OpenApi"]["required"] = json!(["openapi", "info", "paths", "components"]);
 
+    all["RelayMessage"] = json!({ "type": "object", "additionalProperties": true });
+
     all["Kind"]["enum"] = json!(Kind::ALL.map(Kind::as_str));
     for spec in &KINDS {
         let [object, list] = ["Object", "List"].map(|suffix| spec.title() + suffix);

@@ -9,6 +9,7 @@ mod editing;
 mod experiments;
 mod kinds;
 mod params;
+mod relays;
 mod releases;
 mod rows;
 mod webhooks;
@@ -39,6 +40,7 @@ pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
                 .iter()
                 .chain(experiments::ROUTES)
                 .chain(editing::ROUTES)
+                .chain(relays::ROUTES)
                 .copied(),
         )
         .chain(releases::routes())
@@ -404,7 +406,10 @@ static OTHER_ROUTES: &[Route] = &[
 
 /// The router of the API.
 pub(crate) fn router(app: Arc<App>) -> axum::Router {
-    dispatch::router(&ROUTES, app)
+    match app.upstream {
+        Some(_) => dispatch::router(&relays::SERVED, app),
+        None => dispatch::router(&ROUTES, app),
+    }
 }
 
 #[cfg(test)]
@@ -438,6 +443,9 @@ mod tests {
                 "postUsage",
                 "postExposures",
                 "postPageReport",
+                "followAsRelay",
+                "reportAsRelay",
+                "recordAsRelay",
             ],
         ),
         (

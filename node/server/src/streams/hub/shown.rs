@@ -30,7 +30,7 @@ const PAST_MAX: usize = 4_096;
 const HEARTBEAT_MAX: Duration = Duration::from_secs(2);
 
 /// How often a stream hears something, for a staleness bound: at most a third of it apart.
-pub(super) fn heartbeat_of(staleness_bound: Duration) -> Duration {
+pub(crate) fn heartbeat_of(staleness_bound: Duration) -> Duration {
     (staleness_bound / 4).min(HEARTBEAT_MAX)
 }
 

@@ -31,12 +31,12 @@ impl Roster {
 
     /// This run, and what the caller has not copied of its table.
     pub(crate) fn serve(&self, call: &RosterCall) -> (u64, Changes) {
-        let revision = if call.run == self.run {
+        let revision = if call.run == self.local.run {
             call.revision
         } else {
             0
         };
-        (self.run, self.current_table().changes_after(revision))
+        (self.local.run, self.current_table().changes_after(revision))
     }
 
     /// Catches up with these members.

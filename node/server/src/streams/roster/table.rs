@@ -108,9 +108,13 @@ impl Table {
 
     pub(crate) fn merge(&mut self, changes: Changes) {
         for (id, run) in changes.runs {
-            let alive_ms = run.alive_ms;
-            let known = self.runs.entry(id).or_insert(run);
-            known.alive_ms = known.alive_ms.max(alive_ms);
+            if self
+                .runs
+                .get(&id)
+                .is_none_or(|known| known.alive_ms <= run.alive_ms)
+            {
+                self.runs.insert(id, run);
+            }
         }
         for (key, session) in changes.sessions {
             self.put(key, session);
@@ -218,7 +222,14 @@ mod tests {
     fn a_stream_is_remembered_from_the_time_that_its_node_was_last_alive() {
         let mut table = Table::default();
         let (node, alive_ms) = ("n1".into(), 500);
-        table.runs.insert(1, Run { node, alive_ms });
+        table.runs.insert(
+            1,
+            Run {
+                node,
+                alive_ms,
+                relay: None,
+            },
+        );
         table.put(key("a"), session(1, 10, Streaming));
         table.put(key("b"), session(1, 10, Silent));
         table.forget(500);

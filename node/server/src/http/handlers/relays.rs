@@ -1,0 +1,227 @@
+//! What a node does for relays.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::time::Duration;
+
+use axum::body::Body;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::StatusCode;
+use pennon_client::api;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::codec;
+use pennon_raft_store::level::RELAYS;
+use pennon_raft_store::machine::View;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, sleep_until};
+
+use super::objects::time;
+use super::preview::invalid;
+use crate::core::Core;
+use crate::exposures::recorder::EventSink;
+use crate::http::framework::access;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::peer::relays::{Follow, Record, Report, UPDATE_FORMAT, Update, Wanted};
+use crate::peer::sessions::RelayRun;
+use crate::streams::hub::heartbeat_of;
+use crate::streams::roster::RELAY_PREFIX;
+use crate::usage::shortened;
+
+pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.relay";
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
+
+fn request<T: DeserializeOwned>(call: &Call) -> Result<T, Problem> {
+    if call.core()?.view().level() < RELAYS {
+        return Err(Problem::not_ready(
+            "relay",
+            vec!["relays need every node to be upgraded".into()],
+        ));
+    }
+    serde_json::from_slice(&call.body).map_err(invalid)
+}
+
+fn covers(call: &Call, environment: &str) -> bool {
+    call.caller
+        .token()
+        .is_none_or(|token| token.covers(environment))
+}
+
+fn environments<'a>(call: &'a Call, view: &'a View) -> impl Iterator<Item = &'a EnvironmentKey> {
+    view.environments().filter(|key| covers(call, key.as_str()))
+}
+
+/// Answers when the relay lacks something, or after a heartbeat.
+pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
+    let (
+        Follow {
+            name,
+            run,
+            base,
+            wanted,
+            confirms,
+        },
+        core,
+    ) = (request(&call)?, call.core()?);
+    let base = base.filter(|base| base.cluster == core.cluster());
+    let have = base.map_or(Version::ZERO, |base| base.version);
+    let view = match confirms {
+        true => core.confirmed(CATCH_UP_MAX).await,
+        false => core.at_least(have, CATCH_UP_MAX).await, // I6
+    };
+    let view = view.map_err(|why| Problem::read(&why))?;
+    let token = call.caller.token().cloned();
+    let lacks = |view: &View| {
+        let is_changed = |key| {
+            view.compiled(key)
+                .is_some_and(|here| here.changed_at() > have)
+        };
+        environments(&call, view).any(is_changed)
+            || base.is_none_or(|base| !base.has_objects_of(&view.excerpt_base(token.as_ref())))
+    };
+    let is_news = |now: &Wanted| {
+        now.iter()
+            .any(|(key, version)| covers(&call, key.as_str()) && wanted.get(key) < Some(version))
+    };
+    if !confirms {
+        let bounds = environments(&call, &view)
+            .filter_map(|key| Some(Core::environment(&view, key)?.staleness_bound()));
+        let deadline = Instant::now() + heartbeat_of(bounds.min().unwrap_or(Duration::MAX)) / 2;
+        let (mut views, mut wants) = (core.views(), core.tracker.relays.wanted.subscribe());
+        tokio::select! {
+            biased;
+            _ = async { views.wait_for(lacks).await.is_ok() } => {}
+            _ = async { wants.wait_for(is_news).await.is_ok() } => {}
+            () = core.draining().cancelled() => {}
+            () = sleep_until(deadline) => {}
+        }
+    }
+    let mut wanted = core.tracker.relays.wanted.borrow().clone();
+    wanted.retain(|key, _| covers(&call, key.as_str()));
+    // The proof before the view that it covers. (I5)
+    let (fresh_at, view) = (core.fresh_at(), core.view());
+    if !call.caller.stands(&view) {
+        return Err(access::fallen(&call.caller)); // I12
+    }
+    core.tracker.relays.serve(
+        run,
+        &shortened(name),
+        environments(&call, &view).cloned(),
+        core.now(),
+    );
+    let millis = |time: Duration| time.as_millis() as i64;
+    // Rounded toward the past.
+    let fresh_ms = fresh_at.map(|at| millis(at) - millis(call.started()) - 1);
+    let rollouts = view.unfinished().filter(|(_, change)| {
+        change
+            .rollout
+            .as_ref()
+            .is_some_and(|ramp| ramp.canary.is_some())
+    });
+    let policies = rollouts.filter_map(|(_, change)| change.objects().next());
+    let canaries = policies
+        .filter_map(|policy| Some((policy.environment()?.clone(), policy.key().to_owned())));
+    let canaries = BTreeSet::from_iter(canaries.filter(|(key, _)| covers(&call, key.as_str())));
+    let body = core.compute(move || {
+        let update = Update {
+            excerpt: view.excerpt(token.as_ref(), base),
+            fresh_ms,
+            wanted,
+            canaries,
+        };
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
+        gzip.write_all(&codec::encode(UPDATE_FORMAT, &update).map_err(std::io::Error::other)?)?;
+        gzip.finish()
+    });
+    let body = body
+        .await
+        .map_err(|why| Problem::internal(&why))?
+        .map_err(|why| Problem::internal(&why.to_string()))?;
+    Ok(Answer::new(StatusCode::OK, MEDIA_TYPE, Body::from(body)))
+}
+
+/// Takes the receipts, sessions and counts of a relay's clients.
+pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
+    let (mut report, core): (Report, _) = (request(&call)?, call.core()?);
+    let view = core.view();
+    let is_own = |key: &EnvironmentKey| covers(&call, key.as_str()) && view.compiled(key).is_some();
+    report.name = shortened(report.name);
+    report.receipts.retain(|key, _| is_own(key));
+    report.sessions.retain(|((key, _), _)| is_own(key));
+    core.tracker.relays.report(&report, core.now());
+    let relay = RelayRun {
+        version: report.version,
+        has_stopped: report.has_stopped,
+    };
+    core.roster
+        .absorb(report.run, &report.name, relay, report.sessions);
+    for (environment, reads) in report.usage.into_iter().filter(|(key, _)| is_own(key)) {
+        core.plane
+            .usage
+            .note(&environment, &Vec::from_iter(reads.flags));
+        for ((service, host), counts) in reads.counts {
+            core.plane.usage.count(&environment, &service, host, counts);
+        }
+        if let Some(client) = reads.unreported {
+            core.plane.usage.note_unreported(&environment, client);
+        }
+    }
+    Ok(Answer::empty(StatusCode::NO_CONTENT))
+}
+
+/// Stores the exposures of a relay's evaluations, and says how many it rejected.
+pub(crate) async fn record(call: Call) -> Result<Answer, Problem> {
+    let (
+        Record {
+            mut events,
+            tried_ms,
+        },
+        core,
+    ) = (request(&call)?, call.core()?);
+    let (sent, view) = (events.len(), core.view());
+    events.retain(|event| environments(&call, &view).any(|key| key.as_str() == event.environment));
+    let foreign = sent - events.len();
+    let rejected =
+        EventSink::store(&*core.sharing, events, tried_ms.map(Duration::from_millis)).await;
+    let rejected =
+        rejected.ok_or_else(|| Problem::unheld("a majority did not store the events"))?;
+    Ok(Answer::text(
+        StatusCode::OK,
+        "text/plain; charset=utf-8",
+        (foreign + rejected).to_string(),
+    ))
+}
+
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    core.roster.refresh_all().await;
+    let items = core
+        .roster
+        .relays()
+        .into_iter()
+        .map(|(run, is_in_contact, streams)| {
+            build!(api::RelayStatus {
+                name: run.node.replacen(RELAY_PREFIX, "", 1),
+                state: if is_in_contact {
+                    "connected"
+                } else {
+                    "out-of-contact"
+                }
+                .into(),
+                version: run.relay.map_or(0, |relay| relay.version.get()),
+                streams: streams as u64,
+                last_seen_at: time(run.alive_ms)
+            })
+        });
+    let body = build!(api::RelayList {
+        items: items.collect()
+    });
+    Ok(Answer::text(
+        StatusCode::OK,
+        "application/json",
+        json::text(&body),
+    ))
+}
