@@ -74,7 +74,14 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 28] = [
+const TIME_OF_DAY: [(&str, &str); 32] = [
+    ("node/cli/src/commands/events.rs", "stamps an erasure"),
+    ("node/server/src/plane.rs", "supplies $now"),
+    ("node/server/src/relay/outbox.rs", "timestamps exposures"),
+    (
+        "node/server/src/streams/roster/sessions.rs",
+        "says when a client was seen",
+    ),
     ("node/cli/src/input/values.rs", "resolves relative times"),
     ("node/cli/src/commands/projects.rs", "the same"),
     (
@@ -438,8 +445,9 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
 fn policies_are_read_as_documents_and_not_by_field_name() {
     let fields = "serve when weights rollout rules targets prerequisites included excluded \
                   bucket_by off_variant";
-    // The parser of drafts, the merge of files and its test, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
+    // The parser of drafts, the merge of files, two tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
+        "node/analysis/src/report/journey.rs",
         "node/editing/src/edits/draft.rs",
         "node/editing/src/edits/files.rs",
         "node/editing/src/edits/journey/files.rs",

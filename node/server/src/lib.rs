@@ -28,6 +28,7 @@ pub mod oidc;
 pub mod outbound;
 pub mod peer;
 mod plane;
+pub mod relay;
 pub mod releases;
 pub mod server;
 pub mod settings;

@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Settings", "app webhook setting retention autopilot"),
     (
         "Running a cluster",
-        "dev serve cluster doctor backup restore recover predecessor tls",
+        "dev serve relay cluster doctor backup restore recover predecessor tls",
     ),
 ];
 

@@ -28,7 +28,7 @@ use pennon_cli::remote::connection::ConnectionArgs;
 use pennon_cli::remote::hints;
 use pennon_raft_store::level::FEATURE_LEVEL;
 
-use crate::cli::commands::{backup, completions, dev, recover, schema, serve, tls};
+use crate::cli::commands::{backup, completions, dev, recover, relay, schema, serve, tls};
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);
@@ -76,6 +76,8 @@ struct Cli {
 enum Command {
     /// Run one node of a cluster
     Serve(Box<serve::ServeCommand>),
+    /// Serve the clients of a region or a host from a copy of the flags
+    Relay(Box<relay::RelayCommand>),
     /// Run a local development cluster with sample flags
     Dev(dev::DevCommand),
     #[command(flatten)]
@@ -162,6 +164,9 @@ fn command() -> clap::Command {
     let but_output = |command| but(&["output"], command);
     command
         .mut_subcommand("serve", without)
+        .mut_subcommand("relay", |command| {
+            but(&["url", "token_file", "ca_file"], command)
+        })
         .mut_subcommand("dev", without)
         .mut_subcommand("completions", without)
         .mut_subcommand("recover", |command| {
@@ -229,7 +234,10 @@ fn projects(matches: &ArgMatches) -> Vec<String> {
 }
 
 fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
-    let is_node = matches!(cli.command, Command::Serve(_) | Command::Dev(_));
+    let is_node = matches!(
+        cli.command,
+        Command::Serve(_) | Command::Relay(_) | Command::Dev(_)
+    );
     let mut runtime = match is_node {
         true => tokio::runtime::Builder::new_multi_thread(),
         false => tokio::runtime::Builder::new_current_thread(),
@@ -245,6 +253,7 @@ fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
     let waits = !matches!(
         cli.command,
         Command::Serve(_)
+            | Command::Relay(_)
             | Command::Dev(_)
             | Command::Tls(_)
             | Command::Recover(_)
@@ -293,6 +302,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
     let asking = || connection.asking();
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
+        Command::Relay(command) => relay::run(*command, asking()?).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
         Command::Object(command) => objects::run(command, asking()?).await,
         Command::Tls(command) => tls::run(command, connection.terminal()),

@@ -12,6 +12,7 @@ struct Service {
     cluster: Cluster,
     clients: Vec<Client>,
     starts: u64,
+    urls: Vec<String>,
     rollout: String,
     /// The hosts that got the variant, in order.
     exposed: Vec<&'static str>,
@@ -19,7 +20,11 @@ struct Service {
 
 impl Service {
     async fn with_rollout() -> Self {
-        let (cluster, ..) = Cluster::upgraded().await;
+        let urls = (0..3).map(|at| format!("http://{}", api(at)));
+        Self::at(Cluster::upgraded().await.0, urls.collect()).await
+    }
+
+    async fn at(cluster: Cluster, urls: Vec<String>) -> Self {
         let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
         let changes = json!([{"op": "put", "kind": "flag", "key": "risky", "value": flag}]);
         cluster.post(0, "/v1/changes", changes).await;
@@ -35,6 +40,7 @@ impl Service {
             cluster,
             clients: Vec::new(),
             starts: 0,
+            urls,
             rollout,
             exposed: Vec::new(),
         };
@@ -47,7 +53,7 @@ impl Service {
 
     async fn start(&mut self, host: &str) -> Client {
         self.starts += 1;
-        let builder = Client::builder((0..3).map(|at| format!("http://{}", api(at))))
+        let builder = Client::builder(&self.urls)
             .environment("production")
             .service("shop")
             .host(host)
@@ -111,4 +117,16 @@ async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls
     let events = service.run_until("rolled_back", true).await;
     assert!(events.contains("step held rolled_back"), "{events}");
     service.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_canary_works_behind_a_relay() {
+    for (crashes, event) in [(true, "rolled_back"), (false, "confirmed")] {
+        let (mut cluster, ..) = Cluster::upgraded().await;
+        let _relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+        let mut service = Service::at(cluster, vec!["http://relay:7400".into()]).await;
+        service.run_until(event, crashes).await;
+        assert_eq!(service.exposed.len(), 1);
+        service.cluster.stop().await;
+    }
 }

@@ -28,6 +28,7 @@ mod members;
 mod metrics;
 mod receipts;
 mod recover;
+mod relays;
 mod releases;
 mod returning;
 mod roster;

@@ -6,10 +6,11 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use pennon_client::api::{Cluster, Member, MemberChanged, Operation, Role, ops};
+use pennon_client::api::{Cluster, Member, MemberChanged, Operation, RelayStatus, Role, ops};
 use pennon_editing::version::{mixed_releases, release, with_true_releases};
 use serde_json::json;
 
+use super::objects::lists::moment;
 use super::write::{DRY_RUN, DryRunArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};
@@ -216,8 +217,14 @@ async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(),
 
 async fn once(asking: &Asking) -> Result<(), Failure> {
     let cluster = asking.call(ops::GetCluster::new()).await?;
-    let json = with_true_releases(cluster.json());
-    asking.terminal.result(&json, screen(asking, &cluster))?;
+    let relays = relays(asking).await;
+    let mut json = with_true_releases(cluster.json());
+    if !relays.is_empty() {
+        json["relays"] = json!(relays);
+    }
+    asking
+        .terminal
+        .result(&json, screen(asking, &cluster, &relays))?;
     match cluster.is_healthy() {
         true => Ok(()),
         false => Err(Failure::silent(Exit::CheckFailed)),
@@ -241,7 +248,7 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
             Ok(cluster) if !asking.terminal.is_table() => {
                 asking.terminal.item(&with_true_releases(cluster.json()))?
             }
-            Ok(cluster) => redraw(asking, &screen(asking, &cluster))?,
+            Ok(cluster) => redraw(asking, &screen(asking, &cluster, &relays(asking).await))?,
             Err(failure) => redraw(asking, &failure.text())?,
         }
     }
@@ -255,14 +262,41 @@ fn redraw(asking: &Asking, screen: &str) -> Result<(), Failure> {
     }
 }
 
-fn screen(asking: &Asking, cluster: &Cluster) -> String {
+/// None if the node is older than relays. The verdict does not depend on them.
+async fn relays(asking: &Asking) -> Vec<RelayStatus> {
+    let list = asking.call(ops::ListRelays::new()).await;
+    list.map_or(Vec::new(), |list| list.items.clone())
+}
+
+fn relay(relay: &RelayStatus) -> Vec<Cell> {
+    let state = match relay.state.as_str() {
+        "connected" => "connected".into(),
+        other => Cell::painted(other.replace('-', " "), Paint::Bad),
+    };
+    vec![
+        relay.name.as_str().into(),
+        state,
+        relay.version.to_string().into(),
+        relay.streams.to_string().into(),
+        moment(&relay.last_seen_at).into(),
+    ]
+}
+
+fn screen(asking: &Asking, cluster: &Cluster, relays: &[RelayStatus]) -> String {
     let terminal = &asking.terminal;
     let mut members: Vec<&Member> = cluster.members.iter().collect();
     members.sort_by_key(|member| &member.name);
     let header = [
         "NAME", "ROLE", "VERSION", "LAG", "STALE", "DIGEST", "STREAMS", "API", "RELEASE",
     ];
-    let table = terminal.table(&header, members.into_iter().map(member));
+    let mut table = terminal.table(&header, members.into_iter().map(member));
+    if !relays.is_empty() {
+        let header = ["RELAY", "STATE", "VERSION", "STREAMS", "LAST SEEN"];
+        table = format!(
+            "{table}\n\n{}",
+            terminal.table(&header, relays.iter().map(relay))
+        );
+    }
     // Any other verdict already says how many more may fail.
     let (paint, tolerance) = match cluster.is_healthy() {
         true => (Paint::Good, format!("  {}", tolerance(cluster))),

@@ -45,12 +45,12 @@ pub enum TokenCommand {
 
 #[derive(Args, Debug)]
 pub struct CreateCommand {
-    /// Token kind: admin (full access), writer (change flags), server (fetch rules) or browser
-    /// (evaluate only). With --role or --project, the default is writer
+    /// Token kind: admin (full access), writer (change flags), server (fetch rules), browser
+    /// (evaluate only) or relay (run pennon relay). With --role or --project, the default is writer
     #[arg(long, value_name = "KIND", value_parser = parse_kind, required_unless_present_any = ["role", "project"])]
-    kind: Option<TokenKind>,
+    kind: Option<ChosenKind>,
 
-    /// Environment: one for server and browser, one or several for writer, or '*' for all
+    /// Environment: one for server and browser, one or several for writer and relay, or '*' for all
     #[arg(
         short,
         long,
@@ -102,11 +102,24 @@ pub struct RevokeCommand {
     why: WriteArgs,
 }
 
-fn parse_kind(word: &str) -> Result<TokenKind, String> {
-    TokenKind::from_word(word).ok_or_else(|| {
-        let known = TokenKind::ALL.map(TokenKind::as_str).join(", ");
-        format!("unknown token kind {word:?}; expected one of {known}")
-    })
+#[derive(Clone, Copy, Debug)]
+enum ChosenKind {
+    Plain(TokenKind),
+    /// Stored as a server token.
+    Relay,
+}
+
+fn parse_kind(word: &str) -> Result<ChosenKind, String> {
+    match TokenKind::from_word(word) {
+        Some(kind) => Ok(ChosenKind::Plain(kind)),
+        None if word == "relay" => Ok(ChosenKind::Relay),
+        None => {
+            let known = TokenKind::ALL.map(TokenKind::as_str).join(", ");
+            Err(format!(
+                "unknown token kind {word:?}; expected one of {known}, relay"
+            ))
+        }
+    }
 }
 
 fn parse_expiry(text: &str) -> Result<String, &'static str> {
@@ -131,7 +144,12 @@ pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Fai
 }
 
 async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> {
-    let (kind, env) = (command.kind.unwrap_or(TokenKind::Writer), &command.env);
+    let (kind, relay) = match command.kind {
+        None => (TokenKind::Writer, None),
+        Some(ChosenKind::Plain(kind)) => (kind, None),
+        Some(ChosenKind::Relay) => (TokenKind::Server, Some(true)),
+    };
+    let env = &command.env;
     let mut token = NewToken::of(kind, env.clone());
     if let Some(description) = &command.description {
         token = token.described(description);
@@ -140,7 +158,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let (field, roles) = roles(command.role.as_deref(), &command.project)?;
     let given = json!({
         "name": command.name, field: roles, "expires_at": command.expires,
-        "application": command.app, "rate_limit": command.rate_limit,
+        "application": command.app, "rate_limit": command.rate_limit, "relay": relay,
     });
     set_given(&mut value, &given);
     let name = ObjectName::new(Kind::Token.as_str(), None, token.id());
@@ -153,7 +171,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         "/environments" => Some("--env".to_owned()),
         "/roles" => Some("--role".to_owned()),
         "/limited_roles" => Some("--role or --project".to_owned()),
-        "/application" => Some("--app".to_owned()),
+        "/application" | "/relay" => Some("--app".to_owned()),
         _ => None,
     };
     let created = created.map_err(|failure| failure.with_places(option));
@@ -302,7 +320,11 @@ fn described(value: &Value) -> String {
         "" => String::new(),
         what => format!(" ({what})"),
     };
-    let kind = shown(&token.kind);
+    let kind = shown(if token.relay == Some(true) {
+        "relay"
+    } else {
+        &token.kind
+    });
     let article = if kind == "admin" { "an" } else { "a" };
     format!("{article} {kind} token for {place}{roles}{what}")
 }

@@ -4,6 +4,7 @@ pub(crate) mod backup;
 pub(crate) mod completions;
 pub(crate) mod dev;
 pub(crate) mod recover;
+pub(crate) mod relay;
 pub(crate) mod schema;
 pub(crate) mod serve;
 pub(crate) mod tls;

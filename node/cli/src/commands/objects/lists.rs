@@ -348,6 +348,7 @@ fn token_environments(item: &Object) -> Cell {
 fn restrictions(item: &Object) -> Cell {
     let token: Token = value(item);
     let mut all = token_roles(&token);
+    all.extend(token.relay.map(|_| "for relays".into()));
     all.extend(token.application.map(|app| format!("app {app}")));
     all.extend(token.expires_at.map(|time| format!("until {time}")));
     all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));

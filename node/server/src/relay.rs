@@ -1,0 +1,196 @@
+//! A relay: a node's data plane over a copy of some environments. It is no member, and only dials out.
+//!
+//! One task [follows](follower) the cluster and stores each update before it serves it. Another [reports](reporter) for the clients.
+
+mod follower;
+mod journal;
+mod outbox;
+mod reporter;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use pennon_client::admin::Admin;
+use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::machine::{Machine, View};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use self::follower::Follower;
+use self::journal::Journal;
+use self::outbox::Outbox;
+use self::reporter::Reporter;
+use crate::auth::AdminTokens;
+use crate::clock::Clock;
+use crate::exposures::recorder::Recorder;
+use crate::http::{AllowedHosts, App, CorsOrigins};
+use crate::net::Listen;
+use crate::peer::upstream::Upstream;
+use crate::plane::DataPlane;
+use crate::server::store::Store;
+use crate::server::{Extensions, NodeError, Storage};
+use crate::store::read_index::Confirm;
+use crate::streams::hub::Hub;
+use crate::streams::roster::Sessions;
+
+const DRAIN_MAX: Duration = Duration::from_secs(5);
+const HAND_OVER_MAX: Duration = Duration::from_secs(2);
+
+/// What a relay starts with.
+pub struct RelayOptions {
+    /// Shown in place of a node's name.
+    pub name: String,
+    /// A client without a token for each node that it may use.
+    pub nodes: Vec<Admin>,
+    /// A relay token, unless the cluster has no tokens.
+    pub token: Option<String>,
+    /// Where its copy is kept.
+    pub storage: Storage,
+    /// Its clocks.
+    pub clock: Arc<dyn Clock>,
+    /// Differs between starts.
+    pub seed: u64,
+    /// Where clients connect.
+    pub api: Box<dyn Listen>,
+    /// The settings of the API. Those of other services have no effect.
+    pub extensions: Extensions,
+}
+
+/// A running relay.
+pub struct Relay {
+    app: Arc<App>,
+    plane: Arc<DataPlane>,
+    reporter: Arc<Reporter>,
+    serving: JoinHandle<()>,
+    stop_serving: CancellationToken,
+    stop: CancellationToken,
+    shutdown_delay: Duration,
+    /// Holds the directory's lock.
+    _store: Store,
+}
+
+impl Relay {
+    /// Starts to serve what it has stored, if anything, and to follow the cluster.
+    ///
+    /// # Errors
+    /// The token is malformed, or the directory is unusable.
+    pub async fn start(options: RelayOptions) -> Result<Self, NodeError> {
+        let RelayOptions {
+            name,
+            nodes,
+            token,
+            storage,
+            clock,
+            seed,
+            api,
+            extensions,
+        } = options;
+        let upstream = Arc::new(Upstream::new(nodes, token.as_deref()).map_err(NodeError)?);
+        let store = Store::open(storage).await?;
+        let disk = store.disk.clone();
+        let opened = store
+            .blocking
+            .run(move || Journal::open(disk))
+            .await
+            .flatten();
+        let (journal, stored) =
+            opened.map_err(|why| NodeError(format!("cannot open its data directory: {why}")))?;
+        let is_first = stored.is_none();
+        let views = watch::Sender::new(View::new(
+            stored.unwrap_or_else(|| Machine::new(ClusterId::new(0))),
+        ));
+        let (confirm, prover) = Confirm::driven(views.subscribe());
+
+        let mut app = App::new(name.clone(), AdminTokens::default());
+        app.allowed_hosts =
+            AllowedHosts::new(&api.address(), &api.address(), &extensions.allowed_hosts);
+        app.cors_origins = CorsOrigins(extensions.cors_origins);
+        app.disabled_reason = extensions.disabled_reason;
+        app.connections_max = extensions.connections_max;
+        app.upstream = Some(upstream.clone());
+        app.waiting_for("this relay has not reached the cluster yet".into());
+        let (app, stop) = (Arc::new(app), CancellationToken::new());
+        let outbox = Arc::new(Outbox::new(upstream.clone(), clock.clone()));
+        let plane = Arc::new(DataPlane {
+            hub: Hub::over(confirm.clone(), clock.clone(), is_first, stop.clone()),
+            confirm,
+            started: clock.monotonic(),
+            sessions: Arc::new(Sessions::new(clock.clone(), seed)),
+            usage: outbox.clone(),
+            recorder: Arc::new(Recorder::new(outbox.clone(), clock.clone(), 0, seed)),
+            clock,
+            draining: app.draining().clone(),
+            loaded: Mutex::default(),
+            blocking: store.blocking,
+            broken: None,
+        });
+        if !is_first {
+            app.set_plane(plane.clone());
+        }
+        let reporter = Arc::new(Reporter::new(
+            name,
+            seed,
+            upstream.clone(),
+            plane.clone(),
+            outbox.clone(),
+        ));
+        let follower = Follower {
+            app: app.clone(),
+            upstream,
+            plane: plane.clone(),
+            reporter: reporter.clone(),
+            outbox,
+            views,
+            prover,
+            journal: tokio::sync::Mutex::new(journal).into(),
+        };
+        let tasks = (reporter.clone(), plane.recorder.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            tokio::join!(
+                follower.follow(),
+                follower.confirm(),
+                tasks.0.run(),
+                tasks.1.run()
+            )
+        }));
+        let stop_serving = CancellationToken::new();
+        let serving = tokio::spawn(crate::http::serve::serve_api(
+            api,
+            app.clone(),
+            stop_serving.clone(),
+        ));
+        Ok(Self {
+            app,
+            plane,
+            reporter,
+            serving,
+            stop_serving,
+            stop,
+            shutdown_delay: extensions.shutdown_delay,
+            _store: store,
+        })
+    }
+
+    /// Its HTTP side.
+    pub fn app(&self) -> &Arc<App> {
+        &self.app
+    }
+
+    /// Ends its streams, and passes on what its clients have reported.
+    pub async fn shutdown(self) {
+        self.app.leaving.cancel();
+        tokio::time::sleep(self.shutdown_delay).await;
+        self.app.drain();
+        self.stop_serving.cancel();
+        let is_drained = timeout(DRAIN_MAX, self.serving).await.is_ok();
+        let last = async { tokio::join!(self.plane.recorder.flush(), self.reporter.close()) };
+        if timeout(HAND_OVER_MAX, last).await.is_err() || !is_drained {
+            tracing::warn!(
+                "some exposures or evaluation counts did not reach the cluster before this relay stopped"
+            );
+        }
+        self.stop.cancel();
+    }
+}

@@ -1,0 +1,185 @@
+//! Keeps a relay's copy current, and knows how old it is.
+
+use std::io::Read;
+use std::sync::Arc;
+use std::time::Duration;
+
+use flate2::read::GzDecoder;
+use pennon_evaluator::Version;
+use pennon_raft_store::codec::{self, BODY_LEN_MAX};
+use pennon_raft_store::machine::{Excerpt, View};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep};
+
+use super::journal::Journal;
+use super::outbox::Outbox;
+use super::reporter::Reporter;
+use crate::http::App;
+use crate::peer::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
+use crate::peer::upstream::Upstream;
+use crate::plane::DataPlane;
+use crate::store::read_index::Prover;
+
+/// How long a request may take at first. It doubles whenever every node has needed longer, as over a slow link.
+const TIMEOUT_MIN: Duration = Duration::from_secs(3);
+const TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// A node whose proof is older has probably lost its quorum, so the next one is tried.
+const AGE_MAX: Duration = Duration::from_secs(2);
+
+pub(super) struct Follower {
+    pub(super) app: Arc<App>,
+    pub(super) upstream: Arc<Upstream>,
+    pub(super) plane: Arc<DataPlane>,
+    pub(super) reporter: Arc<Reporter>,
+    pub(super) outbox: Arc<Outbox>,
+    pub(super) views: watch::Sender<View>,
+    pub(super) prover: Prover,
+    /// Held while an update is applied.
+    pub(super) journal: Arc<Mutex<Journal>>,
+}
+
+impl Follower {
+    pub(super) async fn follow(&self) {
+        let (mut wanted, mut timeouts, mut last_error) = (Wanted::new(), 0, None);
+        // The stored state may be of another token, with other environments.
+        let mut needs_everything = true;
+        loop {
+            let within = TIMEOUT_MIN
+                .saturating_mul(1 << (timeouts / self.upstream.node_count()).min(8))
+                .min(TIMEOUT_MAX);
+            let began = Instant::now();
+            match self
+                .update(&mut wanted, None, &mut needs_everything, within)
+                .await
+            {
+                Ok(()) => {
+                    if last_error.take().is_some() {
+                        tracing::info!(version = %self.plane.view().version(), "reached the cluster");
+                    }
+                    timeouts = 0;
+                }
+                Err(why) => {
+                    timeouts += usize::from(began.elapsed() >= within * 3 / 4);
+                    self.app
+                        .waiting_for(format!("this relay cannot follow the cluster: {why}"));
+                    // Several nodes fail in turn, each with its own text.
+                    if last_error.is_none_or(|at: Instant| at.elapsed() >= Duration::from_secs(60))
+                    {
+                        tracing::warn!(%why, "cannot follow the cluster; retrying");
+                        last_error = Some(Instant::now());
+                    }
+                    sleep(RETRY_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    /// Serves the readers that need everything that was committed before they came, as when their token is unknown.
+    pub(super) async fn confirm(&self) {
+        loop {
+            let round = self.prover.begin().await;
+            if self
+                .update(&mut Wanted::new(), Some(round), &mut false, TIMEOUT_MIN)
+                .await
+                .is_err()
+            {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    async fn update(
+        &self,
+        wanted: &mut Wanted,
+        round: Option<u64>,
+        needs_everything: &mut bool,
+        within: Duration,
+    ) -> Result<(), String> {
+        let view = self.plane.view();
+        let request = Follow {
+            name: self.reporter.name.clone(),
+            run: self.reporter.run,
+            base: (!*needs_everything && view.version() > Version::ZERO)
+                .then(|| view.excerpt_base(None)),
+            wanted: wanted.clone(),
+            confirms: round.is_some(),
+        };
+        let (sent, turn) = (self.plane.now(), self.upstream.turn());
+        let body = self
+            .upstream
+            .post(FOLLOW_PATH, &request, within)
+            .await
+            .map_err(|why| why.to_string())?;
+        let update = self.plane.compute(move || decode(&body)).await??;
+        let applied = self.apply(update.excerpt, request.base.is_none()).await;
+        *needs_everything = applied.is_err();
+        applied.inspect_err(|_| self.upstream.leave(turn))?;
+        // The node got the request after it was sent, so this is no later than the node's proof. (I5)
+        let fresh_at = update.fresh_ms.and_then(|ms| match u64::try_from(ms) {
+            Ok(ms) => Some((sent + Duration::from_millis(ms)).min(self.plane.now())),
+            Err(_) => sent.checked_sub(Duration::from_millis(ms.unsigned_abs())),
+        });
+        if let Some(fresh_at) = fresh_at {
+            self.prover.prove(round, fresh_at);
+        }
+        if fresh_at.is_none_or(|at| at + AGE_MAX < sent) {
+            self.upstream.leave(turn);
+        }
+        self.app.set_plane(self.plane.clone());
+        self.outbox.set_canaries(update.canaries);
+        for (environment, version) in update.wanted {
+            if wanted.get(&environment) < Some(&version) {
+                wanted.insert(environment.clone(), version);
+                self.reporter.want(environment, version);
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores the excerpt and then serves it, so that no version falls in a restart. (I6)
+    async fn apply(&self, excerpt: Excerpt, is_whole: bool) -> Result<(), String> {
+        let mut journal = self.journal.clone().lock_owned().await;
+        let (view, result) = (self.plane.view(), excerpt.result);
+        if result.cluster != view.cluster() && result.version <= view.version() {
+            return Err(format!(
+                "the node is of another cluster, at version {}, and this relay has served version {}; if that is intended, empty its data directory",
+                result.version,
+                view.version()
+            ));
+        }
+        if result.version < view.version() && is_whole {
+            return Err(format!(
+                "the node is behind this relay, at version {}",
+                result.version
+            ));
+        }
+        // The other task may have applied a later one meanwhile.
+        if result.version < view.version() || result == view.excerpt_base(None) {
+            return Ok(());
+        }
+        let stored = self.plane.compute(move || {
+            let next = view.with_excerpt(&excerpt)?;
+            // A kill switch matters more than the copy on disk, but an older copy must not come back.
+            if let Err(why) = journal.store(&excerpt, &next) {
+                let removal = journal.discard().err().map(|why| why.to_string());
+                tracing::error!(%why, removal, "cannot store the state for a restart");
+            }
+            Some((next, journal))
+        });
+        let (next, _journal) = stored
+            .await?
+            .ok_or("an update did not fit the stored state")?;
+        self.views.send_replace(next.into());
+        Ok(())
+    }
+}
+
+fn decode(body: &[u8]) -> Result<Update, String> {
+    let mut bytes = Vec::new();
+    let read = GzDecoder::new(body)
+        .take(2 * BODY_LEN_MAX as u64)
+        .read_to_end(&mut bytes);
+    read.map_err(|why| format!("unexpected response: {why}"))?;
+    codec::decode(UPDATE_FORMAT, &bytes).map_err(|why| format!("unexpected response: {why}"))
+}

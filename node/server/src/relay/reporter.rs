@@ -1,0 +1,176 @@
+//! Tells the cluster what a relay's clients have: every second, and as soon as receipts that somebody waits for are complete.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_evaluator::{EnvironmentKey, Version};
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::outbox::Outbox;
+use crate::peer::relays::{REPORT_PATH, Report, Wanted};
+use crate::peer::upstream::Upstream;
+use crate::plane::DataPlane;
+use crate::streams::delivery::summarize;
+use crate::streams::roster::RETENTION_DEFAULT;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// While receipts are missing, what there is of them is reported this often.
+const PARTIAL_INTERVAL: Duration = Duration::from_millis(200);
+/// For so long after they were asked for.
+const PARTIAL_MAX: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// With sessions or counts, a report can be large.
+const LARGE_TIMEOUT: Duration = Duration::from_secs(20);
+const SWEEP_EVERY: u64 = 60;
+
+pub(super) struct Reporter {
+    pub(super) name: String,
+    pub(super) run: u64,
+    upstream: Arc<Upstream>,
+    plane: Arc<DataPlane>,
+    outbox: Arc<Outbox>,
+    wanted: watch::Sender<Wanted>,
+    progress: Mutex<Progress>,
+}
+
+#[derive(Default)]
+struct Progress {
+    sequence: u64,
+    /// Of the sessions, up to which a node has them.
+    revision: u64,
+    has_failed: bool,
+}
+
+impl Reporter {
+    pub(super) fn new(
+        name: String,
+        run: u64,
+        upstream: Arc<Upstream>,
+        plane: Arc<DataPlane>,
+        outbox: Arc<Outbox>,
+    ) -> Self {
+        Self {
+            name,
+            run,
+            upstream,
+            plane,
+            outbox,
+            wanted: watch::Sender::default(),
+            progress: Mutex::default(),
+        }
+    }
+
+    /// Asks the clients of an environment for receipts.
+    pub(super) fn want(&self, environment: EnvironmentKey, version: Version) {
+        self.wanted
+            .send_modify(|wanted| _ = wanted.insert(environment, version));
+    }
+
+    pub(super) async fn run(self: Arc<Self>) {
+        let (mut wants, mut views) = (self.wanted.subscribe(), self.plane.confirm.views());
+        // The sender is the follower's, which ends together with this task.
+        let _ = views.wait_for(|view| view.version() > Version::ZERO).await;
+        let mut hurries_until = None;
+        loop {
+            let has_more = self.report(false).await;
+            if hurries_until.is_none_or(|until| Instant::now() >= until) && !has_more {
+                let _ = timeout(INTERVAL, wants.changed())
+                    .await
+                    .map(|_| wants.mark_changed());
+            }
+            if wants.has_changed().unwrap_or(false) {
+                hurries_until = Some(Instant::now() + PARTIAL_MAX);
+            }
+            let wanted = wants.borrow_and_update().clone();
+            if hurries_until.is_some_and(|until| Instant::now() < until) && !has_more {
+                let all = join_all(
+                    wanted
+                        .iter()
+                        .map(|(environment, version)| self.delivered(environment, *version)),
+                );
+                if timeout(PARTIAL_INTERVAL, all).await.is_ok() {
+                    hurries_until = None;
+                }
+            }
+        }
+    }
+
+    async fn delivered(&self, environment: &EnvironmentKey, version: Version) {
+        if self.plane.at_least(version, PARTIAL_MAX).await.is_ok() {
+            self.plane.hub.want(environment, version);
+            self.plane
+                .hub
+                .receipts()
+                .delivered(environment, version)
+                .await;
+        }
+    }
+
+    /// The last reports, after every stream has ended.
+    pub(super) async fn close(&self) {
+        while self.report(true).await {}
+    }
+
+    /// Returns whether more sessions are waiting.
+    async fn report(&self, is_closing: bool) -> bool {
+        let mut progress = self.progress.lock().await;
+        progress.sequence += 1;
+        if progress.sequence.is_multiple_of(SWEEP_EVERY) {
+            self.plane.sessions.forget_ended(RETENTION_DEFAULT);
+        }
+        let (view, receipts) = (self.plane.view(), self.plane.hub.receipts());
+        let summaries = view.environments().map(|environment| {
+            // Whoever connects from now on gets at least the version that is reported. (I5)
+            receipts.say(environment, view.version());
+            (
+                environment.clone(),
+                summarize(receipts.report(environment, self.plane.now())),
+            )
+        });
+        // After a failure, a small report tries the next node first, so that no counts are risked on one that is silent.
+        let changes =
+            (!progress.has_failed).then(|| self.plane.sessions.changes_after(progress.revision));
+        let (revision, has_more) = changes
+            .as_ref()
+            .map_or((progress.revision, true), |changes| {
+                (changes.revision, changes.has_more)
+            });
+        let report = Report {
+            name: self.name.clone(),
+            run: self.run,
+            sequence: progress.sequence,
+            version: view.version(),
+            has_stopped: is_closing || self.plane.draining.is_cancelled(),
+            receipts: summaries.collect(),
+            sessions: changes.map(|changes| changes.sessions).unwrap_or_default(),
+            usage: if progress.has_failed {
+                Vec::new()
+            } else {
+                self.outbox.take()
+            },
+        };
+        let items = report.sessions.len()
+            + report
+                .usage
+                .iter()
+                .flat_map(|(_, reads)| &reads.counts)
+                .map(|(_, counts)| counts.len())
+                .sum::<usize>();
+        let within = if items > 500 { LARGE_TIMEOUT } else { TIMEOUT };
+        let sent = self.upstream.post(REPORT_PATH, &report, within).await;
+        progress.has_failed = sent.is_err();
+        if let Err(why) = sent {
+            tracing::debug!(%why, "cannot report to the cluster");
+            self.outbox.restore(report.usage, why.may_have_arrived);
+            // The node may be lost with sessions that the other members have not copied yet.
+            progress.revision = 0;
+            drop(progress);
+            sleep(INTERVAL / 4).await;
+            return true;
+        }
+        progress.revision = revision;
+        has_more
+    }
+}

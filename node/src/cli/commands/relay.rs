@@ -1,0 +1,163 @@
+//! `pennon relay`.
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use clap::Args;
+use pennon_cli::failure::Failure;
+use pennon_cli::remote::connection::Asking;
+use pennon_cli::signals::Signals;
+use pennon_client::TcpConnector;
+use pennon_client::admin::Admin;
+use pennon_editing::duration::Delay;
+use pennon_server::clock::SystemClock;
+use pennon_server::net::Listen;
+use pennon_server::net::tls::{Files, TlsListener};
+use pennon_server::relay::{Relay, RelayOptions};
+use pennon_server::server::{Extensions, Storage};
+use pennon_server::settings::{self, DisabledReason, LogFormat};
+use rand::RngExt;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
+
+use super::serve::{address, identity, listen, start_logging, take_files, unusable};
+
+#[derive(Args, Debug)]
+#[command(after_help = "\
+Example:
+  pennon relay --url https://flags.example.com:7400 --token-file relay.token --listen 0.0.0.0:7400 --data /var/lib/pennon
+
+--url names the cluster's nodes. Create the token with pennon token create --kind relay --env ENV.
+Clients use the relay's address, and their own tokens.")]
+pub(crate) struct RelayCommand {
+    /// Name in receipts and pennon cluster status [default: the host's name]
+    #[arg(long, env = "PENNON_NAME", value_name = "NAME")]
+    name: Option<String>,
+    /// Directory for its copy of the flags
+    #[arg(
+        long,
+        env = "PENNON_DATA",
+        value_name = "DIR",
+        default_value = "./pennon-relay"
+    )]
+    data: PathBuf,
+    /// Address for clients
+    #[arg(long, env = "PENNON_LISTEN", value_name = "HOST:PORT", default_value = settings::LISTEN_DEFAULT)]
+    listen: String,
+    /// Listen beyond this machine without a token
+    #[arg(long, env = "PENNON_INSECURE")]
+    insecure: bool,
+    /// PEM certificate chain for clients
+    #[arg(
+        long,
+        env = "PENNON_TLS_CERT",
+        value_name = "FILE",
+        requires = "tls_key"
+    )]
+    tls_cert: Option<PathBuf>,
+    /// Its private key
+    #[arg(
+        long,
+        env = "PENNON_TLS_KEY",
+        value_name = "FILE",
+        requires = "tls_cert"
+    )]
+    tls_key: Option<PathBuf>,
+    /// Origin of web pages that may use it, as for pennon serve
+    #[arg(
+        long,
+        env = "PENNON_CORS_ORIGIN",
+        value_name = "ORIGIN,…",
+        value_delimiter = ','
+    )]
+    cors_origin: Vec<String>,
+    /// The reason that OFREP gives for a disabled flag, as for pennon serve [default: auto]
+    #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
+    ofrep_disabled_reason: Option<DisabledReason>,
+    /// Open connections at most, as for pennon serve [default: 20000]
+    #[arg(long, env = "PENNON_MAX_CONNECTIONS", value_name = "N")]
+    max_connections: Option<NonZeroUsize>,
+    /// How long it still serves after SIGTERM while it reports not ready [default: 0s]
+    #[arg(long, env = "PENNON_SHUTDOWN_DELAY", value_name = "DURATION")]
+    shutdown_delay: Option<Delay>,
+    /// Log level
+    #[arg(long, env = "PENNON_LOG", value_name = "LEVEL", default_value = "info")]
+    log: String,
+    /// Log format [default: text]
+    #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
+    log_format: Option<LogFormat>,
+}
+
+/// Runs a relay until a signal ends it.
+pub(crate) async fn run(command: RelayCommand, asking: Asking) -> Result<(), Failure> {
+    let host = || {
+        rustix::system::uname()
+            .nodename()
+            .to_string_lossy()
+            .into_owned()
+    };
+    let name = command.name.unwrap_or_else(host);
+    start_logging(&command.log, command.log_format.unwrap_or_default())?;
+    take_files();
+    let mut signals = Signals::take()?;
+    let mut random: StdRng = rand::make_rng();
+    let mut nodes = Vec::new();
+    for url in &asking.urls {
+        let node = Admin::new([url], None, Arc::new(TcpConnector))?;
+        nodes.push(match &asking.authority {
+            Some(pem) => node.with_root_certificate(pem)?,
+            None => node,
+        });
+    }
+    nodes.shuffle(&mut random);
+    let listener = listen(
+        "--listen",
+        &command.listen,
+        command.insecure || asking.token.is_some(),
+    )
+    .await?;
+    let address = address(&listener);
+    let files = command
+        .tls_cert
+        .zip(command.tls_key)
+        .map(|(certificate, key)| Files {
+            certificate,
+            key,
+            authority: None,
+        });
+    let identity = files.map(|files| identity(&files, None)).transpose()?;
+    let api: Box<dyn Listen> = match &identity {
+        Some(identity) => Box::new(TlsListener::new(listener, identity.clone())),
+        None => Box::new(listener),
+    };
+    let options = RelayOptions {
+        name: name.clone(),
+        nodes,
+        token: asking.token.clone(),
+        storage: Storage::Directory(command.data.clone()),
+        clock: Arc::new(SystemClock),
+        seed: random.random(),
+        api,
+        extensions: build!(Extensions {
+            cors_origins: settings::cors_origins(&command.cors_origin).map_err(unusable)?,
+            disabled_reason: command.ofrep_disabled_reason.unwrap_or_default(),
+            shutdown_delay: command.shutdown_delay.unwrap_or_default().0,
+            connections_max: command.max_connections.map(Into::into),
+        }),
+    };
+    let relay = Relay::start(options)
+        .await
+        .map_err(|why| Failure::other(format!("relay {name} failed to start: {why}")))?;
+    if let Some(identity) = identity {
+        let metrics = relay.app().metrics().clone();
+        tokio::spawn(identity.keep(move |end| metrics.certificate_ends("api", end)));
+    }
+    tracing::info!(
+        "relay {name} is listening on {address}; data in {}",
+        command.data.display()
+    );
+    let signal = signals.next().await;
+    tracing::info!("{signal}: finishing open requests; signal again to stop immediately");
+    signals.unless_impatient(relay.shutdown()).await
+}
