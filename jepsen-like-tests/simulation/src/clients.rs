@@ -24,6 +24,7 @@ use super::cluster::addresses;
 use super::control::Control;
 use super::host::{Clocks, Host, Still};
 use super::network::Wires;
+use super::relays::relay_address;
 use super::swarm::Parameters;
 use super::universe::Universe;
 
@@ -122,6 +123,7 @@ impl Clients {
                 dial: Dial::by(Arc::new(wires.clone())),
                 ..self.site.clone()
             };
+            let relays = Vec::from_iter((0..parameters.relays()).map(relay_address));
             let (phase, done) = (self.phase.subscribe(), self.done.clone());
             let plan = plan(parameters, &site);
             let host = &mut self.hosts[at];
@@ -139,7 +141,7 @@ impl Clients {
                 }
                 2 => {
                     let first = plan.clients + PAIR_WRITERS + PAIR_READERS;
-                    host.start(|_| hold_streams(first, site, phase, done))?;
+                    host.start(|_| hold_streams(first, site.with_ways(&relays), phase, done))?;
                 }
                 3 => {
                     let first = plan.clients + PAIR_WRITERS + PAIR_READERS + STREAMS;
@@ -149,6 +151,7 @@ impl Clients {
                 _ => {
                     let application = Application {
                         client: plan.clients + 100 + at as u32,
+                        relay: relays.get(at - WORKLOADS).cloned(),
                         wires,
                         site,
                         seed: roll,
@@ -364,6 +367,8 @@ fn subject_key(subject: usize) -> String {
 /// An application with the client library.
 struct Application {
     client: u32,
+    /// Its first choice, if it has one. Every other application then has no fallback.
+    relay: Option<String>,
     wires: Wires,
     site: Site,
     seed: u64,
@@ -373,7 +378,14 @@ struct Application {
 impl Application {
     async fn run(self, clocks: Clocks, phase: watch::Receiver<Phase>, done: Done) {
         let urls = self.site.ways[0].iter().map(|way| format!("http://{way}"));
-        let client = Client::builder(urls)
+        let client = match &self.relay {
+            Some(relay) => {
+                let fallbacks = urls.filter(|_| self.seed.is_multiple_of(2));
+                Client::builder([format!("http://{relay}")]).fallback_urls(fallbacks)
+            }
+            None => Client::builder(urls),
+        };
+        let client = client
             .environment(&*self.site.environment)
             .client_id(format!("application-{}", self.client))
             .connector(self.wires.clone())

@@ -27,7 +27,7 @@ use super::operator::{Operator, Step};
 use super::swarm::Parameters;
 use super::universe::{Power, Universe};
 
-const API: u16 = 7400;
+pub(crate) const API: u16 = 7400;
 const PEER: u16 = 7500;
 
 /// Until a process that ended is started again, in milliseconds.

@@ -32,6 +32,7 @@ mod host;
 mod log;
 mod network;
 mod operator;
+mod relays;
 mod run;
 mod swarm;
 mod trace;

@@ -18,6 +18,7 @@ use jepsen_like_tests::history::{Event, Header, History, Outcome, Recorder};
 use super::clients::Clients;
 use super::cluster::{Cluster, addresses};
 use super::faults::Faults;
+use super::relays::SimRelay;
 use super::swarm::{Kind, Parameters, Planned};
 use super::trace::Trace;
 use super::universe::Universe;
@@ -80,6 +81,7 @@ struct World {
     universe: Universe,
     cluster: Cluster,
     clients: Clients,
+    relays: Vec<SimRelay>,
     faults: Faults,
     recorder: Recorder,
 }
@@ -152,6 +154,7 @@ impl World {
         let mut world = World {
             cluster,
             clients: Clients::new(&universe, parameters, &recorder),
+            relays: SimRelay::all(&universe, parameters),
             faults: Faults::new(Vec::new(), Vec::new()),
             recorder,
             universe,
@@ -160,6 +163,7 @@ impl World {
             .clients
             .hosts
             .iter()
+            .chain(world.relays.iter().map(|relay| &relay.host))
             .map(|host| host.machine)
             .collect();
         let mut plan = parameters.plan();
@@ -174,6 +178,9 @@ impl World {
         self.faults
             .tick(&mut self.cluster, &mut self.clients, now_ms);
         self.cluster.tick(now_ms)?;
+        for relay in &mut self.relays {
+            relay.tick(now_ms)?;
+        }
         self.clients.tick();
         Ok(now_ms)
     }
@@ -221,6 +228,9 @@ impl World {
         self.universe.note(format_args!("healed"));
         self.faults
             .heal(&mut self.cluster, &mut self.clients, healed_ms);
+        for relay in &mut self.relays {
+            relay.heal(healed_ms)?;
+        }
         let before = self.acknowledged();
         let recover_ms = healed_ms + RECOVER_MS;
         if !self.step_until(recover_ms, |world| world.acknowledged() > before)? {

@@ -447,6 +447,14 @@ impl Parameters {
         }
     }
 
+    /// Every other seed has relays, unless it is a written case or a control.
+    pub(crate) fn relays(&self) -> usize {
+        match self.seed % 2 == 1 && self.written.is_none() && self.control.is_none() {
+            true => 2,
+            false => 0,
+        }
+    }
+
     /// Whether nodes forget exposures but for their counts.
     pub(crate) fn may_forget(&self) -> bool {
         self.exposures_held < HELD_DEFAULT

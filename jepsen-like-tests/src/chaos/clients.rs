@@ -9,6 +9,7 @@ use pennon_client::admin::NewToken;
 use tokio::task::JoinSet;
 
 use super::fleet::Fleet;
+use super::relay::Relay;
 use super::run::ENVIRONMENT;
 use super::settings::{Parameters, Settings};
 use crate::failure::Result;
@@ -139,6 +140,7 @@ impl Clients {
         parameters: &Parameters,
         fleet: &Fleet,
         tokens: Tokens,
+        relay: Relay,
     ) -> Result<Clients> {
         let numbers = Numbers::new(parameters.writers);
         let ways: Vec<Vec<String>> = (0..numbers.count())
@@ -176,6 +178,11 @@ impl Clients {
             ..site.clone()
         };
         let (writing, reading) = (showing(&tokens.writer), showing(&tokens.others.server));
+        let relays = [relay.address.clone()];
+        clients
+            .others
+            .push(JoinSet::from_iter([relay.run(site.clone())]));
+        let relayed = reading.with_ways(&relays);
         let list = |range: &Range<u32>| range.clone().collect::<Vec<u32>>();
         let changes = pairs::Pairs::default();
         if does("pairs") || does("streams") || does("evaluations") {
@@ -188,12 +195,12 @@ impl Clients {
         if does("streams") {
             clients
                 .others
-                .push(streams::start(&reading, &list(&numbers.streams))?);
+                .push(streams::start(&relayed, &list(&numbers.streams))?);
         }
         if does("evaluations") {
             clients
                 .others
-                .push(evaluations::start(&reading, &list(&numbers.applications))?);
+                .push(evaluations::start(&relayed, &list(&numbers.applications))?);
             clients.others.push(ofrep::start(&reading, numbers.ofrep));
             let ways = list(&numbers.applications);
             clients
@@ -240,7 +247,7 @@ impl Clients {
             let others = tokens.others.clone();
             clients
                 .others
-                .push(access::start(&site, &list, wallet, others));
+                .push(access::start(&site, &relays, &list, wallet, others));
         }
         Ok(clients)
     }

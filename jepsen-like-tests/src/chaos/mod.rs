@@ -12,6 +12,7 @@
 
 mod clients;
 pub mod finish;
+mod relay;
 mod restore;
 pub mod run;
 mod screen;

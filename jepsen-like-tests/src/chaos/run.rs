@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::clients::{Clients, Numbers, Tokens};
 use super::finish;
 use super::fleet::{Fleet, Layout, keep_binary, names};
+use super::relay::Relay;
 use super::restore::restore;
 use super::screen::Screen;
 use super::settings::{Parameters, Settings};
@@ -283,8 +284,9 @@ async fn work(
 ) -> Result<Ran> {
     let fleet = arena.fleet();
     let tokens = form(fleet, parameters).await?;
+    let relay = Relay::new(fleet).await?;
     finish::phase(fleet, Phase::Working);
-    let mut clients = Clients::start(settings, parameters, fleet, tokens)?;
+    let mut clients = Clients::start(settings, parameters, fleet, tokens, relay)?;
     let acting = tokio::spawn(Arc::clone(arena).run(planned));
     show(settings, fleet, arena).await;
     arena.stop();

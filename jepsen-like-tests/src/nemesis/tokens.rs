@@ -59,7 +59,12 @@ async fn revoke(fleet: &Fleet, token: &NewToken) -> Result<()> {
     turn(fleet, token, &call.header("if-match", "*"), true).await
 }
 
-async fn turn(fleet: &Fleet, token: &NewToken, call: &Call, revoked: bool) -> Result<()> {
+pub(crate) async fn turn(
+    fleet: &Fleet,
+    token: &NewToken,
+    call: &Call,
+    revoked: bool,
+) -> Result<()> {
     let word = if revoked { "revoked" } else { "made" };
     // Known again by it, so that it happens once whoever is asked.
     let call = call.clone().request_id(&format!("{word}-{}", token.id()));

@@ -126,19 +126,26 @@ pub fn token_of(holder: usize, holders: usize, environment: &str) -> NewToken {
     }
 }
 
-/// Starts one holder for each of these numbers but the last, which is a stranger's.
-pub fn start(site: &Site, clients: &[u32], wallet: &Wallet, others: Others) -> JoinSet<Result<()>> {
+/// Starts one holder for each of these numbers but the last, which is a stranger's. Those that stream also use the relays.
+pub fn start(
+    site: &Site,
+    relays: &[String],
+    clients: &[u32],
+    wallet: &Wallet,
+    others: Others,
+) -> JoinSet<Result<()>> {
     let mut tasks = JoinSet::new();
     let Some((stranger, holders)) = clients.split_last() else {
         return tasks;
     };
     for (holder, client) in holders.iter().enumerate() {
+        let writes = holder + 1 == holders.len();
         let holder = Holder {
-            site: site.clone(),
+            site: site.with_ways(if writes { &[] } else { relays }),
             client: *client,
             wallet: wallet.clone(),
             holder,
-            writes: holder + 1 == holders.len(),
+            writes,
             node: *client as usize,
         };
         tasks.spawn(holder.run());

@@ -92,12 +92,12 @@ impl Application {
     /// One process's life.
     async fn live(&mut self, lives: Duration) -> Result<()> {
         let mut ways = self.site.ways[self.client as usize].clone();
-        let mut relays = JoinSet::new();
+        let mut forwarders = JoinSet::new();
         if lives > 2 * STRANDED_AFTER {
             for way in &mut ways {
                 let listener = TcpListener::bind("127.0.0.1:0").await?;
                 let target = std::mem::replace(way, listener.local_addr()?.to_string());
-                relays.spawn(timeout(STRANDED_AFTER, relay(listener, target)));
+                forwarders.spawn(timeout(STRANDED_AFTER, forward(listener, target)));
             }
         }
         let urls: Vec<String> = ways.iter().map(|way| format!("http://{way}")).collect();
@@ -159,7 +159,7 @@ impl Application {
 }
 
 /// Forwards connections. Dropping it closes them.
-async fn relay(listener: TcpListener, target: String) {
+pub(crate) async fn forward(listener: TcpListener, target: String) {
     let mut connections = JoinSet::new();
     while let Ok((mut near, _)) = listener.accept().await {
         let target = target.clone();

@@ -69,6 +69,16 @@ impl Site {
         (u32::try_from(at).unwrap_or(u32::MAX), ways[at].clone())
     }
 
+    /// The same site with further addresses for every client, such as those of relays.
+    #[must_use]
+    pub fn with_ways(&self, more: &[String]) -> Site {
+        let ways = self.ways.iter().map(|ways| [ways, more].concat());
+        Site {
+            ways: Arc::new(ways.collect()),
+            ..self.clone()
+        }
+    }
+
     /// Notes what must not be.
     pub fn complain(&self, what: String) {
         let mut complaints = self
