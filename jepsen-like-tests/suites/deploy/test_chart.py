@@ -63,6 +63,13 @@ class TestValues:
         }.items():
             assert rendered.count(text) == count, text
 
+    def test_a_region_has_only_relays_and_no_operator_token(self):
+        values = "relays.tokenSecret=relay,relays.upstream=https://flags.example.com"
+        rendered = cli(f"helm template eu {CHART} --set {REQUIRED},{values}")
+        assert re.findall(r"^kind: (\w+)", rendered, re.M) == ["Service", "StatefulSet"]
+        assert "--url=https://flags.example.com" in rendered
+        assert "operator.token" not in rendered and "pennon-token" not in rendered
+
     def test_labels_cannot_change_what_is_selected(self):
         values = r"podLabels.app\.kubernetes\.io/name=other"
         line = f"helm template pennon {CHART} --set {REQUIRED},{values}"

@@ -87,6 +87,8 @@ CASES = [
     ("PennonEventsRefused", [{}, {"pennon_events_refused_seconds{}": "0+60"}]),
     ("PennonMemberLagging", both('pennon_member_lag_versions{member="n3",role="voter"}', "101")),
     ("PennonSlowPropagation", [{}, {'pennon_propagation_seconds_bucket{le="1"}': "0+55"}]),
+    ("PennonConnectionsHigh", [{}, {"pennon_connections{}": "81", "pennon_connections_limit{}": "100"}]),
+    ("PennonRelayStale", [{}, {"pennon_relay_info{}": "1", 'pennon_ready{for="stream"}': "0"}]),
     ("PennonDiskFull", [{}, {"pennon_disk_free_bytes{}": "99", "pennon_complains{}": "1"}]),
     ("PennonDiskLow", [{}, {"pennon_disk_free_bytes{}": "100"}]),
     ("PennonSlowDisk", [{}, {"pennon_log_slow_writes_ratio{}": "0.02"}]),

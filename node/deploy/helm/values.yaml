@@ -27,6 +27,13 @@ noProxy: ""
 voters: 3
 # Nodes that serve clients and never vote.
 learners: 0
+relays:
+  # Pods of the Service NAME-relay, which the certificate must name too. With `upstream`, 0 means 2.
+  replicas: 0
+  # A Secret with the key relay.token.
+  tokenSecret: ""
+  # The URLs of a cluster elsewhere, with commas. The release then has only relays, and needs no tokenSecret of its own.
+  upstream: ""
 # Time after which autopilot removes an unreachable learner; at least 5s.
 removeAfter: 10m
 # Time for which the hook waits for the cluster before it fails the release.

@@ -76,7 +76,7 @@ groups:
           runbook: docs/runbook.md#pennonvotersofftarget
 
       - alert: PennonNodeNotReady
-        expr: pennon_ready{for="stream"} == 0 and on (job) pennon:in_quorum
+        expr: pennon_ready{for="stream"} == 0 and on (job) pennon:in_quorum unless on (job, instance) pennon_relay_info
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -106,6 +106,22 @@ groups:
         annotations:
           summary: "Changes take {{ $value | humanizeDuration }} to reach the streams of {{ $labels.instance }}"
           runbook: docs/runbook.md#pennonslowpropagation
+
+      - alert: PennonConnectionsHigh
+        expr: pennon_connections > 0.8 * pennon_connections_limit
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} connections, over 80% of its limit"
+          runbook: docs/runbook.md#pennonconnectionshigh
+
+      - alert: PennonRelayStale
+        expr: pennon_ready{for="stream"} == 0 and on (job, instance) pennon_relay_info
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Relay {{ $labels.instance }} gets no changes from the cluster"
+          runbook: docs/runbook.md#pennonrelaystale
 
       - alert: PennonDiskFull
         expr: pennon_disk_free_bytes < pennon_disk_kept_bytes

@@ -72,7 +72,8 @@ volumes:
     secret:
       secretName: {{ required "tokenSecret is required: the name of a Secret with the key operator.token" .Values.tokenSecret | quote }}
       defaultMode: 288 # 0440
-      items: [{key: operator.token, path: operator.token}]
+      {{- $key := .tokenKey | default "operator.token" }}
+      items: [{key: {{ $key }}, path: {{ $key }} }]
   - name: tls
     secret:
       secretName: {{ required "tlsSecret is required: the name of a Secret with the keys tls.crt, tls.key and ca.crt" .Values.tlsSecret | quote }}

@@ -1,3 +1,4 @@
+{{- if not (.Values.relays).upstream }}
 {{- if .Values.backup.claimName }}
 apiVersion: batch/v1
 kind: CronJob
@@ -31,4 +32,5 @@ spec:
                 - {name: KEEP, value: {{ quote .Values.backup.keep }}}
               # Verification loads the whole configuration, as a node does.
               resources: {{ toJson .Values.resources }}
+{{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if not (.Values.relays).upstream }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -9,3 +10,4 @@ spec:
     matchLabels:
       {{- include "pennon.labels" . | nindent 6 }}
       app.kubernetes.io/component: voter
+{{- end }}

@@ -1,3 +1,4 @@
+{{- if not (.Values.relays).upstream }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" (include "pennon.name" .)) }}
 {{- fail "the release name is part of DNS names: use at most 40 lowercase letters, digits and hyphens, starting with a letter, or set fullnameOverride" }}
 {{- end }}
@@ -165,5 +166,6 @@ spec:
         resources:
           requests:
             storage: {{ .Values.storage.size }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- if not (.Values.relays).upstream }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -21,3 +22,4 @@ spec:
   ports:
     - {name: api, port: 7400, targetPort: api}
     - {name: peer, port: 7500, targetPort: peer}
+{{- end }}

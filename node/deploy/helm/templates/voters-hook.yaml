@@ -1,3 +1,4 @@
+{{- if not (.Values.relays).upstream }}
 {{- if not (regexMatch "^(([5-9]|[1-9][0-9]+)s|[1-9][0-9]*[mh])$" .Values.removeAfter) }}
 {{- fail (printf "removeAfter must be a duration of at least 5s, such as 30s, 10m or 2h, not %q" .Values.removeAfter) }}
 {{- end }}
@@ -37,5 +38,6 @@ spec:
             - {name: DEADLINE_SECONDS, value: {{ int .Values.hookDeadlineSeconds | quote }}}
           {{- $default := pick (.Values.resources | default dict) "limits" | merge (dict "requests" (dict "cpu" "50m" "memory" "64Mi")) }}
           resources: {{ .Values.hookResources | default $default | toJson }}
+{{- end }}
 {{- end }}
 {{- end }}

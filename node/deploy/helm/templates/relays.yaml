@@ -1,0 +1,81 @@
+{{- $relays := .Values.relays | default dict }}
+{{- if or $relays.replicas $relays.upstream }}
+{{- $secret := required "relays.tokenSecret is required: the name of a Secret with the key relay.token" $relays.tokenSecret }}
+{{- /* A relay's pod has its own token, and never the operator's. */}}
+{{- $pod := dict "Values" (merge (dict "tokenSecret" $secret) .Values) "tokenKey" "relay.token" }}
+{{- $name := printf "%s-relay" (include "pennon.name" .) }}
+{{- $labels := dict "app.kubernetes.io/name" "pennon-relay" "app.kubernetes.io/instance" (include "pennon.name" .) }}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson $labels }}
+spec:
+  selector: {{ toJson $labels }}
+  ports:
+    - {name: api, port: 7400, targetPort: api, appProtocol: https}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson $labels }}
+spec:
+  replicas: {{ $relays.replicas | default 2 }}
+  serviceName: {{ $name }}
+  podManagementPolicy: Parallel
+  minReadySeconds: 15
+  selector:
+    matchLabels: {{ toJson $labels }}
+  template:
+    metadata:
+      labels: {{ merge (dict) $labels (.Values.podLabels | default dict) | toJson }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      {{- include "pennon.pod" $pod | nindent 6 }}
+      topologySpreadConstraints:
+        - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ toJson $labels }} }}
+      containers:
+        - name: pennon
+          {{- include "pennon.container" . | nindent 10 }}
+            - {name: data, mountPath: /var/lib/pennon}
+          command: [pennon, relay]
+          args:
+            - {{ printf "--url=%s" ($relays.upstream | default (include "pennon.seeds" (list . "https://%s:7400"))) | quote }}
+            - --token-file=/etc/pennon/token/relay.token
+            - --ca-file=/etc/pennon/tls/ca.crt
+            - --name=$(POD_NAME)
+            - --data=/var/lib/pennon/data
+            - --listen={{ ternary "[::]" "0.0.0.0" (eq (toString .Values.ipFamily) "IPv6") }}:7400
+            - --tls-cert=/etc/pennon/tls/tls.crt
+            - --tls-key=/etc/pennon/tls/tls.key
+            - --log-format=json
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- range $name, $value := merge (dict) .Values.env (dict "PENNON_SHUTDOWN_DELAY" "5") }}
+            - {name: {{ quote $name }}, value: {{ quote $value }}}
+            {{- end }}
+          ports:
+            - {name: api, containerPort: 7400}
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: api, path: /readyz}
+            periodSeconds: 5
+            timeoutSeconds: 3
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: api, path: /livez}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          resources: {{ toJson .Values.resources }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: 1Gi
+{{- end }}
