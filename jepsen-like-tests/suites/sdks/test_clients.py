@@ -13,6 +13,7 @@ import pytest
 from rig.cluster import Cluster
 from rig.documents import OFF, ON, put
 from rig.processes import free_addresses, until
+from rig.relay import relay
 
 
 def test_changes_arrive_and_are_acknowledged(cluster, connect):
@@ -38,6 +39,24 @@ def test_failover(tmp_path, connect):
         client.wait_for(until(lambda: cluster.write(off, ack="committed"))["version"])
         assert not client.is_enabled("a", "u")
         assert client.status()["endpoint"] != first
+
+
+def test_a_relay_is_preferred_to_its_fallback(cluster, connect):
+    cluster.flag("a")
+    token = cluster.token("server")
+    server, address = relay(cluster, "near", cluster.token("relay"))
+    with server:
+        near = f"http://{address}"
+        client = connect([near], fallback_urls=cluster.urls, token=token)
+        assert client.status()["endpoint"] == near
+        assert cluster.disable("a") == (1, 1)
+        assert not client.is_enabled("a", "u")
+        server.kill()
+        client.wait_for(cluster.flag("b"))
+        assert client.status()["endpoint"] == cluster.urls[0]
+        server.start()
+        until(lambda: client.status()["endpoint"], near)
+        client.wait_for(cluster.flag("c"))
 
 
 @pytest.mark.parametrize("polling", ["auto", "only"])

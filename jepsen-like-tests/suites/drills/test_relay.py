@@ -1,0 +1,36 @@
+"""A language without a client evaluates through a sidecar while every node is down."""
+
+import os
+from pathlib import Path
+
+from rig.cluster import Cluster
+from rig.processes import run, until
+from rig.relay import relay
+
+EXAMPLE = Path(__file__).parents[3] / "docs/examples/sidecar.php"
+
+
+def test_php_evaluates_through_a_sidecar_during_a_full_outage(tmp_path):
+    with Cluster(tmp_path, 3) as cluster:
+        cluster.flag("checkout")
+        token = cluster.token("server")
+        sidecar, address = relay(cluster, "sidecar", cluster.token("relay"))
+        environ = os.environ | {
+            "PENNON_URL": f"http://{address}",
+            "PENNON_TOKEN": token,
+        }
+
+        def evaluate():
+            return run("php", EXAMPLE, "checkout", "ada", env=environ).stdout.split()
+
+        with sidecar:
+            assert evaluate()[0] == "true"
+            cluster.cli("flag disable checkout -e production --ack delivered")
+            assert evaluate()[0] == "false"
+            assert "sidecar" in cluster.cli("cluster status")
+            cluster.kill(*cluster.seeds)
+            until(evaluate, ["false", "STALE"])
+            sidecar.kill()
+            sidecar.start()
+            sidecar.wait_for(address)
+            assert evaluate() == ["false", "STALE"]
