@@ -37,6 +37,7 @@ type Client struct {
 	Flags
 
 	environment string
+	endpoints   int
 	driver      *live.Driver // nil in a test client
 	subscribers *subscribers // only in a test client
 	lifetime    context.Context
@@ -64,7 +65,7 @@ func Start(config Config) (*Client, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	c := newClient(live.NewShared(config.ExposureCapacity, config.Logger), config.StalePolicy, config.Exposures)
-	c.environment = config.Environment
+	c.environment, c.endpoints = config.Environment, len(settings.Endpoints)
 	c.driver = live.Start(settings, c.shared)
 	return c, nil
 }
@@ -82,7 +83,7 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 	timeout := cmp.Or(config.ConnectTimeout, connectTimeoutDefault)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err = c.until(ctx, func() bool { return c.held.Load() != nil || c.isRefused(len(config.URLs)) })
+	err = c.until(ctx, func() bool { return c.held.Load() != nil || c.isRefused() })
 	if status := c.Status(); !status.Ready {
 		c.Close()
 		if err != nil && status.LastError == nil {
@@ -110,9 +111,9 @@ func Connect(ctx context.Context, config Config) (*Client, error) {
 func (c *Client) Environment() string { return c.environment }
 
 // isRefused reports whether waiting is pointless. One of several URLs could be wrong, so each gets a try.
-func (c *Client) isRefused(endpoints int) bool {
+func (c *Client) isRefused() bool {
 	status := c.shared.Status.Load()
-	return status.Failures >= uint64(endpoints) && (status.LastError.IsDenied() || status.LastError.Status == http.StatusNotFound)
+	return status.Failures >= uint64(c.endpoints) && (status.LastError.IsDenied() || status.LastError.Status == http.StatusNotFound)
 }
 
 func (c *Client) until(ctx context.Context, condition func() bool) error {

@@ -62,8 +62,10 @@ const (
 // Config configures a client. Only URLs and Environment are required.
 type Config struct {
 	// URLs lists the nodes as http[s]://host[:port][/prefix]. The default port is 7400, or 443 with TLS.
-	URLs        []string
-	Environment string
+	URLs []string
+	// FallbackURLs lists nodes that are used only while none of URLs is fresh, such as those of another region.
+	FallbackURLs []string
+	Environment  string
 	// Application restricts the client to one application's flags.
 	Application string
 	// ClientID is the name in receipts. The default has the host name and the process id.
@@ -105,20 +107,25 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// ConfigFromEnv reads PENNON_URL (comma-separated), PENNON_ENV, PENNON_TOKEN, PENNON_TOKEN_FILE, PENNON_CA_FILE and
-// PENNON_PROXY. You can change the result before you connect.
+// ConfigFromEnv reads PENNON_URL and PENNON_FALLBACK_URL (comma-separated), PENNON_ENV, PENNON_TOKEN,
+// PENNON_TOKEN_FILE, PENNON_CA_FILE and PENNON_PROXY. You can change the result before you connect.
 func ConfigFromEnv() Config {
 	return Config{
-		URLs:        strings.FieldsFunc(variable("PENNON_URL"), func(r rune) bool { return r == ',' }),
-		Environment: variable("PENNON_ENV"),
-		Token:       variable("PENNON_TOKEN"),
-		TokenFile:   variable("PENNON_TOKEN_FILE"),
-		CAFile:      variable("PENNON_CA_FILE"),
-		Proxy:       variable("PENNON_PROXY"),
+		URLs:         listVariable("PENNON_URL"),
+		FallbackURLs: listVariable("PENNON_FALLBACK_URL"),
+		Environment:  variable("PENNON_ENV"),
+		Token:        variable("PENNON_TOKEN"),
+		TokenFile:    variable("PENNON_TOKEN_FILE"),
+		CAFile:       variable("PENNON_CA_FILE"),
+		Proxy:        variable("PENNON_PROXY"),
 	}
 }
 
 func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
+func listVariable(name string) []string {
+	return strings.FieldsFunc(variable(name), func(r rune) bool { return r == ',' })
+}
 
 func programName() string {
 	if len(os.Args) == 0 {
@@ -145,8 +152,8 @@ func (c *Config) check() error {
 	switch {
 	case len(c.URLs) == 0:
 		return errors.New("no endpoint is configured: set URLs, or PENNON_URL for ConfigFromEnv")
-	case len(c.URLs) > endpointsMax:
-		return fmt.Errorf("too many endpoints: %d, at most %d", len(c.URLs), endpointsMax)
+	case len(c.URLs)+len(c.FallbackURLs) > endpointsMax:
+		return fmt.Errorf("too many endpoints: %d, at most %d", len(c.URLs)+len(c.FallbackURLs), endpointsMax)
 	case c.Environment == "":
 		return errors.New("no environment is configured: set Environment, or PENNON_ENV for ConfigFromEnv")
 	case len(c.ClientID) > clientIDLenMax || host.Valid(c.ClientID) != c.ClientID:
@@ -185,12 +192,16 @@ func (c *Config) settings() (s live.Settings, err error) {
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
 	s.Service, s.Host = c.Service, c.Host
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
-	s.Endpoints = make([]string, len(c.URLs))
-	for i, url := range c.URLs {
-		if s.Endpoints[i], err = transport.ParseEndpoint(url); err != nil {
+	for i, url := range slices.Concat(c.URLs, c.FallbackURLs) {
+		endpoint, err := transport.ParseEndpoint(url)
+		if err != nil {
 			return s, err
 		}
+		if i < len(c.URLs) || !slices.Contains(s.Endpoints, endpoint) {
+			s.Endpoints = append(s.Endpoints, endpoint)
+		}
 	}
+	s.Fallbacks = len(s.Endpoints) - len(c.URLs)
 	if c.Proxy != "" {
 		if s.Proxy, err = transport.ParseProxy(c.Proxy); err != nil {
 			return s, err

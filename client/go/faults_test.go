@@ -282,6 +282,8 @@ func TestInvalidConfigs(t *testing.T) {
 		"PENNON_ENV":              func(c *Config) { c.Environment = "" },
 		"not of the form":         func(c *Config) { c.URLs = []string{"http://127.0.0.1:99999"} },
 		"must not contain":        func(c *Config) { c.URLs = []string{"http://ada:secret@127.0.0.1"} },
+		"does not start with":     func(c *Config) { c.FallbackURLs = []string{"127.0.0.1"} },
+		"too many endpoints: 65":  func(c *Config) { c.FallbackURLs = make([]string, 64) },
 		"invalid proxy URL":       func(c *Config) { c.Proxy = "https://ada:secret@127.0.0.1" },
 		"invalid application":     func(c *Config) { c.Application = "a b" },
 		"invalid character":       func(c *Config) { c.Token = "secret\r\nsecret" },
@@ -303,9 +305,9 @@ func TestInvalidConfigs(t *testing.T) {
 
 func TestConfigFromEnv(t *testing.T) {
 	for name, value := range map[string]string{
-		"URL": "http://a,http://b\n", "ENV": "production", "TOKEN": "", "TOKEN_FILE": "token", "CA_FILE": "ca", "PROXY": "http://p",
+		"URL": "http://a,http://b\n", "FALLBACK_URL": "http://c,http://d", "ENV": "production", "TOKEN": "", "TOKEN_FILE": "token", "CA_FILE": "ca", "PROXY": "http://p",
 	} {
 		t.Setenv("PENNON_"+name, value)
 	}
-	expect(t, ConfigFromEnv(), Config{URLs: []string{"http://a", "http://b"}, Environment: "production", TokenFile: "token", CAFile: "ca", Proxy: "http://p"})
+	expect(t, ConfigFromEnv(), Config{URLs: []string{"http://a", "http://b"}, FallbackURLs: []string{"http://c", "http://d"}, Environment: "production", TokenFile: "token", CAFile: "ca", Proxy: "http://p"})
 }

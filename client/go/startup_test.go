@@ -1,9 +1,11 @@
 package pennon
 
 import (
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -62,4 +64,46 @@ func TestTheErrorAboutAForeignClusterGivesTheRemedies(t *testing.T) {
 	})
 	eventually(t, "the error", func() bool { return log.count("versions cannot decrease") > 0 })
 	expect(t, []int{log.count("pennon restore"), log.count("cache file")}, []int{1, 1})
+}
+
+func TestAURLInBothListsIsAFirstChoice(t *testing.T) {
+	config := Config{URLs: []string{"http://a"}, FallbackURLs: []string{"http://a:7400/", "http://b"}, Environment: "production"}
+	config.setDefaults()
+	settings := must(config.settings())
+	expect(t, []any{settings.Endpoints, settings.Fallbacks}, []any{[]string{"http://a:7400", "http://b:7400"}, 1})
+}
+
+func TestTheStreamAndUploadsReturnFromAFallback(t *testing.T) {
+	var isFresh atomic.Bool
+	uploads := make(chan string, 9)
+	node := func(isReady func() bool) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			e := exchange{r, must(io.ReadAll(r.Body)), w, make(chan struct{})}
+			switch path.Base(r.URL.Path) {
+			case "readyz":
+				if !isReady() {
+					w.WriteHeader(http.StatusServiceUnavailable)
+				}
+			case "stream":
+				e.serve(1, nil)
+				<-r.Context().Done()
+			case "events":
+				uploads <- "http://" + r.Host
+				e.settle("", "accepted")
+			}
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	first, fallback := node(isFresh.Load), node(func() bool { return true })
+	c := must(Start(Config{URLs: []string{first}, FallbackURLs: []string{fallback}, Environment: "production", Logger: (&logs{}).logger()}))
+	defer c.Close()
+	for _, url := range []string{fallback, first} {
+		eventually(t, url, func() bool { status := c.Status(); return status.Connected && status.Endpoint == url })
+		c.Track("signup", "ada")
+		expect(t, <-flushAside(c), 0)
+		expect(t, <-uploads, url)
+		isFresh.Store(true)
+	}
+	expect(t, c.Status().Failures, 0)
 }

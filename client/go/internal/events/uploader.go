@@ -44,6 +44,9 @@ type Send func(context.Context, Upload) (response []byte, mayHaveArrived bool, e
 
 // Uploader sends one batch at a time, in order, until a node says what became of each event.
 type Uploader struct {
+	// FirstEndpoint, if set before Run, chooses the endpoint of each upload that is not a retry.
+	FirstEndpoint func() int
+
 	recorder  *Recorder
 	send      Send
 	logger    *slog.Logger
@@ -155,6 +158,9 @@ func (u *Uploader) fill() {
 
 // upload sends the batch once, and returns the pause before the next attempt.
 func (u *Uploader) upload(ctx context.Context) time.Duration {
+	if u.FirstEndpoint != nil && u.failures == 0 && u.notFound == 0 {
+		u.endpoint = u.FirstEndpoint()
+	}
 	now := clock.Now()
 	upload := Upload{Endpoint: u.endpoint, Collection: u.batch.collection(), Body: u.batch.body()}
 	if u.firstTried != 0 {

@@ -30,6 +30,7 @@ const (
 // Settings are a validated configuration.
 type Settings struct {
 	transport.Settings
+	Fallbacks    int // how many of the last endpoints are fallbacks
 	StalenessMax time.Duration
 	Polling      session.Polling
 	CacheFile    string
@@ -74,7 +75,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 		shared:    shared,
 		transport: transport.New(settings.Settings),
 		session: session.New(session.Settings{
-			Environment: settings.Environment, Endpoints: settings.Endpoints,
+			Environment: settings.Environment, Endpoints: settings.Endpoints, Fallbacks: settings.Fallbacks,
 			StalenessMax: settings.StalenessMax, Polling: settings.Polling, Random: rand.Float64,
 		}),
 		saver:          &saver{logger: shared.Logger},
@@ -85,6 +86,9 @@ func Start(settings Settings, shared *Shared) *Driver {
 		uploadsStopped: make(chan struct{}),
 	}
 	d.Uploader = events.NewUploader(shared.Recorder, len(settings.Endpoints), d.transport.Upload, shared.Logger)
+	if settings.Fallbacks > 0 {
+		d.Uploader.FirstEndpoint = func() int { return shared.Status.Load().Endpoint }
+	}
 	d.reporter = reporter{shared: shared, transport: d.transport, pending: usage.NewPending()}
 	settings.Token.OnChange = func() {
 		d.hasNewToken.Store(true)
@@ -158,9 +162,9 @@ func (d *Driver) chooseEndpoint(ctx context.Context) int {
 		endpoint int
 		result   session.ProbeResult
 	}
-	count := len(d.transport.Endpoints)
-	outcomes := make(chan outcome, count) // An endpoint has one probe at a time, so no send blocks.
-	probes := session.NewProbes(count, d.session.Status().Endpoint, clock.Now())
+	// An endpoint has one open probe per round, and there are at most two rounds, so no send blocks.
+	outcomes := make(chan outcome, 2*len(d.transport.Endpoints))
+	probes := d.session.Probes(clock.Now())
 	for ctx.Err() == nil && !probes.AreDone(clock.Now()) {
 		for _, endpoint := range probes.Due(clock.Now()) {
 			d.spawn(func() { outcomes <- outcome{endpoint, d.transport.Probe(ctx, endpoint)} })
@@ -281,6 +285,14 @@ func (d *Driver) perform(ctx context.Context, effect session.Effect) {
 	case session.Save:
 		d.saver.begin(held, func(ok bool) {
 			d.send(ctx, transport.Report{Event: session.Event{Kind: session.Saved, OK: ok}})
+		})
+	case session.Probe:
+		d.spawn(func() {
+			limited, cancel := context.WithTimeout(ctx, session.ProbeTimeMax)
+			defer cancel()
+			if d.transport.Probe(limited, effect.Endpoint) == session.ProbeFresh {
+				d.send(ctx, transport.Report{Event: session.Event{Kind: session.ProbedFresh, Endpoint: effect.Endpoint}})
+			}
 		})
 	}
 }

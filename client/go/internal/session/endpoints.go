@@ -56,17 +56,32 @@ type health struct {
 
 // endpoints chooses the next endpoint, with jittered backoff.
 type endpoints struct {
-	all     []health
+	all          []health
+	firstChoices int // the others are fallbacks
+	// tried has a bit for each endpoint that failed since the last success.
+	tried   uint64
 	current int
 	random  Random
 }
 
-func (e *endpoints) succeeded() { e.all[e.current] = health{} }
+func (e *endpoints) isAtFallback() bool { return e.current >= e.firstChoices }
+
+func (e *endpoints) succeeded() { e.all[e.current], e.tried = health{}, 0 }
+
+// returnTo moves from a fallback to a first choice whose backoff has passed, and reports whether it did.
+func (e *endpoints) returnTo(firstChoice int, now time.Duration) bool {
+	if !e.isAtFallback() || now < e.all[firstChoice].until {
+		return false
+	}
+	e.current, e.all[firstChoice] = firstChoice, health{}
+	return true
+}
 
 func (e *endpoints) failed(how failure, now time.Duration) {
 	h := &e.all[e.current]
 	pause := e.random.between(0, min(backoffFirst<<min(h.failures, 16), backoffMax))
 	h.failures++
+	e.tried |= 1 << e.current
 	h.failedAt, h.until = now, now+pause
 	if how.kind == unanswered {
 		return
@@ -120,6 +135,12 @@ func (e *endpoints) ready(now time.Duration) (ready []int) {
 		if h.until <= now {
 			ready = append(ready, i)
 		}
+	}
+	// A first choice has priority once per outage. Otherwise two that time out would alternate, because each one's
+	// backoff passes during the other's attempt, and no fallback would be tried.
+	lacksPriority := func(i int) bool { return i >= e.firstChoices || e.tried&(1<<i) != 0 }
+	if preferred := slices.DeleteFunc(slices.Clone(ready), lacksPriority); e.firstChoices < len(e.all) && len(preferred) > 0 {
+		ready = preferred
 	}
 	if len(ready) > 1 {
 		ready = slices.DeleteFunc(ready, func(i int) bool { return i == e.current })

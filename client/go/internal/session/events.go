@@ -12,24 +12,26 @@ type EventKind uint8
 
 // The events, with the fields that they use.
 const (
-	Tick      EventKind = iota
-	Restored            // Restored; only before Start
-	Caching             // the cache may be written
-	Start               // begin connecting
-	Reached             // Attempt: TCP is connected
-	Requested           // Attempt: the request is about to be written
-	Bytes               // Attempt: part of a message arrived
-	Message             // Attempt, Message
-	Polled              // Attempt, Message
-	Failed              // Attempt, Err
-	Receipt             // Receipt, OK
-	Saved               // OK
+	Tick        EventKind = iota
+	Restored              // Restored; only before Start
+	Caching               // the cache may be written
+	Start                 // begin connecting
+	Reached               // Attempt: TCP is connected
+	Requested             // Attempt: the request is about to be written
+	Bytes                 // Attempt: part of a message arrived
+	Message               // Attempt, Message
+	Polled                // Attempt, Message
+	Failed                // Attempt, Err
+	Receipt               // Receipt, OK
+	Saved                 // OK
+	ProbedFresh           // Endpoint; not in the traces
 )
 
 // Event is something that happened.
 type Event struct {
 	Kind     EventKind
 	Attempt  uint64
+	Endpoint int
 	Message  *wire.Message
 	Err      *wire.Error
 	Receipt  uint64
@@ -55,6 +57,7 @@ const (
 	Publish                       // let evaluations see Held
 	Acknowledge                   // Receipt, Endpoint, Version, Readable
 	Save                          // write Held to the cache
+	Probe                         // Endpoint; not in the traces
 )
 
 // Effect is something to do.

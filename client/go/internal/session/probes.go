@@ -8,7 +8,12 @@ import (
 const (
 	probeInterval = 300 * time.Millisecond
 	freshWaitMax  = 500 * time.Millisecond
-	probeTimeMax  = 4 * time.Second
+	// ProbeTimeMax limits the wait for a probe's response.
+	ProbeTimeMax = 4 * time.Second
+	// firstChoiceWaitMax is how long only the first choices are probed at the start.
+	firstChoiceWaitMax = time.Second
+	// returnInterval is the time between probes of the first choices while the session is at a fallback.
+	returnInterval = 5 * time.Second
 )
 
 // ProbeResult is what a probe found.
@@ -41,21 +46,45 @@ type Probes struct {
 	hasResponse bool
 	nextAt      time.Duration
 	until       time.Duration
+
+	firstChoices   int   // 0 without fallbacks
+	secondRound    []int // all endpoints, while only the first choices are probed
+	hasFirstChoice bool  // whether best is a first choice that responded
 }
 
 // NewProbes begins with the endpoint first, which is also the choice if none responds.
 func NewProbes(count, first int, now time.Duration) *Probes {
-	p := &Probes{best: first, nextAt: now, until: now + probeTimeMax}
+	p := &Probes{best: first, nextAt: now, until: now + ProbeTimeMax}
 	if count > 1 {
-		for i := range count {
-			p.untried = append(p.untried, (first+i)%count)
-		}
+		p.untried = rotation(count, first)
 	}
 	return p
 }
 
+// Probes returns the probes for this session's start.
+func (s *Session) Probes(now time.Duration) *Probes {
+	e, count := &s.endpoints, len(s.endpoints.all)
+	if s.settings.Fallbacks == 0 {
+		return NewProbes(count, e.current, now)
+	}
+	return &Probes{
+		best: e.current, nextAt: now, until: now + firstChoiceWaitMax, firstChoices: e.firstChoices,
+		untried:     rotation(e.firstChoices, e.current),
+		secondRound: rotation(count, e.firstChoices+e.random.index(s.settings.Fallbacks)),
+	}
+}
+
+func rotation(count, first int) (endpoints []int) {
+	for i := range count {
+		endpoints = append(endpoints, (first+i)%count)
+	}
+	return endpoints
+}
+
 // AreDone reports whether Best is final.
-func (p *Probes) AreDone(now time.Duration) bool {
+func (p *Probes) AreDone(now time.Duration) bool { return p.secondRound == nil && p.isRoundOver(now) }
+
+func (p *Probes) isRoundOver(now time.Duration) bool {
 	return now >= p.until || p.outstanding == 0 && len(p.untried) == 0
 }
 
@@ -64,6 +93,10 @@ func (p *Probes) Best() int { return p.best }
 
 // Due returns the endpoints to probe now.
 func (p *Probes) Due(now time.Duration) (due []int) {
+	if p.secondRound != nil && p.isRoundOver(now) {
+		p.untried, p.failed, p.secondRound = p.secondRound, nil, nil
+		p.hasResponse, p.nextAt, p.until = false, now, now+ProbeTimeMax
+	}
 	switch {
 	case p.hasResponse && len(p.untried) > 0:
 		due, p.untried = p.untried, nil
@@ -90,12 +123,18 @@ func (p *Probes) WakeAt() time.Duration {
 // OnResult takes the result of a probe.
 func (p *Probes) OnResult(endpoint int, result ProbeResult, now time.Duration) {
 	p.outstanding--
-	switch {
-	case result == ProbeFresh:
-		p.best, p.until = endpoint, now
-	case result == ProbeStale && !p.hasResponse:
-		p.best, p.until, p.hasResponse = endpoint, now+freshWaitMax, true
-	case result == ProbeFailed:
+	switch result {
+	case ProbeFresh:
+		p.best, p.until, p.secondRound = endpoint, now, nil
+	case ProbeStale:
+		if isFirstChoice := endpoint < p.firstChoices; !p.hasFirstChoice && (isFirstChoice || !p.hasResponse) {
+			p.best, p.hasFirstChoice = endpoint, isFirstChoice
+		}
+		if !p.hasResponse && p.secondRound == nil {
+			p.until = now + freshWaitMax
+		}
+		p.hasResponse = true
+	case ProbeFailed:
 		p.failed = append(p.failed, endpoint)
 		if len(p.untried) > 0 {
 			p.nextAt = now

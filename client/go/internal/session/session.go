@@ -23,7 +23,8 @@ const (
 // Settings do not change during a session.
 type Settings struct {
 	Environment  string
-	Endpoints    []string      // at least one
+	Endpoints    []string      // 1 to 64
+	Fallbacks    int           // how many of the last endpoints are fallbacks
 	StalenessMax time.Duration // 0 if the environment's bound applies
 	Polling      Polling
 	Random       Random
@@ -63,6 +64,7 @@ type Session struct {
 	began   time.Duration
 	reached bool
 	stream  stream
+	probeAt time.Duration // Never unless the session is at a fallback
 
 	wantsFull   bool
 	hasUpdated  bool // whether a snapshot or delta has arrived
@@ -77,8 +79,9 @@ type Session struct {
 // New makes a session that waits for Start.
 func New(settings Settings) *Session {
 	count := len(settings.Endpoints)
-	s := &Session{settings: settings, polls: polls{mode: settings.Polling}}
-	s.endpoints = endpoints{all: make([]health, count), current: settings.Random.index(count), random: settings.Random}
+	firstChoices := count - settings.Fallbacks
+	s := &Session{settings: settings, polls: polls{mode: settings.Polling}, probeAt: Never}
+	s.endpoints = endpoints{all: make([]health, count), firstChoices: firstChoices, current: settings.Random.index(firstChoices), random: settings.Random}
 	s.receipts = receipts{part: settings.Random(), due: Never}
 	return s
 }
@@ -98,7 +101,7 @@ func (s *Session) Status() Status {
 
 // WakeAt returns when the next Tick is due.
 func (s *Session) WakeAt(now time.Duration) time.Duration {
-	at := s.saves.wakeAt()
+	at := min(s.saves.wakeAt(), s.probeAt)
 	switch s.phase {
 	case waiting, dialing:
 		at = min(at, s.until)
@@ -126,7 +129,23 @@ func (s *Session) OnEvent(event Event, now time.Duration) []Effect {
 	if s.held != nil && s.saves.begin(now) {
 		effects = append(effects, Effect{Kind: Save})
 	}
-	return effects
+	return append(effects, s.dueProbes(now)...)
+}
+
+// dueProbes probes the first choices periodically while the session is at a fallback.
+func (s *Session) dueProbes(now time.Duration) (probes []Effect) {
+	switch {
+	case !s.endpoints.isAtFallback():
+		s.probeAt = Never
+	case s.probeAt == Never:
+		s.probeAt = now + returnInterval
+	case now >= s.probeAt:
+		s.probeAt = now + returnInterval
+		for endpoint := range s.endpoints.firstChoices {
+			probes = append(probes, Effect{Kind: Probe, Endpoint: endpoint})
+		}
+	}
+	return probes
 }
 
 func (s *Session) handle(event Event, now time.Duration) []Effect {
@@ -159,6 +178,10 @@ func (s *Session) handle(event Event, now time.Duration) []Effect {
 		}
 	case kind == Saved:
 		s.saves.saved(event.OK)
+	case kind == ProbedFresh:
+		if s.endpoints.returnTo(event.Endpoint, now) {
+			return s.close(now)
+		}
 	}
 	return nil
 }
