@@ -42,7 +42,8 @@ const (
 // Polling says when the client polls instead of streaming.
 type Polling string
 
-// With PollingAuto, the client polls while a proxy buffers or cuts its streams.
+// With PollingAuto, the client polls while a proxy buffers or cuts its streams. It also gets a full snapshot with one
+// compressed poll before it streams.
 const (
 	PollingAuto  Polling = "auto"
 	PollingNever Polling = "never"

@@ -1,6 +1,7 @@
 package pennon
 
 import (
+	"compress/gzip"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -106,4 +107,28 @@ func TestTheStreamAndUploadsReturnFromAFallback(t *testing.T) {
 		isFresh.Store(true)
 	}
 	expect(t, c.Status().Failures, 0)
+}
+
+func TestTheFirstSnapshotIsCompressed(t *testing.T) {
+	c, node, _ := startScripted(t, Config{Polling: PollingAuto, Application: "shop"})
+	poll := node.next("snapshot")
+	expect(t, []string{poll.Header.Get("Accept-Encoding"), poll.URL.Query().Get("app")}, []string{"gzip", "shop"})
+	for name, value := range map[string]string{
+		"Content-Encoding": "gzip", "Pennon-Cluster": "c", "Pennon-Staleness-Ms": "0", "Pennon-Staleness-Bound-Ms": "600000",
+	} {
+		poll.w.Header().Set(name, value)
+	}
+	body := gzip.NewWriter(poll.w)
+	must(body.Write(encode(object{"environment": "production", "version": 1, "states": []any{flagState("f", 1, nil)}, "digest": digest(1)})))
+	expect(t, body.Close(), nil)
+	close(poll.done)
+
+	stream := node.next("stream")
+	expect(t, stream.URL.Query().Get("since"), "1")
+	stream.send("hello", object{
+		"cluster_id": "c", "environment": "production", "intent": "none", "version": 1,
+		"staleness_bound_ms": 600_000, "heartbeat_ms": 100_000,
+	})
+	await(t, c, 1)
+	expect(t, c.IsEnabled("f", ada), true)
 }

@@ -76,7 +76,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 		transport: transport.New(settings.Settings),
 		session: session.New(session.Settings{
 			Environment: settings.Environment, Endpoints: settings.Endpoints, Fallbacks: settings.Fallbacks,
-			StalenessMax: settings.StalenessMax, Polling: settings.Polling, Random: rand.Float64,
+			StalenessMax: settings.StalenessMax, Polling: settings.Polling, Random: rand.Float64, Preloads: true,
 		}),
 		saver:          &saver{logger: shared.Logger},
 		reports:        make(chan report),

@@ -46,6 +46,10 @@ func (s *Session) onPolled(m *wire.Message, now time.Duration) []Effect {
 		changed = changed || isNews
 	}
 	s.status.Responses++
+	if s.isPreloading {
+		s.isWithheld = true
+		return s.reconnect(now)
+	}
 	s.receipts.hurry() // Polls are already spread.
 	s.polls.pollCame(s.settings.Random, now)
 	var bound time.Duration

@@ -28,6 +28,9 @@ type Settings struct {
 	StalenessMax time.Duration // 0 if the environment's bound applies
 	Polling      Polling
 	Random       Random
+	// Preloads gets a full snapshot with a poll, which is compressed, and then streams from its version. The traces
+	// have it off.
+	Preloads bool
 }
 
 // Status is the session's state, apart from the snapshot.
@@ -69,6 +72,9 @@ type Session struct {
 	wantsFull   bool
 	hasUpdated  bool // whether a snapshot or delta has arrived
 	hasOldToken bool // whether the token changed after the attempt began
+
+	isPreloading bool // whether the attempt is the poll before a stream
+	isWithheld   bool // whether held came from that poll and is not published yet
 
 	endpoints endpoints
 	receipts  receipts
@@ -120,6 +126,11 @@ func (s *Session) WakeAt(now time.Duration) time.Duration {
 // OnEvent returns what to do, in order.
 func (s *Session) OnEvent(event Event, now time.Duration) []Effect {
 	effects := s.handle(event, now)
+	// A preloaded snapshot waits until the stream opens or fails, so that `--ack delivered` counts a client that is ready.
+	if s.isWithheld && (s.hello() != nil || s.phase == waiting) {
+		s.isWithheld = false
+		effects = append(effects, Effect{Kind: Publish})
+	}
 	// A receipt follows Publish, so it names a version that evaluations already see.
 	if s.mayAcknowledge() {
 		if receipt := s.receipts.next(s.held, s.endpoints.current, now); receipt != nil {
@@ -239,7 +250,7 @@ func (s *Session) onTick(now time.Duration) []Effect {
 	case now < due.at:
 		return nil
 	case due.why == lateRenewal:
-		return []Effect{{Kind: Disconnect}, s.connect(now)}
+		return s.reconnect(now)
 	default:
 		return s.leave(due.why.error(), due.why.failure(), now)
 	}
@@ -247,7 +258,7 @@ func (s *Session) onTick(now time.Duration) []Effect {
 
 func (s *Session) handshakeTime() time.Duration {
 	switch {
-	case s.held == nil:
+	case s.held == nil, s.isPreloading, s.isWithheld:
 		return hurried(0)
 	case s.polls.areOn():
 		return hurried(s.held.bound)
@@ -264,6 +275,8 @@ func (s *Session) onRequested(now time.Duration) {
 		s.stream.renewAt = now + s.settings.Random.between(0.75, streamTimeMax)
 	}
 	switch {
+	case s.isPreloading, s.isWithheld:
+		s.stream.helloMax = s.handshakeTime()
 	case s.request.Kind == Connect && isAuto && isStreamingNormally:
 		s.stream.helloMax = beforeStale(s.held.proof.age(now), s.held.bound)
 	case s.request.Kind == Connect, s.held == nil && isAuto, isStreamingNormally:
@@ -277,7 +290,8 @@ func (s *Session) onFailed(err *wire.Error, now time.Duration) []Effect {
 	if err.IsDenied() && s.hasOldToken {
 		return s.close(now)
 	}
-	s.status.TokenRejected = s.status.TokenRejected || err.IsDenied()
+	// A proxy may deny only the poll.
+	s.status.TokenRejected = s.status.TokenRejected || err.IsDenied() && !s.isPreloading
 	return s.leave(err, failureOf(err), now)
 }
 
@@ -287,12 +301,26 @@ func (s *Session) connect(now time.Duration) Effect {
 	if s.held != nil {
 		s.request.ClusterID, s.request.Version, s.request.Resumes = s.held.ClusterID, s.held.Version, s.canResume()
 	}
-	if !s.polls.isNext(now) {
+	s.isPreloading = !s.isPreloading && s.shouldPreload(now)
+	if !s.isPreloading && !s.polls.isNext(now) {
 		s.request.Kind = Connect
 		s.receipts.close()
 	}
 	s.phase, s.began, s.until, s.reached, s.hasOldToken = dialing, now, now+dialTimeMax, false, false
 	return s.request
+}
+
+func (s *Session) reconnect(now time.Duration) []Effect {
+	return []Effect{{Kind: Disconnect}, s.connect(now)}
+}
+
+// shouldPreload reports whether a stream would begin with a snapshot that a poll can replace.
+func (s *Session) shouldPreload(now time.Duration) bool {
+	if !s.settings.Preloads || s.settings.Polling != PollingAuto || s.polls.areOn() || s.polls.isNext(now) {
+		return false
+	}
+	// No stream resumes from blocked flags, so they would arrive twice.
+	return s.held == nil || !s.canResume() && len(s.held.Blocked) == 0
 }
 
 func (s *Session) canResume() bool {
@@ -302,6 +330,9 @@ func (s *Session) canResume() bool {
 
 // leave gives up a connection after a failure.
 func (s *Session) leave(err *wire.Error, how failure, now time.Duration) []Effect {
+	if s.isPreloading && s.phase == streaming {
+		return s.reconnect(now) // The endpoint is reachable, so the stream may work.
+	}
 	if h := s.hello(); how.kind == unanswered && h != nil && h.awaitsSnapshot() {
 		how.kind = refused // Building another snapshot is expensive for the node.
 	}
@@ -356,6 +387,6 @@ func (s *Session) turn(spread, now time.Duration) []Effect {
 
 func (s *Session) close(until time.Duration) []Effect {
 	s.receipts.close()
-	s.phase, s.until = waiting, until
+	s.phase, s.until, s.isPreloading = waiting, until, false
 	return []Effect{{Kind: Disconnect}}
 }
