@@ -64,8 +64,9 @@ public class Client extends Flags implements AutoCloseable {
   }
 
   /**
-   * Starts configuring a client from {@code PENNON_URL}, {@code PENNON_ENV}, {@code PENNON_TOKEN}
-   * or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE} and {@code PENNON_PROXY}.
+   * Starts configuring a client from {@code PENNON_URL}, {@code PENNON_FALLBACK_URL}, {@code
+   * PENNON_ENV}, {@code PENNON_TOKEN} or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE} and
+   * {@code PENNON_PROXY}.
    *
    * @throws IllegalArgumentException if {@code PENNON_URL} is not set
    */

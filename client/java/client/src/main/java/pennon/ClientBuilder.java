@@ -5,7 +5,6 @@ import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
-import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HexFormat;
 import java.util.List;
@@ -15,6 +14,7 @@ import java.util.Optional;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Function;
 import java.util.function.Supplier;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 import pennon.internal.Current;
 import pennon.internal.Log;
@@ -42,7 +42,8 @@ public final class ClientBuilder {
   private static final int CLIENT_ID_BYTES_MAX = 256;
   private static final int HOST_BYTES_MAX = 48;
 
-  private final List<String> urls = new ArrayList<>();
+  private final List<String> urls;
+  private List<String> fallbackUrls = List.of();
   private String environment;
   private String application;
   private String clientId;
@@ -61,9 +62,14 @@ public final class ClientBuilder {
   private Duration connectTimeout = Duration.ofSeconds(10);
 
   ClientBuilder(List<String> given) {
-    for (String list : given) {
-      Arrays.stream(list.split(",")).filter(url -> !url.isBlank()).forEach(urls::add);
-    }
+    urls = split(given);
+  }
+
+  private static List<String> split(List<String> lists) {
+    return lists.stream()
+        .flatMap(list -> Arrays.stream(list.split(",")))
+        .filter(url -> !url.isBlank())
+        .toList();
   }
 
   static ClientBuilder fromVariables(Map<String, String> variables) {
@@ -77,12 +83,27 @@ public final class ClientBuilder {
             .apply("PENNON_URL")
             .orElseThrow(() -> new IllegalArgumentException("PENNON_URL is not set"));
     ClientBuilder builder = new ClientBuilder(List.of(urls));
+    variable.apply("PENNON_FALLBACK_URL").ifPresent(builder::fallbackUrls);
     variable.apply("PENNON_ENV").ifPresent(builder::environment);
     variable.apply("PENNON_TOKEN_FILE").map(Path::of).ifPresent(builder::tokenFile);
     variable.apply("PENNON_TOKEN").ifPresent(builder::token);
     variable.apply("PENNON_CA_FILE").map(Path::of).ifPresent(builder::caFile);
     variable.apply("PENNON_PROXY").ifPresent(builder::proxy);
     return builder;
+  }
+
+  /**
+   * Nodes that are used only while none of the builder's URLs is fresh, such as those of another
+   * region. Each argument is a URL, or several separated by commas.
+   */
+  public ClientBuilder fallbackUrls(String... urls) {
+    return fallbackUrls(List.of(urls));
+  }
+
+  /** As {@link #fallbackUrls(String...)}. */
+  public ClientBuilder fallbackUrls(List<String> urls) {
+    fallbackUrls = split(urls);
+    return this;
   }
 
   /** The environment whose flags are evaluated. Required. */
@@ -216,7 +237,7 @@ public final class ClientBuilder {
   public Client connect() throws IOException, InterruptedException {
     Client client = start();
     try {
-      client.awaitStart(connectTimeout, urls.size());
+      client.awaitStart(connectTimeout, endpoints().size());
       return client;
     } catch (IOException | InterruptedException e) {
       client.close();
@@ -231,10 +252,12 @@ public final class ClientBuilder {
       Log.warn(
           "stalenessMax is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy cluster; lower the environment's staleness bound instead");
     }
+    List<String> endpoints = endpoints();
     Session.Settings session =
         new Session.Settings(
             environment,
-            urls.stream().map(Addresses::endpoint).toList(),
+            endpoints,
+            endpoints.size() - urls.size(),
             stalenessMax == null ? Nanos.NEVER : Nanos.of(stalenessMax),
             polling);
     Config config =
@@ -258,11 +281,21 @@ public final class ClientBuilder {
     return new Client(environment, clock, stalePolicy, recorder, current, backend);
   }
 
+  /** The first choices, and then the fallbacks that are not among them. */
+  private List<String> endpoints() {
+    List<String> firstChoices = urls.stream().map(Addresses::endpoint).toList();
+    Stream<String> fallbacks =
+        fallbackUrls.stream()
+            .map(Addresses::endpoint)
+            .distinct()
+            .filter(url -> !firstChoices.contains(url));
+    return Stream.concat(firstChoices.stream(), fallbacks).toList();
+  }
+
   private void validate() {
     require(!urls.isEmpty(), "no endpoint is configured");
-    require(
-        urls.size() <= ENDPOINTS_MAX,
-        "too many endpoints: " + urls.size() + ", at most " + ENDPOINTS_MAX);
+    int count = urls.size() + fallbackUrls.size();
+    require(count <= ENDPOINTS_MAX, "too many endpoints: " + count + ", at most " + ENDPOINTS_MAX);
     require(
         environment != null, "no environment is configured; call environment() or set PENNON_ENV");
     Keys.check("environment", environment);

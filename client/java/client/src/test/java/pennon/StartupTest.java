@@ -7,8 +7,10 @@ import java.io.IOException;
 import java.net.InetSocketAddress;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
 import org.junit.jupiter.api.Test;
 
 /** A client with several URLs that starts during an outage. */
@@ -17,6 +19,11 @@ class StartupTest {
 
   /** Returns which node gets the first stream or poll, given how each answers a probe. */
   private static int firstSubscription(Polling polling, int... statuses) throws Exception {
+    return firstSubscription(urls -> Client.builder(urls).polling(polling), statuses);
+  }
+
+  private static int firstSubscription(
+      Function<List<String>, ClientBuilder> builder, int... statuses) throws Exception {
     CompletableFuture<Integer> subscribed = new CompletableFuture<>();
     List<HttpServer> nodes = new ArrayList<>();
     for (int status : statuses) {
@@ -25,7 +32,7 @@ class StartupTest {
     }
     List<String> urls =
         nodes.stream().map(node -> "http://127.0.0.1:" + node.getAddress().getPort()).toList();
-    Client client = Client.builder(urls).environment("production").polling(polling).start();
+    Client client = builder.apply(urls).environment("production").start();
     try {
       return subscribed.get(1, TimeUnit.MINUTES);
     } finally {
@@ -55,6 +62,16 @@ class StartupTest {
     for (Polling polling : Polling.values()) {
       assertEquals(2, firstSubscription(polling, SILENT, SILENT, 503));
     }
+  }
+
+  @Test
+  void aFallbackIsUsedOnlyIfItIsFresher() throws Exception {
+    Function<List<String>, ClientBuilder> builder =
+        urls ->
+            ClientBuilder.fromVariables(
+                Map.of("PENNON_URL", urls.get(0), "PENNON_FALLBACK_URL", String.join(",", urls)));
+    assertEquals(1, firstSubscription(builder, 503, 200));
+    assertEquals(0, firstSubscription(builder, 503, 503));
   }
 
   @Test

@@ -110,6 +110,13 @@ public final class Uploads {
     batch.put(id, event);
   }
 
+  /** Sends the next upload to this endpoint, unless it is a retry. */
+  public void prefer(int preferred) {
+    if (firstTriedAt < 0 && failures == 0) {
+      endpoint = preferred;
+    }
+  }
+
   /** Sends without waiting for more events, but keeps a pause after a failure. */
   public void stopGathering() {
     isHurried = true;

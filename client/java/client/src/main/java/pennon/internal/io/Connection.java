@@ -13,7 +13,9 @@ import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import java.util.function.Function;
+import java.util.stream.IntStream;
 import pennon.internal.Current;
 import pennon.internal.Log;
 import pennon.internal.Threads;
@@ -101,7 +103,7 @@ final class Connection {
     }
     // Loading the HTTP classes and the trust store must not count against any deadline.
     http.forStreams();
-    probes = new Probes(config.session().endpoints().size(), session.endpoint(), clock.now());
+    probes = session.probes(clock.now());
     execute(this::probe);
   }
 
@@ -110,29 +112,53 @@ final class Connection {
     if (probes.areDone(clock.now())) {
       session.startAt(probes.best());
       probes = null;
-      probeRequests.forEach(Exchange::cancel);
-      probeRequests.clear();
+      cancelProbes();
       tell(new Event.Start());
       return;
     }
     for (int endpoint : probes.due(clock.now())) {
-      Exchange request =
-          new Fetch(
-              http, this::execute, RESPONSE_BYTES_MAX, response -> onProbed(endpoint, response));
-      probeRequests.add(request);
-      request.start(http.forRequests(), requests.probe(endpoint));
+      sendProbe(
+          endpoint,
+          result -> {
+            probes.onResult(endpoint, result, clock.now());
+            probe();
+          });
     }
     setTimer();
   }
 
-  private void onProbed(int endpoint, Fetch.Response response) {
-    Probes.Result result = Probes.Result.FAILED;
-    if (response.headers() != null) {
-      boolean hasVersion = response.headers().firstValue("Pennon-Version").isPresent();
-      result = Probes.Result.of(response.status(), hasVersion);
+  private void probeFirstChoice(int endpoint) {
+    sendProbe(
+        endpoint,
+        result -> {
+          if (result == Probes.Result.FRESH) {
+            tell(new Event.ProbedFresh(endpoint));
+          }
+        });
+  }
+
+  private void sendProbe(int endpoint, Consumer<Probes.Result> onResult) {
+    Exchange request =
+        new Fetch(
+            http,
+            this::execute,
+            RESPONSE_BYTES_MAX,
+            response -> onResult.accept(resultOf(response)));
+    probeRequests.add(request);
+    request.start(http.forRequests(), requests.probe(endpoint));
+  }
+
+  private static Probes.Result resultOf(Fetch.Response response) {
+    if (response.headers() == null) {
+      return Probes.Result.FAILED;
     }
-    probes.onResult(endpoint, result, clock.now());
-    probe();
+    return Probes.Result.of(
+        response.status(), response.headers().firstValue("Pennon-Version").isPresent());
+  }
+
+  private void cancelProbes() {
+    probeRequests.forEach(Exchange::cancel);
+    probeRequests.clear();
   }
 
   CompletableFuture<Void> stop() {
@@ -140,7 +166,7 @@ final class Connection {
     execute(
         () -> {
           isStopped = true;
-          probeRequests.forEach(Exchange::cancel);
+          cancelProbes();
           perform(new Effect.Disconnect());
           Link link = session.link();
           current.publish(
@@ -156,6 +182,11 @@ final class Connection {
           stopped.complete(null);
         });
     return stopped;
+  }
+
+  /** The session's endpoint. Any thread may ask. */
+  int endpoint() {
+    return config.session().endpoints().indexOf(current.link().endpoint());
   }
 
   UsageReporter.Target usageTarget() {
@@ -216,6 +247,9 @@ final class Connection {
       reloadTokenHere();
     }
     session.onEvent(event, now).forEach(this::perform);
+    if (!session.isAtFallback()) {
+      cancelProbes();
+    }
     Link link = session.link();
     logFailure(link);
     logFreshness();
@@ -268,6 +302,9 @@ final class Connection {
       saver
           .apply(session.held())
           .whenComplete((done, e) -> execute(() -> tell(new Event.Saved(e == null && done))));
+    } else if (effect instanceof Effect.Probe) {
+      cancelProbes();
+      IntStream.range(0, config.session().firstChoices()).forEach(this::probeFirstChoice);
     } else {
       cancel(attempt);
       cancel(receipt);

@@ -35,6 +35,7 @@ final class Sender {
   private final Recorder recorder;
   private final Uploads uploads;
   private final int endpoints;
+  private final boolean hasFallbacks;
   private final Signal progress = new Signal();
   private final Thread thread = Threads.named("events").newThread(this::run);
   private final AtomicBoolean isHurried = new AtomicBoolean();
@@ -56,6 +57,7 @@ final class Sender {
     this.requests = requests;
     this.recorder = recorder;
     endpoints = config.session().endpoints().size();
+    hasFallbacks = config.session().fallbacks() > 0;
     String idPrefix = UUID.randomUUID().toString().replace("-", "");
     uploads =
         new Uploads(
@@ -158,6 +160,9 @@ final class Sender {
     Recorder.Queued event;
     while (uploads.haveRoom() && (event = recorder.poll()) != null) {
       uploads.add(event, now);
+    }
+    if (hasFallbacks) {
+      uploads.prefer(connection.endpoint());
     }
     Uploads.Upload upload = uploads.next(now);
     if (upload != null) {

@@ -17,4 +17,7 @@ public sealed interface Effect {
 
   /** Writes the disk cache. */
   record Save() implements Effect {}
+
+  /** Probes every first choice, in place of the earlier probes. */
+  record Probe() implements Effect {}
 }

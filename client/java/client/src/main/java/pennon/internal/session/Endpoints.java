@@ -8,6 +8,7 @@ import static pennon.internal.session.Nanos.scaled;
 
 import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.BitSet;
 import java.util.Comparator;
 import java.util.List;
 import java.util.function.IntToLongFunction;
@@ -61,13 +62,21 @@ final class Endpoints {
 
   private final Draws draws;
   private final History[] all;
+
+  /** The others are fallbacks. */
+  private final int firstChoices;
+
+  /** The endpoints that failed since the last success. */
+  private final BitSet tried = new BitSet();
+
   private int current;
 
-  Endpoints(int count, Draws draws) {
+  Endpoints(int count, int firstChoices, Draws draws) {
+    this.firstChoices = firstChoices;
     this.draws = draws;
     all = new History[count];
     reset();
-    current = draws.index(count);
+    current = draws.index(firstChoices);
   }
 
   int current() {
@@ -78,12 +87,27 @@ final class Endpoints {
     current = endpoint;
   }
 
+  boolean isAtFallback() {
+    return current >= firstChoices;
+  }
+
+  /** Moves from a fallback to a first choice whose backoff has passed. Returns whether it did. */
+  boolean returnTo(int firstChoice, long now) {
+    if (!isAtFallback() || now < all[firstChoice].skipUntil) {
+      return false;
+    }
+    current = firstChoice;
+    all[current] = new History();
+    return true;
+  }
+
   void reset() {
     Arrays.setAll(all, n -> new History());
   }
 
   /** The current endpoint proved a snapshot fresh. */
   void succeeded() {
+    tried.clear();
     all[current] = new History();
   }
 
@@ -93,6 +117,7 @@ final class Endpoints {
     long pause = scaled(longest, draws.next());
     history.failures = Math.min(history.failures + 1, 16);
     history.failedAt = now;
+    tried.set(current);
     if (setback.kind == Setback.Kind.UNANSWERED) {
       history.skipUntil = now + pause;
       return;
@@ -142,6 +167,13 @@ final class Endpoints {
       if (all[n].skipUntil <= now) {
         ready.add(n);
       }
+    }
+    // A first choice has priority once per outage. Otherwise two that time out would alternate,
+    // because each one's backoff passes during the other's attempt, and no fallback would be tried.
+    List<Integer> preferred =
+        ready.stream().filter(n -> n < firstChoices && !tried.get(n)).toList();
+    if (firstChoices < all.length && !preferred.isEmpty()) {
+      ready.retainAll(preferred);
     }
     if (ready.size() > 1) {
       ready.remove(Integer.valueOf(current));

@@ -43,4 +43,7 @@ public sealed interface Event {
   record ReceiptEnded(long receipt, boolean arrived) implements Event {}
 
   record Saved(boolean done) implements Event {}
+
+  /** An {@link Effect.Probe} found this first choice fresh. */
+  record ProbedFresh(int endpoint) implements Event {}
 }

@@ -21,9 +21,25 @@ public final class Session {
 
   private static final long HEARTBEAT_MAX = 2 * SECOND;
 
-  /** {@code stalenessMax} is {@link Nanos#NEVER} if the application sets no bound. */
+  /** The time between probes of the first choices while the session is at a fallback. */
+  private static final long RETURN_INTERVAL = 5 * SECOND;
+
+  /**
+   * The options that a session depends on.
+   *
+   * @param fallbacks how many of the last endpoints are fallbacks
+   * @param stalenessMax {@link Nanos#NEVER} if the application sets no bound
+   */
   public record Settings(
-      String environment, List<String> endpoints, long stalenessMax, Polling polling) {}
+      String environment,
+      List<String> endpoints,
+      int fallbacks,
+      long stalenessMax,
+      Polling polling) {
+    public int firstChoices() {
+      return endpoints.size() - fallbacks;
+    }
+  }
 
   private final Settings settings;
   private final Draws draws;
@@ -40,6 +56,7 @@ public final class Session {
   private long attempts;
   private long beganAt;
   private long nextAttemptAt = NEVER;
+  private long probeAt = NEVER;
   private long versionInFlight;
   private Long acknowledged;
   private long failures;
@@ -52,7 +69,7 @@ public final class Session {
   public Session(Settings settings, DoubleSupplier random) {
     this.settings = settings;
     draws = new Draws(random);
-    endpoints = new Endpoints(settings.endpoints.size(), draws);
+    endpoints = new Endpoints(settings.endpoints.size(), settings.firstChoices(), draws);
     receipts = new Receipts(draws.next());
     polls = new Polls(settings.polling, draws);
     replica = new Replica(settings, endpoints, receipts, saves);
@@ -65,6 +82,20 @@ public final class Session {
 
   public int endpoint() {
     return endpoints.current();
+  }
+
+  public boolean isAtFallback() {
+    return endpoints.isAtFallback();
+  }
+
+  /** The probes for this session's start. */
+  public Probes probes(long now) {
+    int count = settings.endpoints.size();
+    if (settings.fallbacks == 0) {
+      return new Probes(count, endpoint(), now);
+    }
+    int fallback = settings.firstChoices() + draws.index(settings.fallbacks);
+    return new Probes(count, settings.firstChoices(), endpoint(), fallback, now);
   }
 
   /** Sets the endpoint of the first attempt. Call it before the start. */
@@ -106,7 +137,7 @@ public final class Session {
     if (mayAcknowledge()) {
       at = Math.min(at, receipts.wakeAt(held.version()));
     }
-    return Math.min(at, saves.wakeAt());
+    return Math.min(at, Math.min(saves.wakeAt(), probeAt));
   }
 
   public List<Effect> onEvent(Event event, long now) {
@@ -121,7 +152,19 @@ public final class Session {
     if (held() != null && saves.next(now)) {
       effects.add(new Effect.Save());
     }
+    probeIfDue(now);
     return List.copyOf(effects);
+  }
+
+  private void probeIfDue(long now) {
+    if (!isAtFallback()) {
+      probeAt = NEVER;
+    } else if (probeAt == NEVER) {
+      probeAt = now + RETURN_INTERVAL;
+    } else if (now >= probeAt) {
+      probeAt = now + RETURN_INTERVAL;
+      effects.add(new Effect.Probe());
+    }
   }
 
   private void dispatch(Event event, long now) {
@@ -155,6 +198,9 @@ public final class Session {
       }
     } else if (event instanceof Event.Saved saved) {
       saves.saved(saved.done());
+    } else if (event instanceof Event.ProbedFresh fresh
+        && endpoints.returnTo(fresh.endpoint(), now)) {
+      disconnect(now);
     }
   }
 

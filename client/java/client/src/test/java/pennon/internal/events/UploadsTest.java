@@ -48,6 +48,16 @@ class UploadsTest {
   }
 
   @Test
+  void onlyTheFirstAttemptGoesToThePreferredNode() {
+    expose(null);
+    uploads.prefer(1);
+    assertEquals(1, uploads.next(SECOND).endpoint());
+    uploads.onFailure(refusal(503, 0), SECOND);
+    uploads.prefer(1);
+    assertEquals(0, uploads.next(2 * SECOND).endpoint());
+  }
+
+  @Test
   void aRetryHasTheSameEventsAndGoesToTheNextNode() {
     expose(null);
     Uploads.Upload first = uploads.next(SECOND);

@@ -108,6 +108,7 @@ class TracesTest {
     return new Session.Settings(
         settings.text("environment"),
         Collections.nCopies((int) settings.count("endpoints"), "node"),
+        0,
         stalenessMax,
         Polling.valueOf(settings.text("polling").toUpperCase(Locale.ROOT)));
   }
