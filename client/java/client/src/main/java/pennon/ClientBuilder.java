@@ -259,7 +259,8 @@ public final class ClientBuilder {
             endpoints,
             endpoints.size() - urls.size(),
             stalenessMax == null ? Nanos.NEVER : Nanos.of(stalenessMax),
-            polling);
+            polling,
+            /* preloads= */ true);
     Config config =
         new Config(
             session,

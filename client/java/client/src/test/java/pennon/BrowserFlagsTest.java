@@ -153,6 +153,25 @@ class BrowserFlagsTest {
   }
 
   @Test
+  void thePollBeforeAStreamHasIt() throws Exception {
+    try (FakeNode node = new FakeNode();
+        Client client = node.client().start()) {
+      assertTrue(node.accept().contains("Accept-Encoding: gzip"));
+      node.write(
+          "HTTP/1.1 200 OK\r\nPennon-Cluster: c\r\nPennon-Staleness-Bound-Ms: 600000\r\n"
+              + "Pennon-Staleness-Ms: 0\r\n\r\n{'environment':'production',"
+              + SNAPSHOT
+              + ",'visibility':{"
+              + B_IS_SECRET
+              + "}}");
+      node.socket().close();
+      assertTrue(node.stream("none", 3).contains("since=3&cluster=c"));
+      client.waitFor(3, WAIT);
+      assertEquals(List.of("a", "c"), keys(client.browserFlags(ADA)));
+    }
+  }
+
+  @Test
   void bootstrapDataHasNone() throws Exception {
     String body =
         "{'environment':'production'," + SNAPSHOT + ",'visibility':{" + B_IS_SECRET + "}}";

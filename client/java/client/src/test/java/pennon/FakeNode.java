@@ -43,9 +43,12 @@ final class FakeNode implements AutoCloseable {
     }
   }
 
-  /** Accepts a stream and sends its hello. Returns the request's head. */
+  /** Refuses polls, accepts a stream and sends its hello. Returns the request's head. */
   String stream(String intent, long version) throws IOException {
     String head = accept();
+    for (; !head.contains("/stream?"); head = accept()) {
+      write("HTTP/1.1 404 Not Found\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
+    }
     write("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n");
     send(
         "hello",

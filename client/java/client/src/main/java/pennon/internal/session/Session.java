@@ -29,13 +29,16 @@ public final class Session {
    *
    * @param fallbacks how many of the last endpoints are fallbacks
    * @param stalenessMax {@link Nanos#NEVER} if the application sets no bound
+   * @param preloads whether to get a full snapshot with a poll, which is compressed, and then
+   *     stream from its version; off in the traces
    */
   public record Settings(
       String environment,
       List<String> endpoints,
       int fallbacks,
       long stalenessMax,
-      Polling polling) {
+      Polling polling,
+      boolean preloads) {
     public int firstChoices() {
       return endpoints.size() - fallbacks;
     }
@@ -65,6 +68,12 @@ public final class Session {
 
   /** Whether the token was replaced after the last attempt began. */
   private boolean hasOldToken;
+
+  /** Whether the attempt is the poll before a stream. */
+  private boolean isPreloading;
+
+  /** Whether the held snapshot came from that poll and is not published yet. */
+  private boolean isWithheld;
 
   public Session(Settings settings, DoubleSupplier random) {
     this.settings = settings;
@@ -143,6 +152,12 @@ public final class Session {
   public List<Effect> onEvent(Event event, long now) {
     effects.clear();
     dispatch(event, now);
+    // A preloaded snapshot waits until the stream opens or fails, so that `--ack delivered` counts
+    // a client that is ready.
+    if (isWithheld && (attempt == null || attempt.hello != null)) {
+      isWithheld = false;
+      effects.add(new Effect.Publish());
+    }
     // After Publish: a receipt names only a version that evaluations can read.
     long receipt = mayAcknowledge() ? receipts.next(held().version(), now) : Receipts.NONE;
     if (receipt != Receipts.NONE) {
@@ -232,6 +247,9 @@ public final class Session {
   }
 
   private long helloTime(long now) {
+    if (isPreloading || isWithheld) {
+      return Attempt.HELLO_FIRST;
+    }
     boolean isAuto = settings.polling == Polling.AUTO;
     if (attempt.isPoll) {
       if (held() == null) {
@@ -260,8 +278,7 @@ public final class Session {
       return;
     }
     if (deadline.late() == Attempt.Late.RENEW) {
-      effects.add(new Effect.Disconnect());
-      connect(now);
+      reconnect(now);
     } else {
       leave(deadline.late().failure, deadline.late().setback, now);
     }
@@ -272,7 +289,8 @@ public final class Session {
       disconnect(now);
       return;
     }
-    isTokenRejected |= failure.isDenied();
+    // A proxy may deny only the poll.
+    isTokenRejected |= failure.isDenied() && !isPreloading;
     leave(failure, Endpoints.Setback.of(failure), now);
   }
 
@@ -309,7 +327,13 @@ public final class Session {
     Proof proof = attempt.proof(0, polled.freshAge(), now);
     try {
       boolean isGreetingNew = replica.take(attempt, helloOf(polled), proof, now);
-      publishIf(replica.take(attempt, polled.message(), proof, now) || isGreetingNew);
+      boolean isMessageNew = replica.take(attempt, polled.message(), proof, now);
+      if (isPreloading) {
+        isWithheld = true;
+        reconnect(now);
+        return;
+      }
+      publishIf(isGreetingNew || isMessageNew);
     } catch (Replica.RejectedException e) {
       leave(Failure.protocol(e.getMessage()), Endpoints.Setback.REFUSED, now);
       return;
@@ -358,7 +382,8 @@ public final class Session {
 
   private void connect(long now) {
     Long since = replica.since();
-    boolean isPoll = polls.isNext(now);
+    isPreloading = !isPreloading && shouldPreload(now);
+    boolean isPoll = isPreloading || polls.isNext(now);
     if (!isPoll) {
       receipts.close();
     }
@@ -370,8 +395,29 @@ public final class Session {
             attempts, endpoint(), since, held() == null ? null : held().clusterId(), isPoll));
   }
 
+  private void reconnect(long now) {
+    effects.add(new Effect.Disconnect());
+    connect(now);
+  }
+
+  /** Whether a stream would begin with a snapshot that a poll can replace. */
+  private boolean shouldPreload(long now) {
+    if (!settings.preloads
+        || settings.polling != Polling.AUTO
+        || polls.areOn()
+        || polls.isNext(now)) {
+      return false;
+    }
+    // No stream resumes from blocked flags, so they would arrive twice.
+    return held() == null || (replica.since() == null && !held().isBlocked());
+  }
+
   /** Gives the attempt up after a failure. */
   private void leave(Failure failure, Endpoints.Setback setback, long now) {
+    if (isPreloading && attempt.isRequested()) {
+      reconnect(now); // The endpoint is reachable, so the stream may work.
+      return;
+    }
     failures++;
     lastFailure = failure.at(settings.endpoints.get(endpoint()));
     if (pollsSameEndpoint(failure, now)) {
@@ -413,6 +459,7 @@ public final class Session {
   private void disconnect(long until) {
     receipts.close();
     attempt = null;
+    isPreloading = false;
     nextAttemptAt = until;
     effects.add(new Effect.Disconnect());
   }

@@ -20,7 +20,8 @@ class FallbacksTest {
   private static Session session(int firstChoices, int fallbacks) {
     List<String> endpoints = Collections.nCopies(firstChoices + fallbacks, "node");
     return new Session(
-        new Session.Settings("production", endpoints, fallbacks, NEVER, Polling.NEVER), () -> 0.9);
+        new Session.Settings("production", endpoints, fallbacks, NEVER, Polling.NEVER, true),
+        () -> 0.9);
   }
 
   private static Session startedAt(int endpoint, Session session) {

@@ -24,7 +24,8 @@ class SessionTest {
 
   private final Session session =
       new Session(
-          new Session.Settings("production", List.of("node"), 0, NEVER, Polling.AUTO), () -> 0);
+          new Session.Settings("production", List.of("node"), 0, NEVER, Polling.AUTO, false),
+          () -> 0);
 
   private List<Effect> receive(Message message) {
     return session.onEvent(new Event.Received(1, 0, 0, message), 0);

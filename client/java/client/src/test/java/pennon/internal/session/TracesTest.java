@@ -110,7 +110,8 @@ class TracesTest {
         Collections.nCopies((int) settings.count("endpoints"), "node"),
         0,
         stalenessMax,
-        Polling.valueOf(settings.text("polling").toUpperCase(Locale.ROOT)));
+        Polling.valueOf(settings.text("polling").toUpperCase(Locale.ROOT)),
+        false);
   }
 
   private static Event event(Fields step, List<Message> messages) {
