@@ -167,6 +167,7 @@ func (d *driver) evaluate(method, flag string, subject pennon.Subject, a argumen
 type options struct {
 	Environment      string             `json:"environment"`
 	Application      string             `json:"application"`
+	FallbackURLs     []string           `json:"fallback_urls"`
 	ClientID         string             `json:"client_id"`
 	Service          string             `json:"service"`
 	Host             string             `json:"host"`
@@ -188,7 +189,7 @@ func (d *driver) connect(a arguments) (err error) {
 	o := argument(a, 1, options{ConnectTimeout: new(float64)})
 	config := pennon.Config{
 		URLs: argument[[]string](a, 0, nil), Environment: o.Environment, Application: o.Application, ClientID: o.ClientID,
-		Service: o.Service, Host: o.Host,
+		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host,
 		Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
 		CacheFile: o.CacheFile, Bootstrap: []byte(o.Bootstrap),
 		StalenessMax: seconds(o.StalenessMax), StalePolicy: o.StalePolicy, Polling: o.Polling,

@@ -120,6 +120,8 @@ final class Driver {
   private static void configure(ClientBuilder builder, String option, Object value) {
     String text = value.toString();
     switch (option) {
+      case "fallback_urls" ->
+          builder.fallbackUrls(((List<?>) value).stream().map(String.class::cast).toList());
       case "environment" -> builder.environment(text);
       case "application" -> builder.application(text);
       case "client_id" -> builder.clientId(text);
