@@ -52,6 +52,7 @@ type health struct {
 	failedAt time.Duration
 	until    time.Duration // avoided until then, if there is another endpoint
 	spared   time.Duration // not tried before then in any case
+	returns  int           // from a fallback, since the last success
 }
 
 // endpoints chooses the next endpoint, with jittered backoff.
@@ -70,10 +71,15 @@ func (e *endpoints) succeeded() { e.all[e.current], e.tried = health{}, 0 }
 
 // returnTo moves from a fallback to a first choice whose backoff has passed, and reports whether it did.
 func (e *endpoints) returnTo(firstChoice int, now time.Duration) bool {
-	if !e.isAtFallback() || now < e.all[firstChoice].until {
+	h := &e.all[firstChoice]
+	if !e.isAtFallback() || now < h.until {
 		return false
 	}
-	e.current, e.all[firstChoice] = firstChoice, health{}
+	// A node can be ready and still reject this client, so each failed return doubles the wait.
+	if h.returns > 0 && now < h.failedAt+returnInterval<<min(h.returns, doublingsMax) {
+		return false
+	}
+	e.current, *h = firstChoice, health{returns: h.returns + 1}
 	return true
 }
 

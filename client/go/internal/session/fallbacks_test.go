@@ -103,5 +103,15 @@ func TestAReturnWaitsForTheBackoffAndClearsIt(t *testing.T) {
 	s.OnEvent(Event{Kind: ProbedFresh}, deniedTime)
 	expect(t, s.Status().Endpoint, 1)
 	s.OnEvent(Event{Kind: ProbedFresh}, 2*deniedTime)
-	expect(t, []any{s.Status().Endpoint, s.endpoints.all[0]}, []any{0, health{}})
+	expect(t, []any{s.Status().Endpoint, s.endpoints.all[0]}, []any{0, health{returns: 1}})
+}
+
+func TestEachFailedReturnDoublesTheWait(t *testing.T) {
+	s, now := startedAt(1, withFallbacks(1, 1)), time.Duration(0)
+	for _, seconds := range []time.Duration{10, 20, 40, 80, 160, 320, 320} {
+		expect(t, s.endpoints.returnTo(0, now), true)
+		expect(t, fail(s, http.StatusUnauthorized, now), 1)
+		now += seconds * time.Second
+		expect(t, s.endpoints.returnTo(0, now-1), false)
+	}
 }

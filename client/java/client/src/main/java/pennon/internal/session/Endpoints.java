@@ -18,6 +18,10 @@ import java.util.stream.IntStream;
 final class Endpoints {
   static final long RETRY_MAX = 60 * SECOND;
 
+  /** The time between probes of the first choices while the session is at a fallback. */
+  static final long RETURN_INTERVAL = 5 * SECOND;
+
+  private static final int RETURN_DOUBLINGS_MAX = 6;
   private static final long BACKOFF_FIRST = 100 * MILLISECOND;
   private static final long BACKOFF_MAX = 10 * SECOND;
 
@@ -58,6 +62,9 @@ final class Endpoints {
 
     /** Never tried before then. */
     long notBefore;
+
+    /** Returns from a fallback since the last success. */
+    int returns;
   }
 
   private final Draws draws;
@@ -93,11 +100,17 @@ final class Endpoints {
 
   /** Moves from a fallback to a first choice whose backoff has passed. Returns whether it did. */
   boolean returnTo(int firstChoice, long now) {
-    if (!isAtFallback() || now < all[firstChoice].skipUntil) {
+    History history = all[firstChoice];
+    if (!isAtFallback() || now < history.skipUntil) {
+      return false;
+    }
+    // A node can be ready and still reject this client, so each failed return doubles the wait.
+    if (history.returns > 0 && now < history.failedAt + (RETURN_INTERVAL << history.returns)) {
       return false;
     }
     current = firstChoice;
     all[current] = new History();
+    all[current].returns = Math.min(history.returns + 1, RETURN_DOUBLINGS_MAX);
     return true;
   }
 

@@ -21,9 +21,6 @@ public final class Session {
 
   private static final long HEARTBEAT_MAX = 2 * SECOND;
 
-  /** The time between probes of the first choices while the session is at a fallback. */
-  private static final long RETURN_INTERVAL = 5 * SECOND;
-
   /**
    * The options that a session depends on.
    *
@@ -175,9 +172,9 @@ public final class Session {
     if (!isAtFallback()) {
       probeAt = NEVER;
     } else if (probeAt == NEVER) {
-      probeAt = now + RETURN_INTERVAL;
+      probeAt = now + Endpoints.RETURN_INTERVAL;
     } else if (now >= probeAt) {
-      probeAt = now + RETURN_INTERVAL;
+      probeAt = now + Endpoints.RETURN_INTERVAL;
       effects.add(new Effect.Probe());
     }
   }

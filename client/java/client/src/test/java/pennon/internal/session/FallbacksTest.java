@@ -110,6 +110,19 @@ class FallbacksTest {
   }
 
   @Test
+  void eachFailedReturnDoublesTheWait() {
+    Endpoints endpoints = new Endpoints(2, 1, new Draws(() -> 0.9));
+    endpoints.select(1);
+    long now = 0;
+    for (int seconds : new int[] {10, 20, 40, 80, 160, 320, 320}) {
+      assertTrue(endpoints.returnTo(0, now));
+      assertEquals(1, fail(endpoints, now));
+      now += seconds * SECOND;
+      assertFalse(endpoints.returnTo(0, now - 1));
+    }
+  }
+
+  @Test
   void aReturnWaitsForTheBackoff() {
     Session session = startedAt(0, session(1, 1));
     session.onEvent(new Event.Failed(1, new Failure(Failure.Kind.REFUSED, "denied", 401, -1)), 0);
