@@ -9,5 +9,6 @@ $request = stream_context_create(['http' => [
     'timeout' => 2,
 ]]);
 $url = "$base/v1/environments/production/ofrep/v1/evaluate/flags/" . rawurlencode($flag);
-$result = json_decode(file_get_contents($url, false, $request), true, flags: JSON_THROW_ON_ERROR);
-echo json_encode($result['value']), ' ', $result['reason'], "\n";
+$result = json_decode(@file_get_contents($url, false, $request) ?: '{}', true);
+// After any error, the default applies.
+echo json_encode($result['value'] ?? false), ' ', $result['reason'] ?? 'ERROR', "\n";

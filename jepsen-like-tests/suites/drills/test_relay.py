@@ -29,6 +29,8 @@ def test_php_evaluates_through_a_sidecar_during_a_full_outage(tmp_path):
             assert evaluate()[0] == "false"
             assert "sidecar" in cluster.cli("cluster status")
             cluster.kill(*cluster.seeds)
+            misplaced = cluster.run("relay --data n1 --listen 127.0.0.1:0", codes=[1])
+            assert "data directory of a node" in misplaced.stderr
             until(evaluate, ["false", "STALE"])
             sidecar.kill()
             sidecar.start()

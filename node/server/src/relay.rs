@@ -89,6 +89,7 @@ impl Relay {
         } = options;
         let upstream = Arc::new(Upstream::new(nodes, token.as_deref()).map_err(NodeError)?);
         let store = Store::open(storage).await?;
+        store.refuse_if_of("a node", "identity")?;
         let disk = store.disk.clone();
         let opened = store
             .blocking

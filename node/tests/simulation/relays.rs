@@ -162,7 +162,7 @@ async fn a_receipt_counts_the_clients_behind_a_relay() {
         json!(["eu", "connected", 3])
     );
     let listed = region.at_node(&format!("{PRODUCTION}/clients")).await;
-    assert_eq!(listed["total"], 3, "{listed}");
+    assert_eq!(listed["total"], 4, "{listed}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -179,7 +179,7 @@ async fn the_clients_of_a_relay_that_is_cut_off_turn_stale_and_are_out_of_contac
         Freshness::Stale
     );
     let receipt = region.at_node(&format!("{PRODUCTION}/receipts")).await;
-    assert_eq!(receipt["absent"]["out_of_contact"], 1, "{receipt}");
+    assert_eq!(receipt["absent"]["out_of_contact"], 2, "{receipt}");
     region.cut_off(false);
     web.wait_for(version, WITHIN).await.unwrap();
 }
@@ -344,4 +344,46 @@ async fn a_client_uses_its_fallback_only_while_the_relay_is_stale() {
             (expected, true)
         );
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sidecar_whose_token_was_revoked_is_named_in_receipts() {
+    let region = Region::new().await;
+    let revoke = AskedWrite {
+        object: ObjectId::token(region.own.id()),
+        ask: Ask::Delete,
+        expected: Expected::Any,
+    };
+    version_of(
+        &region
+            .core
+            .write(request(vec![revoke]), WITHIN)
+            .await
+            .unwrap(),
+    );
+    pause(60).await;
+    receipts::switch(&region.core, 1, WITHIN).await;
+    let receipt = region.at_node(&format!("{PRODUCTION}/receipts")).await;
+    let named = &receipt["absent"]["clients"][0];
+    assert_eq!(
+        json!([named["id"], named["state"], named["token"]]),
+        json!(["relay eu", "rejected", region.own.id()])
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_behind_a_lost_relay_keeps_the_version_that_it_acknowledged() {
+    let region = Region::new().await;
+    let _web = region.builder("web").connect().await.unwrap();
+    let (version, _) = receipts::switch(&region.core, 1, WITHIN).await;
+    pause(5).await;
+    region.cut_off(true);
+    pause(30).await;
+    let listed = region.at_node(&format!("{PRODUCTION}/clients")).await;
+    let web = listed["others"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|one| one["id"] == "web");
+    assert_eq!(web.unwrap()["version"], version.get(), "{listed}");
 }

@@ -53,6 +53,7 @@ pub(crate) struct Report {
     pub(crate) has_stopped: bool,
     pub(crate) receipts: BTreeMap<EnvironmentKey, Summary>,
     pub(crate) sessions: Vec<(Key, Session)>,
+    pub(crate) has_more_sessions: bool,
     pub(crate) usage: Vec<(EnvironmentKey, Reads)>,
 }
 
@@ -78,12 +79,14 @@ pub(crate) struct Named {
     pub(crate) seen_ms: u64,
 }
 
+/// A service, and perhaps one of its hosts.
+pub(crate) type Source = (String, Option<String>);
+
 /// What the clients of one environment have read since the last report.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Reads {
     pub(crate) flags: BTreeSet<String>,
-    /// By service and host.
-    pub(crate) counts: Vec<((String, Option<String>), Vec<(Series, u64)>)>,
+    pub(crate) counts: Vec<(Source, Vec<(Series, u64)>)>,
     /// One of the active clients that do not report their reads.
     pub(crate) unreported: Option<String>,
 }

@@ -75,10 +75,13 @@ pub(crate) struct Run {
     pub(crate) relay: Option<RelayRun>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RelayRun {
     pub(crate) version: Version,
     pub(crate) has_stopped: bool,
+    pub(crate) profile: Profile,
+    /// Its environments, each with a version that all of its streaming clients have. Their sessions do not follow each receipt.
+    pub(crate) floors: BTreeMap<EnvironmentKey, Version>,
 }
 
 /// What changed in a table after a revision.

@@ -4,11 +4,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use pennon_client::admin::Admin;
 use serde::Serialize;
 use serde_json::Value;
+
+const AGENT: &str = concat!("pennon-relay/", env!("CARGO_PKG_VERSION"));
 
 pub(crate) struct Upstream {
     /// One for each URL.
@@ -86,7 +88,10 @@ impl Upstream {
             self.leave(turn);
         }
         sent.map_err(|why| UpstreamError {
-            text: why.to_string(),
+            text: match why.outcome_unknown() {
+                true => "a node did not respond in time, or closed the connection".into(),
+                false => why.to_string(),
+            },
             may_have_arrived: why.outcome_unknown(),
         })
     }
@@ -103,11 +108,12 @@ impl Upstream {
             may_have_arrived: false,
         };
         let body = serde_json::to_vec(request).map_err(|why| refused(why.to_string()))?;
-        let headers = HeaderMap::from_iter(
+        let mut headers = HeaderMap::from_iter(
             self.authorization
                 .clone()
                 .map(|value| (AUTHORIZATION, value)),
         );
+        headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let turn = self.turn();
         let (status, _, body) = self.forward(path, headers, body.into(), within).await?;
         if status.is_success() {
@@ -122,7 +128,9 @@ impl Upstream {
             }
             _ => format!(
                 "{} ({status})",
-                problem["detail"].as_str().unwrap_or("no details")
+                problem["detail"]
+                    .as_str()
+                    .unwrap_or("the URL may not be that of a node's API")
             ),
         }))
     }

@@ -1,5 +1,6 @@
 //! Keeps a relay's copy current, and knows how old it is.
 
+use std::collections::BTreeMap;
 use std::io::Read;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +24,10 @@ use crate::store::read_index::Prover;
 /// How long a request may take at first. It doubles whenever every node has needed longer, as over a slow link.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);
 const TIMEOUT_MAX: Duration = Duration::from_secs(600);
+const LOG_PAUSE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// A node whose proof is older has probably lost its quorum, so the next one is tried.
-const AGE_MAX: Duration = Duration::from_secs(2);
+const AGE_MAX_MS: i64 = 2_000;
 
 pub(super) struct Follower {
     pub(super) app: Arc<App>,
@@ -41,7 +43,8 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) async fn follow(&self) {
-        let (mut wanted, mut timeouts, mut last_error) = (Wanted::new(), 0, None);
+        let (mut wanted, mut timeouts) = (Wanted::new(), 0);
+        let mut logged = BTreeMap::<String, Instant>::new();
         // The stored state may be of another token, with other environments.
         let mut needs_everything = true;
         loop {
@@ -54,7 +57,7 @@ impl Follower {
                 .await
             {
                 Ok(()) => {
-                    if last_error.take().is_some() {
+                    if !std::mem::take(&mut logged).is_empty() {
                         tracing::info!(version = %self.plane.view().version(), "reached the cluster");
                     }
                     timeouts = 0;
@@ -64,10 +67,10 @@ impl Follower {
                     self.app
                         .waiting_for(format!("this relay cannot follow the cluster: {why}"));
                     // Several nodes fail in turn, each with its own text.
-                    if last_error.is_none_or(|at: Instant| at.elapsed() >= Duration::from_secs(60))
-                    {
+                    logged.retain(|_, at| at.elapsed() < LOG_PAUSE);
+                    if !logged.contains_key(&why) {
                         tracing::warn!(%why, "cannot follow the cluster; retrying");
-                        last_error = Some(Instant::now());
+                        logged.insert(why, Instant::now());
                     }
                     sleep(RETRY_PAUSE).await;
                 }
@@ -123,9 +126,6 @@ impl Follower {
         if let Some(fresh_at) = fresh_at {
             self.prover.prove(round, fresh_at);
         }
-        if fresh_at.is_none_or(|at| at + AGE_MAX < sent) {
-            self.upstream.leave(turn);
-        }
         self.app.set_plane(self.plane.clone());
         self.outbox.set_canaries(update.canaries);
         for (environment, version) in update.wanted {
@@ -133,6 +133,10 @@ impl Follower {
                 wanted.insert(environment.clone(), version);
                 self.reporter.want(environment, version);
             }
+        }
+        if update.fresh_ms.is_none_or(|ms| ms < -AGE_MAX_MS) {
+            self.upstream.leave(turn);
+            return Err("a node responds, but has no contact with a quorum".into());
         }
         Ok(())
     }

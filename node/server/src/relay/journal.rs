@@ -8,7 +8,8 @@ use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::disk::{Disk, DiskFile, Open, read_whole};
 use pennon_raft_store::machine::{Excerpt, Machine};
 
-const FILE: &str = "relay-state";
+use crate::server::store::RELAY_FILE as FILE;
+
 const NEW_FILE: &str = "relay-state.new";
 const FORMAT: u8 = 1;
 /// The format, the length and the checksum before each excerpt.

@@ -12,7 +12,7 @@ use crate::exposures::rate::Rate;
 use crate::exposures::recorder::EventSink;
 use crate::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
 use crate::net::BoxFuture;
-use crate::peer::relays::{EVENTS_PATH, Reads, Record};
+use crate::peer::relays::{EVENTS_PATH, Reads, Record, Source};
 use crate::peer::upstream::Upstream;
 use crate::usage::UsageSink;
 use crate::usage_ledger::{ReadResult, Series};
@@ -41,14 +41,14 @@ struct State {
 struct Waiting {
     flags: BTreeSet<String>,
     /// By service, host and series.
-    sums: BTreeMap<((String, Option<String>), Series), u64>,
+    sums: BTreeMap<(Source, Series), u64>,
     /// The clients that report no reads. Each one's stream keeps its name alive.
     unreporting: Vec<Weak<str>>,
     unreported: Option<String>,
 }
 
 impl Waiting {
-    fn add(&mut self, reader: (String, Option<String>), series: Series, count: u64) {
+    fn add(&mut self, reader: Source, series: Series, count: u64) {
         let mut key = (reader, series);
         if self.sums.len() >= SUMS_MAX && !self.sums.contains_key(&key) {
             key = lost();
@@ -58,7 +58,7 @@ impl Waiting {
     }
 }
 
-fn lost() -> ((String, Option<String>), Series) {
+fn lost() -> (Source, Series) {
     (
         (SERVICE.into(), None),
         Series::without_flag(ReadResult::Lost),

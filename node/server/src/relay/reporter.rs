@@ -129,6 +129,8 @@ impl Reporter {
                 summarize(receipts.report(environment, self.plane.now())),
             )
         });
+        // Before the sessions, so that a client that is missing here has ended its session there.
+        let summaries = summaries.collect();
         // After a failure, a small report tries the next node first, so that no counts are risked on one that is silent.
         let changes =
             (!progress.has_failed).then(|| self.plane.sessions.changes_after(progress.revision));
@@ -143,7 +145,8 @@ impl Reporter {
             sequence: progress.sequence,
             version: view.version(),
             has_stopped: is_closing || self.plane.draining.is_cancelled(),
-            receipts: summaries.collect(),
+            receipts: summaries,
+            has_more_sessions: has_more,
             sessions: changes.map(|changes| changes.sessions).unwrap_or_default(),
             usage: if progress.has_failed {
                 Vec::new()

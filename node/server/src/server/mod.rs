@@ -162,6 +162,7 @@ impl Node {
             peer,
         } = surroundings;
         let store = Store::open(storage).await?;
+        store.refuse_if_of("a relay", store::RELAY_FILE)?;
         let member = Member {
             name: options.name.clone(),
             api: options

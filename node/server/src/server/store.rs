@@ -28,6 +28,9 @@ type Opened = (
     OwnedMutexGuard<()>,
 );
 
+/// The file with a relay's state.
+pub(crate) const RELAY_FILE: &str = "relay-state";
+
 /// The data directory, opened.
 pub(crate) struct Store {
     pub(crate) disk: Arc<dyn Disk>,
@@ -68,6 +71,21 @@ impl Store {
                 });
                 opened.await.map_err(NodeError::new)?
             }
+        }
+    }
+
+    /// Refuses the directory of a node to a relay, and the reverse. `file` is one that only `owner` writes.
+    pub(crate) fn refuse_if_of(&self, owner: &str, file: &str) -> Result<(), NodeError> {
+        match self
+            .directory
+            .as_ref()
+            .filter(|directory| directory.join(file).exists())
+        {
+            Some(directory) => Err(NodeError(format!(
+                "{} is the data directory of {owner}; set --data to another one",
+                directory.display()
+            ))),
+            None => Ok(()),
         }
     }
 

@@ -148,14 +148,7 @@ impl Roster {
         {
             *streams.entry(session.run).or_default() += 1;
         }
-        let mut all = Vec::from_iter(table.runs.iter().filter(|(_, run)| run.relay.is_some()));
-        all.sort_by_key(|(_, run)| (&run.node, std::cmp::Reverse(run.alive_ms)));
-        // Relays that run at the same time can share a name.
-        all.dedup_by(|(_, earlier), (_, later)| {
-            earlier.node == later.node && !is_in_contact(earlier, now_ms)
-        });
-        all.retain(|(_, run)| run.relay.is_some_and(|relay| !relay.has_stopped));
-        Vec::from_iter(all.into_iter().map(|(id, run)| {
+        Vec::from_iter(current_relays(&table, now_ms).into_iter().map(|(id, run)| {
             (
                 run.clone(),
                 is_in_contact(run, now_ms),
@@ -240,20 +233,57 @@ impl Roster {
                 true => ClientState::ProbablyExited,
                 false => contact,
             };
+            let relay = table
+                .runs
+                .get(&session.run)
+                .and_then(|run| run.relay.as_ref());
+            let floor = relay.and_then(|relay| relay.floors.get(environment).copied());
+            let floor = floor.filter(|_| session.presence == Presence::Streaming);
             visit(Listed {
                 may_be_fresh: age_ms <= *bound_ms,
                 environment,
                 id: client.id(),
                 node: table.runs.get(&session.run).map_or("", |run| &run.node),
-                is_relayed: table
-                    .runs
-                    .get(&session.run)
-                    .is_some_and(|run| run.relay.is_some()),
+                is_relayed: relay.is_some(),
                 contact,
                 seen_ms,
-                version: session.version,
+                version: session.version.max(floor.unwrap_or(Version::ZERO)),
                 profile: &session.profile,
             });
+        }
+        // A relay is a client too: it holds flags, and evaluates them for callers that are in no receipt.
+        for (_, run) in current_relays(&table, now_ms) {
+            let age_ms = now_ms.saturating_sub(run.alive_ms);
+            let Some(relay) = run
+                .relay
+                .as_ref()
+                .filter(|_| age_ms <= self.retention_ms.max(REFRESH_MS))
+            else {
+                continue;
+            };
+            let contact = match is_in_contact(run, now_ms) {
+                _ if !is_accepted(&relay.profile.credential, &view, now_ms) => {
+                    ClientState::Rejected
+                }
+                true => ClientState::Streaming,
+                false => ClientState::OutOfContact,
+            };
+            for (environment, bound_ms) in bounds
+                .iter()
+                .filter(|(key, _)| relay.floors.contains_key(**key))
+            {
+                visit(Listed {
+                    may_be_fresh: age_ms <= *bound_ms,
+                    environment,
+                    id: &run.node,
+                    node: &run.node,
+                    is_relayed: true,
+                    contact,
+                    seen_ms: run.alive_ms,
+                    version: relay.version,
+                    profile: &relay.profile,
+                });
+            }
         }
     }
 
@@ -288,8 +318,21 @@ pub(crate) fn relay_label(name: &str) -> String {
     format!("{RELAY_PREFIX}{name}")
 }
 
+/// The latest run of each relay, unless that has stopped.
+fn current_relays(table: &Table, now_ms: u64) -> Vec<(&u64, &Run)> {
+    let mut all = Vec::from_iter(table.runs.iter().filter(|(_, run)| run.relay.is_some()));
+    all.sort_by_key(|(_, run)| (&run.node, std::cmp::Reverse(run.alive_ms)));
+    // Relays that run at the same time can share a name.
+    all.dedup_by(|(_, earlier), (_, later)| {
+        earlier.node == later.node && !is_in_contact(earlier, now_ms)
+    });
+    all.retain(|(_, run)| run.relay.as_ref().is_some_and(|relay| !relay.has_stopped));
+    all
+}
+
 fn is_in_contact(run: &Run, now_ms: u64) -> bool {
-    run.relay.is_some_and(|relay| !relay.has_stopped) && now_ms <= run.alive_ms + RELAY_SILENCE_MS
+    run.relay.as_ref().is_some_and(|relay| !relay.has_stopped)
+        && now_ms <= run.alive_ms + RELAY_SILENCE_MS
 }
 
 fn is_accepted(credential: &Credential, view: &Machine, now_ms: u64) -> bool {

@@ -88,6 +88,9 @@ fn pattern(template: &str) -> String {
     parts.collect::<Vec<_>>().join("/")
 }
 
+const RELAY_IS_BEHIND: &str = "this request needs the cluster, or a newer state than this relay has, for example to know \
+    the token; the relay's log says why it cannot reach the cluster";
+
 async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
     let head = request.method() == Method::HEAD;
     let cors = app
@@ -101,6 +104,12 @@ async fn serve(app: Arc<App>, rows: Rows, request: Request) -> Response {
     let answered = answered.unwrap_or_else(|panic| {
         let why = format!("a handler panicked: {}", panic_text(panic.as_ref()));
         Err(Problem::internal(&why))
+    });
+    let answered = answered.map_err(|problem| match problem.slug() {
+        Slug::NoQuorum | Slug::NotFreshEnough if app.upstream.is_some() => {
+            problem.reworded(RELAY_IS_BEHIND.into())
+        }
+        _ => problem,
     });
     let answer = answered.unwrap_or_else(|problem| match ofrep {
         Some(ofrep) => ofrep.answer(problem),

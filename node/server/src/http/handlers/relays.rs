@@ -16,6 +16,7 @@ use pennon_raft_store::machine::View;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
+use super::clients::{self, Reports};
 use super::objects::time;
 use super::preview::invalid;
 use crate::core::Core;
@@ -152,7 +153,18 @@ pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
     report.receipts.retain(|key, _| is_own(key));
     report.sessions.retain(|((key, _), _)| is_own(key));
     core.tracker.relays.report(&report, core.now());
+    let floors = report.receipts.iter().map(|(environment, summary)| {
+        let least = summary.connected.iter().map(|(version, _)| *version).min();
+        (
+            environment.clone(),
+            least
+                .filter(|_| !report.has_more_sessions)
+                .unwrap_or(Version::ZERO),
+        )
+    });
     let relay = RelayRun {
+        profile: clients::profile(&call, Reports::Counts),
+        floors: floors.collect(),
         version: report.version,
         has_stopped: report.has_stopped,
     };

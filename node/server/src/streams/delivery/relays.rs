@@ -326,6 +326,7 @@ mod tests {
             has_stopped: false,
             receipts: [("e".parse().unwrap(), summarize(receipts))].into(),
             sessions: Vec::new(),
+            has_more_sessions: false,
             usage: Vec::new(),
         };
         let relays = Relays::default();
