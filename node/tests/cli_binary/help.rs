@@ -142,6 +142,7 @@ const NOT_WRITING: &[&str] = &[
     "recover",
     "tls create",
     "serve",
+    "relay",
     "dev",
     // These begin and end the user's own session.
     "login",
