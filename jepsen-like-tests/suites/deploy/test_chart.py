@@ -66,7 +66,10 @@ class TestValues:
     def test_a_region_has_only_relays_and_no_operator_token(self):
         values = "relays.tokenSecret=relay,relays.upstream=https://flags.example.com"
         rendered = cli(f"helm template eu {CHART} --set {REQUIRED},{values}")
-        assert re.findall(r"^kind: (\w+)", rendered, re.M) == ["Service", "StatefulSet"]
+        assert re.findall(r"^kind: (\w+)", rendered, re.MULTILINE) == [
+            "Service",
+            "StatefulSet",
+        ]
         assert "--url=https://flags.example.com" in rendered
         assert "operator.token" not in rendered and "pennon-token" not in rendered
 

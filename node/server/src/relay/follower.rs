@@ -68,10 +68,10 @@ impl Follower {
                         .waiting_for(format!("this relay cannot follow the cluster: {why}"));
                     // Several nodes fail in turn, each with its own text.
                     logged.retain(|_, at| at.elapsed() < LOG_PAUSE);
-                    if !logged.contains_key(&why) {
+                    logged.entry(why).or_insert_with_key(|why| {
                         tracing::warn!(%why, "cannot follow the cluster; retrying");
-                        logged.insert(why, Instant::now());
-                    }
+                        Instant::now()
+                    });
                     sleep(RETRY_PAUSE).await;
                 }
             }

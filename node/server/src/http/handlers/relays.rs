@@ -32,7 +32,7 @@ use crate::streams::hub::heartbeat_of;
 use crate::streams::roster::RELAY_PREFIX;
 use crate::usage::shortened;
 
-pub(crate) const MEDIA_TYPE: &str = "application/vnd.pennon.relay";
+pub(crate) const MEDIA_TYPE: &str = "application/octet-stream";
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 fn request<T: DeserializeOwned>(call: &Call) -> Result<T, Problem> {

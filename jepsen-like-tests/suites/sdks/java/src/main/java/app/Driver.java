@@ -40,6 +40,8 @@ final class Driver {
       System.out.writeBytes(Json.write(reply()));
       System.out.println();
     }
+    // Its idle threads would keep the JVM alive for a minute.
+    OpenFeatureAPI.getInstance().shutdown();
   }
 
   private Map<String, Object> reply() throws InterruptedException {
