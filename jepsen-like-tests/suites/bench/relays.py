@@ -83,7 +83,7 @@ def measure(program: Path, clients: int, tls: bool) -> None:
         }
         times, costs = [], []
         for n in range(CHANGES):
-            path = f"environments/{c.environment}/flags/flag-{n}:disable?ack=delivered&wait=60s"
+            path = f"environments/{c.environment}/flags/flag-{n}:disable?ack=delivered&timeout=50s"
             voters, began = cpu_ms(groups["voters"]), time.perf_counter()
             delivery = c.call(path, method="POST")["delivery"]
             times.append(time.perf_counter() - began)
@@ -108,7 +108,7 @@ def measure(program: Path, clients: int, tls: bool) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench relays", description=__doc__)
     parser.add_argument("program", type=Path, help=argparse.SUPPRESS)
-    parser.add_argument("--clients", type=int, nargs="+", default=[5_000, 50_000])
+    parser.add_argument("--clients", type=int, nargs="+", default=[5_000, 20_000])
     parser.add_argument("--tls", action="store_true")
     arguments = parser.parse_args()
     for clients in arguments.clients:
