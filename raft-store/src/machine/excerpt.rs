@@ -74,11 +74,6 @@ impl Excerpt {
         }
         groups
     }
-
-    /// Whether it changes nothing but the version.
-    pub fn is_empty(&self) -> bool {
-        self.objects.is_none() && self.whole.is_empty() && self.states.is_empty()
-    }
 }
 
 /// The fields of a token that decide what it may do.
