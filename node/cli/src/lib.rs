@@ -9,7 +9,6 @@
 extern crate pennon_evaluator;
 
 pub mod commands;
-pub mod compact;
 pub mod failure;
 pub mod input;
 pub mod output;

@@ -11,6 +11,7 @@ extern crate pennon_evaluator;
 pub mod bookkeeping;
 pub mod caller;
 pub mod cleanup;
+pub mod compact;
 pub mod duration;
 pub mod earlier;
 pub mod edits;

@@ -200,3 +200,19 @@ fn a_rate_limited_token_is_printed_alone_and_its_commands_wait() {
         .exits(2)
         .complains("has passed");
 }
+
+#[test]
+fn writes_with_more_values_than_one_request_takes_are_not_sent_for_review() {
+    let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
+    let root = directory.path().to_str().unwrap();
+    node.run_with("export -f", &[root]).exits(0);
+    let flag = json!({"type": "json", "variants": {"a": vec![0; 250]}, "off_variant": "a"});
+    let flag = flag.to_string();
+    std::fs::create_dir(directory.path().join("flags")).unwrap();
+    for n in 0..10_001 {
+        std::fs::write(directory.path().join(format!("flags/f{n}.json")), &flag).unwrap();
+    }
+    node.run_with("apply --dry-run -f", &[root])
+        .exits(0)
+        .complains("not validated: they do not fit into one change set");
+}

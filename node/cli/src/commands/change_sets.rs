@@ -16,11 +16,11 @@ use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
 use super::write::WriteArgs;
-use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::Terminal;
 use crate::output::warnings;
 use crate::remote::connection::Asking;
+use pennon_editing::compact::Compact;
 
 /// The most JSON bytes that are sent as the only change set.
 const SINGLE_BYTES_MAX: usize = 15 << 20;
@@ -217,30 +217,7 @@ impl<'a> ChangeSets<'a> {
             return Ok(());
         }
         self.check_deferrable(why)?;
-        let all = Vec::from_iter(0..self.writes.len());
-        let mut warnings = match asking
-            .question(ops::ReviewChanges::new(&self.body(&all)))
-            .await
-        {
-            Ok(preview) => {
-                if asking.terminal.is_table() {
-                    super::review::print_effects(&Terminal::aside(), &preview.effects)?;
-                }
-                preview.into_inner().warnings
-            }
-            Err(failure)
-                if failure.exit() == Exit::Denied
-                    || failure.is(Code::TooLarge)
-                    || failure.is(Code::UnknownPath) =>
-            {
-                let text = format!(
-                    "the changes were not validated: {}",
-                    failure.refusal().detail
-                );
-                Vec::from_iter(why.is_dry_run().then(|| Code::Validation.warning(text)))
-            }
-            Err(failure) => return Err(failure),
-        };
+        let mut warnings = self.review(asking, why).await?;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
         warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
@@ -251,6 +228,36 @@ impl<'a> ChangeSets<'a> {
         }
         warnings::report_general(&asking.terminal, &warnings);
         Ok(())
+    }
+
+    /// Prints the effects, and returns the warnings. If the node cannot review the writes, a dry run is told so.
+    async fn review(&self, asking: &Asking, why: &WriteArgs) -> Result<Vec<Warning>, Failure> {
+        let unreviewed = |cause: &str| {
+            let text = format!("the changes were not validated: {cause}");
+            Ok(Vec::from_iter(
+                why.is_dry_run().then(|| Code::Validation.warning(text)),
+            ))
+        };
+        let [set] = &self.sets[..] else {
+            return unreviewed("they do not fit into one change set");
+        };
+        let review = ops::ReviewChanges::new(&self.body(set));
+        match asking.question(review).await {
+            Ok(preview) => {
+                if asking.terminal.is_table() {
+                    super::review::print_effects(&Terminal::aside(), &preview.effects)?;
+                }
+                Ok(preview.into_inner().warnings)
+            }
+            Err(failure)
+                if failure.exit() == Exit::Denied
+                    || failure.is(Code::TooLarge)
+                    || failure.is(Code::UnknownPath) =>
+            {
+                unreviewed(&failure.refusal().detail)
+            }
+            Err(failure) => Err(failure),
+        }
     }
 
     fn check_deferrable(&self, why: &WriteArgs) -> Result<(), Failure> {

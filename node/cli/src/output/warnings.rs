@@ -9,8 +9,8 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{Kind, ObjectId};
 
-use crate::compact::Compact;
 use crate::output::terminal::{Terminal, shown};
+use pennon_editing::compact::Compact;
 
 /// Prints warnings to stderr, each once: the response to a write repeats those of its review.
 pub fn report<'a>(terminal: &Terminal, warnings: impl IntoIterator<Item = &'a Warning>) {

@@ -14,7 +14,6 @@ use pennon_cli::commands::change_sets::{ChangeSets, Write, id_of};
 use pennon_cli::commands::objects::lists::print_rows;
 use pennon_cli::commands::write::{WriteArgs, send};
 use pennon_cli::commands::{delivery, repository};
-use pennon_cli::compact::Compact;
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::replacement::Replacement;
 use pennon_cli::output::terminal::{
@@ -27,6 +26,7 @@ use pennon_client::admin::Expected;
 use pennon_client::api::{
     ObjectName, Operation as _, Restored, RestoredObject, WriteOperation as _, ops,
 };
+use pennon_editing::compact::Compact;
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
 use pennon_editing::stored;

@@ -16,11 +16,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use crate::commands::change_sets::id_of;
-use crate::compact::Compact;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::remote::connection::{Asking, decode, objects};
 use crate::remote::describe;
+use pennon_editing::compact::Compact;
 
 /// The longest description or value shown in a table, in characters.
 const TEXT_CHARS_MAX: usize = 60;

@@ -15,9 +15,9 @@ use serde_json::json;
 
 use super::cluster::Held;
 use crate::commands::change_sets::{Write, id_of};
-use crate::compact::Compact;
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
+use pennon_editing::compact::Compact;
 
 /// Each line of a change set stores all of its marks.
 const MARKS_MAX: usize = 100;

@@ -16,11 +16,11 @@ use super::plan::{Difference, Plan};
 use crate::commands::change_sets::{ChangeSets, Posted, Write};
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
-use crate::compact::Compact;
 use crate::failure::Failure;
 use crate::output::terminal::{SHOWN_MAX, agree, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
+use pennon_editing::compact::Compact;
 
 pub(super) async fn write(
     asking: &Asking,

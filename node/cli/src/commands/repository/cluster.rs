@@ -19,11 +19,11 @@ use pennon_raft_store::values::{KillSwitch, Ramp};
 use super::files::{Files, exported_kinds, object_of};
 use crate::commands::change_sets::id_of;
 use crate::commands::objects::lists::moment;
-use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::{Asking, decode};
 use crate::remote::describe;
+use pennon_editing::compact::Compact;
 
 /// Changes read at a time.
 const PAGE: u32 = 50;

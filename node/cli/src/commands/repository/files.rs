@@ -26,11 +26,11 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::input::document::{EXPORTED_VERSION as VERSION, is_yaml, read_file, without_envelope};
 use crate::output::replacement::Replacement;
 use crate::output::terminal::pretty;
+use pennon_editing::compact::Compact;
 
 const EXPORTED: &str = "pennon.json";
 const OWNS: &str = "owns";
@@ -351,18 +351,14 @@ pub(crate) fn write(
 pub(super) fn edit(
     root: &Path,
     before: &Files,
-    objects: &BTreeMap<&ObjectId, Option<&Value>>,
+    objects: &BTreeMap<&ObjectId, Option<&Compact>>,
 ) -> Result<(), Failure> {
     let names = Names::of(before, objects.keys().copied());
     for (object, value) in objects {
         let file = before.objects.get(*object);
         let path = root.join(file.map_or_else(|| names.path(object), |file| file.path.clone()));
         match value {
-            Some(value) => save(
-                &path,
-                Value::clone(value),
-                file.map_or(0, |file| file.version),
-            )?,
+            Some(value) => save(&path, value.value(), file.map_or(0, |file| file.version))?,
             None => remove(&path)?,
         }
     }
@@ -588,8 +584,12 @@ fn replace(path: &Path, text: &str) -> Result<(), Failure> {
     let folder = folder.unwrap_or(Path::new("."));
     let name = name.map(|name| name.to_string_lossy()).unwrap_or_default();
     let aside = folder.join(format!("{ASIDE}{name}"));
-    let written = std::fs::create_dir_all(folder).and_then(|()| {
-        let new = Replacement::new(path, &aside)?;
+    // An export writes many files into few folders.
+    let started = Replacement::new(path, &aside).or_else(|_| {
+        std::fs::create_dir_all(folder)?;
+        Replacement::new(path, &aside)
+    });
+    let written = started.and_then(|new| {
         new.file().write_all(text.as_bytes())?;
         new.commit()
     });

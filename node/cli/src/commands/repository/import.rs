@@ -26,7 +26,6 @@ use super::files::{self, Files};
 use crate::commands::change_sets::{self, ChangeSets, Posted};
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
-use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_text;
 use crate::input::values::EnvArgs;
@@ -252,8 +251,8 @@ fn change_sets(writes: &[Write]) -> ChangeSets<'_> {
     let writes = writes.iter().map(|write| change_sets::Write {
         object: &write.object,
         version: write.version,
-        before: write.deleted.as_ref().map(Compact::of),
-        after: write.value.as_ref().map(Compact::of),
+        before: write.deleted.clone(),
+        after: write.value.clone(),
     });
     ChangeSets::new(writes.collect())
 }

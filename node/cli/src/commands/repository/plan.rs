@@ -26,11 +26,11 @@ use super::cluster::{Cluster, Held, changed_by_hand, past_of, rollout_of};
 use super::files::{Exported, Files};
 use super::{ASKED_MAX, ScopeArgs};
 use crate::commands::change_sets::{ChangeSets, Write};
-use crate::compact::Compact;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{SHOWN_MAX, some_of};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::Asking;
+use pennon_editing::compact::Compact;
 
 /// One request for an object's history costs about as much as reading so many lines of the audit log.
 const LINES_PER_REQUEST: u64 = 20;

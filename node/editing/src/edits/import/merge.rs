@@ -1,5 +1,6 @@
 //! Merges the flags and segments that the file has.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
@@ -8,7 +9,7 @@ use pennon_import::{Translated, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::IMPORT_RECORDS;
 use pennon_raft_store::plan::Lift;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Planner;
 use super::definition::{DESCRIPTION, Definition};
@@ -47,7 +48,8 @@ impl Planner<'_> {
             let enabled = self
                 .value(&object)
                 .filter(|policy| policy["enabled"] == true);
-            let Some(mut policy) = enabled.filter(|_| self.is_imported(&object)).cloned() else {
+            let imported = enabled.filter(|_| self.is_imported(&object));
+            let Some(mut policy) = imported.map(Cow::into_owned) else {
                 continue;
             };
             policy["enabled"] = false.into();
@@ -327,13 +329,11 @@ impl Planner<'_> {
             .iter()
             .for_each(|why| verdict.hold(why.clone()));
         let flag = ObjectId::flag(object.key());
-        let value = definition
-            .flag
-            .to_json_like(self.value(&flag).unwrap_or(&Value::Null));
+        let value = definition.flag.to_json_like(&self.value_or_null(&flag));
         self.put(flag, value, &definition.record);
 
         let vendor = renamed(one.policy.clone(), definition, all);
-        let written = self.value(object).cloned().unwrap_or_default();
+        let written = self.value_or_null(object);
         let current = Policy::from_json(&written).unwrap_or_else(|_| vendor.clone());
         if let Some(owner) = self.existing.owner(object).filter(|_| current != vendor) {
             let end = if owner.is_rollout() {
@@ -383,7 +383,7 @@ impl Planner<'_> {
 
     fn merge_segment(&mut self, object: &ObjectId, vendor: &Segment, verdict: &mut Verdict) {
         let force = self.import.options.force;
-        let written = self.value(object).cloned().unwrap_or_default();
+        let written = self.value_or_null(object);
         let current = Segment::from_json(&written).unwrap_or_else(|_| vendor.clone());
         if let Origin::OtherSource(source) = self.origin(object)
             && has_same_members(&current, vendor)

@@ -17,6 +17,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
@@ -32,6 +33,7 @@ use self::existing::Elsewhere;
 pub use self::existing::Existing;
 use self::plan::Verdict;
 pub use self::plan::{Plan, Status, Write};
+use crate::compact::Compact;
 use crate::stored::variant_flag_key;
 
 /// How many of an object's latest changes are searched for the last import.
@@ -193,7 +195,7 @@ impl Import {
         }
         let environment = ObjectId::environment_object(self.environment().shared());
         if existing.value(&environment).is_none() {
-            planner.written.insert(environment, Some(json!({})));
+            planner.written.insert(environment, Some(json!({}).into()));
         }
         planner.finish()
     }
@@ -235,7 +237,7 @@ struct Planner<'a> {
     /// The policies after the switches.
     switched: BTreeMap<ObjectId, Value>,
     /// The objects after the other writes. `None` is deleted.
-    written: BTreeMap<ObjectId, Option<Value>>,
+    written: BTreeMap<ObjectId, Option<Compact>>,
     verdicts: BTreeMap<ObjectId, Verdict>,
     /// The objects of others that `force` changes.
     taken_over: BTreeSet<ObjectId>,
@@ -244,11 +246,19 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     /// An object as the plan so far leaves it.
-    fn value(&self, object: &ObjectId) -> Option<&Value> {
+    fn value(&self, object: &ObjectId) -> Option<Cow<'_, Value>> {
         match self.written.get(object) {
-            Some(written) => written.as_ref(),
-            None => self.switched.get(object).or(self.existing.value(object)),
+            Some(written) => Some(Cow::Owned(written.as_ref()?.value())),
+            None => {
+                let value = self.switched.get(object).or(self.existing.value(object));
+                value.map(Cow::Borrowed)
+            }
         }
+    }
+
+    /// The same, or null if there is none.
+    fn value_or_null(&self, object: &ObjectId) -> Value {
+        self.value(object).unwrap_or_default().into_owned()
     }
 
     /// The kill switch that the import must leave in place. It knows none, because it never writes past one.
@@ -279,8 +289,8 @@ impl Planner<'_> {
             record.write(&mut value);
         }
         self.written.remove(&object);
-        if self.value(&object) != Some(&value) {
-            self.written.insert(object, Some(value));
+        if self.value(&object).as_deref() != Some(&value) {
+            self.written.insert(object, Some(value.into()));
         }
     }
 
@@ -294,8 +304,12 @@ impl Planner<'_> {
             .existing
             .within(self.import.environment())
             .chain(written);
-        let uses =
-            |object: &ObjectId| Some((object.clone(), existing::uses(object, self.value(object)?)));
+        let uses = |object: &ObjectId| {
+            Some((
+                object.clone(),
+                existing::uses(object, &*self.value(object)?),
+            ))
+        };
         objects.filter_map(uses).collect()
     }
 
@@ -306,7 +320,7 @@ impl Planner<'_> {
                 users.entry(used).or_default().push(user.clone());
             }
         }
-        let write = |(object, value): (ObjectId, Option<Value>)| {
+        let write = |(object, value): (ObjectId, Option<Compact>)| {
             let version = self
                 .existing
                 .objects
@@ -316,7 +330,7 @@ impl Planner<'_> {
                 .existing
                 .value(&object)
                 .filter(|_| value.is_none())
-                .cloned();
+                .map(Compact::of);
             Write {
                 object,
                 version: version.unwrap_or(0),
@@ -328,7 +342,7 @@ impl Planner<'_> {
         let switches = self
             .switched
             .into_iter()
-            .map(|(object, value)| (object, Some(value)));
+            .map(|(object, value)| (object, Some(value.into())));
         let mut plan = Plan {
             unread: self.import.translation.unread.clone(),
             source: self.import.source.clone(),

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
-use serde_json::Value;
 use xxhash_rust::xxh3::Xxh3;
 
+use crate::compact::Compact;
 use crate::present::named;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,9 +72,9 @@ pub struct Write {
     pub version: u64,
     pub is_new: bool,
     /// `None` deletes.
-    pub value: Option<Value>,
+    pub value: Option<Compact>,
     /// The value that it deletes.
-    pub deleted: Option<Value>,
+    pub deleted: Option<Compact>,
 }
 
 #[derive(Debug, Default)]
@@ -184,7 +184,7 @@ impl Plan {
     pub(crate) fn digest(&self) -> String {
         let mut hasher = Xxh3::new();
         for write in self.switches.iter().chain(&self.writes) {
-            let value = write.value.as_ref().unwrap_or(&Value::Null);
+            let value = write.value.as_deref().unwrap_or("null");
             hasher.update(format!("{} {} {value}\n", write.object, write.version).as_bytes());
         }
         format!("{:032x}", hasher.digest128())

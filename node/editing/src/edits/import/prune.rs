@@ -85,7 +85,7 @@ impl Planner<'_> {
         if self.import.options.force {
             return None;
         }
-        let (record, value) = (self.base(object), self.value(object)?);
+        let (record, value) = (self.base(object), &*self.value(object)?);
         // Without its policy, applications would get the default in their code, which may be "on".
         if value["enabled"] == false && !record.has("enabled", &json!(false)) {
             return Some("it was disabled in Pennon (kill switch)".into());
@@ -126,7 +126,7 @@ impl Planner<'_> {
 
     fn remove(&mut self, object: ObjectId) {
         let definition = ObjectId::flag(object.key());
-        let written = self.value(&definition).cloned().unwrap_or_default();
+        let written = self.value_or_null(&definition);
         let what = match (
             object.stored_kind(),
             self.elsewhere.get(object.key()),
@@ -162,7 +162,7 @@ impl Planner<'_> {
             .into_keys()
             .filter(|object| object.stored_kind() == Kind::Policy)
         {
-            let Some(Ok(policy)) = self.value(&object).map(Policy::from_json) else {
+            let Some(Ok(policy)) = self.value(&object).as_deref().map(Policy::from_json) else {
                 continue;
             };
             for one in &policy.prerequisites {
@@ -201,7 +201,7 @@ impl Planner<'_> {
         named: &BTreeSet<String>,
     ) -> Vec<String> {
         let (object, options) = (ObjectId::flag(policy.key()), &self.import.options);
-        let written = self.value(&object).cloned().unwrap_or_default();
+        let written = self.value_or_null(&object);
         let Ok(mut flag) = Flag::from_json(&written) else {
             return Vec::new();
         };

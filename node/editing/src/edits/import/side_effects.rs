@@ -18,7 +18,7 @@ impl Planner<'_> {
             if !is_refused || !self.is_imported(&object) || !self.existing.can_record() {
                 continue;
             }
-            let written = self.value(&object).cloned().unwrap_or_default();
+            let written = self.value_or_null(&object);
             if let Ok(mut flag) = Flag::from_json(&written)
                 && !std::mem::replace(&mut flag.server_only, true)
             {

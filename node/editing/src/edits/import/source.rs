@@ -79,7 +79,7 @@ impl Planner<'_> {
     /// The object's own record, or the one that it had before an edit removed it.
     fn record(&self, object: &ObjectId) -> Option<Record> {
         let former = || Record::read(object, self.existing.last_imported.get(object)?);
-        Record::read(object, self.value(object)?).or_else(former)
+        Record::read(object, &*self.value(object)?).or_else(former)
     }
 
     pub(super) fn origin(&self, object: &ObjectId) -> Origin {

@@ -207,7 +207,7 @@ fn import(world: &mut World, force: bool, is_on: bool) -> Option<()> {
     {
         let writes = writes
             .into_iter()
-            .map(|one| put(one.object, one.value.unwrap()));
+            .map(|one| put(one.object, one.value.unwrap().value()));
         world.commit_with(writes.collect(), |origin| {
             import
                 .base()

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::{Difference, Plan};
 use crate::commands::repository::cluster::who;
-use crate::compact::Compact;
 use crate::failure::Failure;
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, SHOWN_MAX, shown};
 use crate::output::warnings::describe;
 use crate::remote::connection::Asking;
+use pennon_editing::compact::Compact;
 
 /// Why a part stays as it is.
 pub(super) fn in_words(kept: &Kept) -> String {

@@ -120,7 +120,7 @@ impl World {
         self.commit(
             writes
                 .iter()
-                .map(|write| (write.object.clone(), write.value.clone())),
+                .map(|write| (write.object.clone(), write.value.clone().map(Value::from))),
         );
     }
 
@@ -144,7 +144,7 @@ impl World {
         let written = plan
             .writes
             .iter()
-            .filter_map(|write| Some((write.object.clone(), write.value.clone()?)));
+            .filter_map(|write| Some((write.object.clone(), write.value.as_ref()?.value())));
         self.last_imported.extend(written);
         let again = self.plan(document, line).report();
         assert_eq!(again.changes, [], "the import does not converge");
