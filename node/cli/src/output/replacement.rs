@@ -24,13 +24,16 @@ impl Replacement {
 
     /// Starts a file with this mode, less the umask.
     pub fn with_mode(target: &Path, temporary: &Path, mode: u32) -> io::Result<Self> {
-        // A leftover would keep its own mode. If it cannot be removed, `create_new` fails.
-        let _ = fs::remove_file(temporary);
-        let file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(temporary)?;
+        let mut options = File::options();
+        options.write(true).create_new(true).mode(mode);
+        let file = match options.open(temporary) {
+            // A leftover would keep its own mode.
+            Err(why) if why.kind() == io::ErrorKind::AlreadyExists => {
+                fs::remove_file(temporary)?;
+                options.open(temporary)?
+            }
+            opened => opened?,
+        };
         Ok(Self {
             temporary: NamedTempFile::from_parts(file, TempPath::try_from_path(temporary)?),
             target: target.to_owned(),
