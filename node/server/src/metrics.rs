@@ -45,6 +45,12 @@ const LEADER_AGE_MAX: Duration = Duration::from_secs(5);
 /// Names with their values.
 type Labels<const N: usize> = [(&'static str, String); N];
 
+#[derive(Clone, Debug, PartialEq, Eq, Hash, prometheus_client::encoding::EncodeLabelSet)]
+struct RequestLabels {
+    operation: &'static str,
+    status: u16,
+}
+
 /// Provides the values that are read at each scrape.
 pub(crate) trait Source {
     fn sample(&self) -> Sample;
@@ -100,9 +106,9 @@ pub(crate) struct MemberSample {
 #[derive(Clone, Debug)]
 pub struct Metrics {
     /// By operation of the HTTP surface and status.
-    requests: Family<Labels<2>, Counter>,
+    requests: Family<RequestLabels, Counter>,
     /// By operation.
-    request_times: Family<Labels<1>, Histogram, fn() -> Histogram>,
+    request_times: Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>,
     log_writes: Histogram,
     pub(crate) propagation: Histogram,
     pub(crate) connections: Gauge,
@@ -134,13 +140,13 @@ fn times() -> Histogram {
 
 impl Metrics {
     /// Counts an answer. Of a stream it is the beginning.
-    pub(crate) fn answered(&self, operation: &str, status: StatusCode, took: Duration) {
-        let operation = ("operation", operation.to_owned());
-        let status = ("status", status.as_str().to_owned());
-        let of_both = self.requests.get_or_create(&[operation.clone(), status]);
-        of_both.inc();
-        drop(of_both);
-        let times = self.request_times.get_or_create(&[operation]);
+    pub(crate) fn answered(&self, operation: &'static str, status: StatusCode, took: Duration) {
+        let status = status.as_u16();
+        let labels = RequestLabels { operation, status };
+        self.requests.get_or_create(&labels).inc();
+        let times = self
+            .request_times
+            .get_or_create(&[("operation", operation)]);
         times.observe(took.as_secs_f64());
     }
 

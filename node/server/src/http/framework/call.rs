@@ -38,8 +38,8 @@ pub(crate) struct Call {
     pub(crate) app: Arc<App>,
     pub(crate) route: &'static Route,
     core: Option<Arc<Core>>,
-    /// Decoded, in the order of the template.
-    path: Vec<String>,
+    /// The template's names with their decoded values, in its order.
+    path: Vec<(&'static str, String)>,
     query: BTreeMap<String, String>,
     headers: HeaderMap,
     pub(crate) body: Bytes,
@@ -65,9 +65,8 @@ impl Call {
     ) -> Result<Self, Problem> {
         let mut path = Vec::with_capacity(segments.len());
         for (name, segment) in template_names(route.path).zip(segments) {
-            path.push(
-                parse::percent_decoded(segment).map_err(|why| Problem::parameter(name, why))?,
-            );
+            let value = parse::percent_decoded(segment);
+            path.push((name, value.map_err(|why| Problem::parameter(name, why))?));
         }
         let mut known = BTreeMap::new();
         for (name, value) in
@@ -119,13 +118,13 @@ impl Call {
 
     /// What stands in the path under a name of the template.
     pub(crate) fn segment(&self, name: &str) -> Option<&str> {
-        let at = template_names(self.route.path).position(|have| have == name)?;
-        self.path.get(at).map(String::as_str)
+        let (_, value) = self.path.iter().find(|(have, _)| *have == name)?;
+        Some(value)
     }
 
     /// The decoded parts of the path that stand for names.
     pub(crate) fn path_values(&self) -> impl Iterator<Item = &str> {
-        self.path.iter().map(String::as_str)
+        self.path.iter().map(|(_, value)| value.as_str())
     }
 
     /// The environment that the request is about.

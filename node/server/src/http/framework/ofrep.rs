@@ -1,6 +1,7 @@
 //! Errors of OFREP's evaluation routes, as its specification has them. They remain problem documents too.
 
 use axum::extract::Request;
+use http::Uri;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use pennon_client::api;
 use percent_encoding::percent_decode_str;
@@ -26,37 +27,42 @@ pub(crate) fn coded(problem: Problem, code: &str) -> Problem {
     }))
 }
 
-/// What the errors of one request depend on.
+/// What the errors of one request depend on. Most requests have none, so it is only read then.
 pub(super) struct OfrepErrors {
-    /// None in a bulk evaluation.
-    key: Option<String>,
+    uri: Uri,
     accepts_problem: bool,
 }
 
 impl OfrepErrors {
     pub(super) fn of(rows: &[&Route], request: &Request) -> Option<Self> {
         rows.iter().find(|route| is_evaluation(route))?;
-        let (_, rest) = request.uri().path().split_once(PATH)?;
-        let key = rest.strip_prefix('/').map(percent_decode_str);
         let accepted = request.headers().get_all(ACCEPT).iter();
         Some(Self {
-            key: key.map(|key| key.decode_utf8_lossy().into_owned()),
+            uri: request.uri().clone(),
             accepts_problem: accepted
                 .filter_map(|value| value.to_str().ok())
                 .any(|value| value.contains("application/problem+json")),
         })
     }
 
+    /// None in a bulk evaluation.
+    fn key(&self) -> Option<String> {
+        let (_, rest) = self.uri.path().split_once(PATH)?;
+        let key = percent_decode_str(rest.strip_prefix('/')?);
+        Some(key.decode_utf8_lossy().into_owned())
+    }
+
     /// Also completes the errors that arise before the handler runs.
     pub(super) fn answer(self, problem: Problem) -> Answer {
+        let key = self.key();
         let problem = match problem.slug() {
             // The only code that the specification allows with this status.
-            Slug::NotFound if self.key.is_some() => coded(problem, "FLAG_NOT_FOUND"),
+            Slug::NotFound if key.is_some() => coded(problem, "FLAG_NOT_FOUND"),
             _ if problem.fields().contains_key("errorCode") => problem,
             _ => coded(problem, "GENERAL"),
         };
         let answer = problem
-            .with(build!(api::OpenFeatureError { key: self.key }))
+            .with(build!(api::OpenFeatureError { key }))
             .into_answer();
         match self.accepts_problem {
             true => answer,

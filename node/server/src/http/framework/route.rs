@@ -211,9 +211,10 @@ impl Route {
 
     /// Splits `…/{flag}:enable` into the template without its action, and the action.
     pub(crate) fn action(&self) -> (&'static str, Option<&'static str>) {
-        match self.path.rsplit_once("}:") {
-            Some((stem, action)) => (&self.path[..=stem.len()], Some(action)),
-            None => (self.path, None),
+        // Every request asks this, and a search for a character is far cheaper than one for a string.
+        match self.path.rsplit_once(':') {
+            Some((stem, action)) if stem.ends_with('}') => (stem, Some(action)),
+            _ => (self.path, None),
         }
     }
 
@@ -225,11 +226,8 @@ impl Route {
 
 /// The names in a template, in order. `{*name}` stands for the rest of the path.
 pub(crate) fn template_names(template: &str) -> impl Iterator<Item = &str> {
-    template.split('/').filter_map(|part| {
-        let part = part.strip_prefix('{')?;
-        let (name, _) = part.strip_prefix('*').unwrap_or(part).split_once('}')?;
-        Some(name)
-    })
+    let parts = template.split('{').skip(1);
+    parts.filter_map(|part| Some(part.split_once('}')?.0.trim_start_matches('*')))
 }
 
 #[cfg(test)]
