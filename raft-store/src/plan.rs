@@ -63,6 +63,8 @@ use self::derive::{
 pub use self::derive::{compile_extended, compile_one};
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
+#[doc(hidden)]
+pub use self::phases::keeps_subjects;
 pub use self::projects::check_projects;
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;

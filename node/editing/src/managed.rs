@@ -136,6 +136,12 @@ pub(crate) fn altered(owner: &Owner, before: &Policy, after: &Policy) -> Option<
     if old.is_empty() || old == new && !moves_default {
         return None;
     }
+    if let ([was], [now]) = (&old[..], &new[..])
+        && !owner.is_rollout()
+        && pennon_raft_store::plan::keeps_subjects(was, now)
+    {
+        return None;
+    }
     let message = match (owner.is_rollout(), new.is_empty()) {
         (true, true) => format!("this removes the rule of {owner}, so the rollout cannot continue"),
         (true, false) => format!(

@@ -250,7 +250,7 @@ fn advance(
 }
 
 /// Whether every subject of the experiment stays in it with the same variant.
-fn keeps_subjects(was: &Rule, now: &Rule) -> bool {
+pub fn keeps_subjects(was: &Rule, now: &Rule) -> bool {
     let (Some(before), Some(after)) = (was.serve.rollout(), now.serve.rollout()) else {
         return false;
     };
