@@ -6,7 +6,8 @@ COPY . .
 ARG PENNON_COMMIT=
 RUN --mount=type=cache,target=/usr/local/cargo/registry \
     --mount=type=cache,target=/src/target \
-    cargo build --locked --profile dist -p pennon-node --features jemalloc,kafka && cp target/dist/pennon /pennon
+    cargo build --locked --profile dist -p pennon-node --features jemalloc,kafka \
+    && objcopy --strip-debug target/dist/pennon /pennon
 
 FROM debian:bookworm-slim
 # Sinks use the system's CA certificates, Compose's health check uses curl, and the Helm hook uses jq.
