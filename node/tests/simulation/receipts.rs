@@ -103,6 +103,32 @@ async fn a_kill_switch_names_exactly_those_who_were_cut_off() {
     cluster.stop().await;
 }
 
+/// Its caller gives up soon after that time, and would then not know that the write is committed.
+#[tokio::test(start_paused = true)]
+async fn a_silent_member_does_not_delay_a_receipt_beyond_its_time() {
+    let (cluster, leader, core) = Cluster::written().await;
+    let (own, silent) = (format!("n{leader}"), format!("n{}", (leader + 1) % 3));
+    cluster.network.hole(&own, &silent, true);
+    cluster.network.hole(&silent, &own, true);
+    let (version, within) = (core.view().version(), Duration::from_millis(2_250));
+    let began = tokio::time::Instant::now();
+    let environments = [environment()];
+    let (delivery, applied) = tokio::join!(
+        core.delivery(&environments, version, within),
+        core.applied_everywhere(version, within)
+    );
+    assert!(
+        began.elapsed() <= within + Duration::from_millis(10),
+        "{:?}",
+        began.elapsed()
+    );
+    for nodes in [delivery.nodes, applied] {
+        let missing = nodes.iter().filter(|node| !node.answers);
+        assert_eq!(Vec::from_iter(missing.map(|node| &node.name)), [&silent]);
+    }
+    cluster.stop().await;
+}
+
 /// A node that was just taken in passes writes on before it knows of a single environment.
 #[tokio::test(start_paused = true)]
 async fn a_node_without_the_version_never_says_that_all_is_settled() {

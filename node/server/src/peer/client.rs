@@ -29,7 +29,7 @@ use crate::auth::AdminTokens;
 use crate::net::Connect;
 
 /// What a member gets on top of what it was asked to wait, to answer.
-const ANSWER_MAX: Duration = Duration::from_millis(500);
+pub(crate) const ANSWER_MAX: Duration = Duration::from_millis(500);
 
 /// Calls other nodes. Cheap to clone.
 #[derive(Clone)]

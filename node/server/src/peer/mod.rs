@@ -23,7 +23,7 @@ pub(crate) mod upstream;
 #[cfg(test)]
 mod vectors;
 
-pub(crate) use client::Greeter;
+pub(crate) use client::{ANSWER_MAX, Greeter};
 pub use client::PeerClient;
 pub use messages::PeerStatus;
 pub(crate) use pieces::Transfers;

@@ -22,10 +22,10 @@ use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
-use crate::peer::PeerClient;
 use crate::peer::compat::{ClientKey, ClientList};
 use crate::peer::messages::{Said, Tally, TallyQuery};
 use crate::peer::relays::{RELAY_PARTS, RelayPart};
+use crate::peer::{ANSWER_MAX, PeerClient};
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
 
@@ -341,7 +341,14 @@ impl Tracker {
         let parts = status.members.iter().map(|member| async {
             let applied = match member.id == self.replica.node {
                 true => Some(self.replica.at_least(version, within).await.is_ok()),
-                false => self.peers.applied(&member.member, version, deadline).await,
+                false => {
+                    let ask = |until| self.peers.applied(&member.member, version, until);
+                    // Only a member that has answered is waited for to the end.
+                    match ask(deadline - ANSWER_MAX.min(within)).await {
+                        Some(false) => ask(deadline).await,
+                        known => known,
+                    }
+                }
             };
             NodePart {
                 name: member.member.name.clone(),
@@ -405,6 +412,7 @@ impl Tracker {
         version: Version,
         within: Duration,
     ) -> Delivery {
+        let deadline = Instant::now() + within;
         let looks = async {
             loop {
                 tokio::time::sleep(LOOK).await;
@@ -412,9 +420,14 @@ impl Tracker {
                 if found.is_delivered() && found.is_applied() {
                     return found;
                 }
+                // A silent member would delay the next look, and the wait below, beyond the caller's patience.
+                let is_last = Instant::now() + LOOK + ANSWER_MAX > deadline;
+                if is_last && found.nodes.iter().any(|node| !node.answers) {
+                    tokio::time::sleep_until(deadline).await;
+                    return found;
+                }
             }
         };
-        let deadline = Instant::now() + within;
         let waits = async {
             loop {
                 let (found, awaits_relays) = self.ask_all(environment, version, deadline).await;
