@@ -173,6 +173,9 @@ async fn the_clients_of_a_relay_that_is_cut_off_turn_stale_and_are_out_of_contac
     region.cut_off(true);
     let (version, delivery) = receipts::switch(&region.core, 1, WITHIN).await;
     assert_eq!(delivery.laggards[0].id, "relay eu");
+    // The first receipt that names the relay also names who is behind it.
+    let receipt = region.at_node(&format!("{PRODUCTION}/receipts")).await;
+    assert_eq!(receipt["absent"]["clients"][0]["id"], "web", "{receipt}");
     tokio::time::sleep(Duration::from_millis(delivery.settled_ms)).await;
     assert_eq!(
         web.evaluate("checkout", &Subject::new("ada")).freshness(),

@@ -136,8 +136,13 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
     let terminal = &asking.terminal;
     terminal.line(summary(delivery))?;
     let all = delivery.laggards.as_deref().unwrap_or_default();
-    if !all.is_empty() {
-        let rows = all.iter().take(SHOWN_MAX).map(row);
+    // A rejected client is in the table below.
+    let absent = delivery.absent.iter().flat_map(|absent| &absent.clients);
+    let absent = Vec::from_iter(absent.take(SHOWN_MAX).map(|client| &client.id));
+    let mut lagging = Vec::from_iter(all.iter().take(SHOWN_MAX));
+    lagging.retain(|one| one.state != LaggardState::Disconnected || !absent.contains(&&one.id));
+    if !lagging.is_empty() {
+        let rows = lagging.into_iter().map(row);
         let header = ["LAGGARD", "STATE", "NODE", "VERSION", "SEEN", "STALE IN"];
         terminal.line(terminal.table(&header, rows))?;
     }
@@ -247,7 +252,7 @@ fn row(laggard: &Laggard) -> Vec<Cell> {
         laggard.node.as_str().into(),
         // A short-lived client can leave before its first receipt.
         or_dash((laggard.version != Version::ZERO).then(|| laggard.version.to_string())).into(),
-        format!("{} ago", or_dash(laggard.last_seen.map(seconds))).into(),
+        or_dash(laggard.last_seen.map(|time| seconds(time) + " ago")).into(),
         or_dash(laggard.fresh_for.map(seconds)).into(),
     ]
 }

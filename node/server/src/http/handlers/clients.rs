@@ -118,6 +118,9 @@ async fn refreshed<'a>(core: &Core, delivery: &'a Delivery) -> BTreeSet<&'a str>
     answering
 }
 
+/// Tells a silent relay from one that has restarted under the same name.
+const RELAY_REPORTS_MISSED_MS: u64 = 2_000;
+
 /// Adds the clients that are gone and lack the version to a receipt, and takes out those that said goodbye.
 pub(super) async fn add_absent(
     core: &Core,
@@ -128,12 +131,24 @@ pub(super) async fn add_absent(
     let answering = refreshed(core, delivery).await;
     let lagging = delivery.laggards.iter();
     let lagging = BTreeSet::from_iter(lagging.map(|one| (&one.environment, one.id.as_str())));
-    let view = core.view();
+    let detached = delivery
+        .laggards
+        .iter()
+        .filter(|one| one.lag == Lag::Disconnected);
+    let detached = BTreeSet::from_iter(detached.map(|one| one.id.as_str()));
+    let (view, now_ms) = (core.view(), core.sharing.time_ms());
     let mut absent = api::AbsentClients::default();
     let mut goodbyes = Goodbyes::default();
-    core.roster.list(&answering, |client| {
+    core.roster.list(&answering, |mut client| {
         if !environments.contains(client.environment) {
             return;
+        }
+        // A receipt stops counting a relay's clients before the roster does, which allows for the time that copies take.
+        if client.contact == ClientState::Streaming
+            && detached.contains(client.node)
+            && now_ms > client.seen_ms + RELAY_REPORTS_MISSED_MS
+        {
+            client.contact = ClientState::OutOfContact;
         }
         let is_named = lagging.contains(&(client.environment, client.id));
         if is_named {
@@ -275,7 +290,10 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         status.id = one.id;
         status.node = one.node;
         status.state = one.lag.as_str().into();
-        status.version = one.version.get();
+        // Of a lost node's clients, only the roster has the versions.
+        if one.lag != Lag::NodeUnreachable || one.version > Version::ZERO {
+            status.version = one.version.get();
+        }
         status.lag = changed_at.get().saturating_sub(status.version);
         status
     });
