@@ -10,12 +10,16 @@ api_types! {
         detailed?: bool,
         /// Another environment to compare with. Needs exactly one flag.
         compare_with?: String,
+        /// Whether to add their recent reads. That asks every member, so it can take seconds.
+        with_reads?: bool,
     }
 
     /// Descriptions, in the order of the request.
     struct FlagDescriptions {
         /// One per flag.
         items: Vec<FlagDescription>,
+        /// Why their `reads` may be too low.
+        gaps?: Vec<String>,
     }
 
     /// What a flag does in one environment.
@@ -48,6 +52,8 @@ api_types! {
         default: String,
         /// With `compare_with`: the policy, then each segment that differs. `-` marks the other environment.
         differences: Vec<super::ObjectDiff>,
+        /// With `with_reads`: its reads in each of the last 30 minutes, the oldest first.
+        reads?: Vec<u64>,
     }
 
     /// Something that is happening to a flag.

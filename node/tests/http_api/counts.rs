@@ -268,3 +268,64 @@ async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
     until("/v1/flags/pay", r#""archived":true"#).await;
     node.shutdown().await;
 }
+
+#[tokio::test]
+async fn the_prerequisite_of_a_protected_flag_in_use_cannot_be_archived() {
+    let (node, api) = with_pay().await;
+    api.create("/v1/flags/tip", flag()).await;
+    let mut policy = serving("on");
+    policy["prerequisites"] = json!([{"flag": "pay", "variants": ["on"]}]);
+    api.create(&format!("{PROD}/policies/tip"), policy).await;
+    protect(&api, true).await;
+    report(&api, "shop", "tip", "variant", "on").await;
+    let reply = write_pay(&api, "", archived).await;
+    let detail = reply.problem(409, "wrong-state").json["detail"].to_string();
+    assert!(
+        detail.contains("tip") && detail.contains("shop"),
+        "{detail}"
+    );
+    // Its dependents name only its variants.
+    write_pay(&api, "", retyped).await.ok();
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_change_of_type_that_breaks_every_reader_can_be_undone_under_protection() {
+    let (node, api) = with_pay().await;
+    for service in ["shop", "mail"] {
+        report(&api, service, "pay", "variant", "on").await;
+    }
+    write_pay(&api, "", retyped).await.ok();
+    protect(&api, true).await;
+    report(&api, "shop", "pay", "wrong_type", "").await;
+    write_pay(&api, "", |_| ())
+        .await
+        .problem(409, "wrong-state");
+    report(&api, "mail", "pay", "wrong_type", "").await;
+    write_pay(&api, "", |_| ()).await.ok();
+    node.shutdown().await;
+}
+
+#[tokio::test]
+async fn descriptions_have_recent_reads_on_request() {
+    let (node, api) = with_pay().await;
+    api.create("/v1/flags/idle", flag()).await;
+    for (result, name) in [
+        ("variant", "on"),
+        ("variant", "off"),
+        ("missing_attribute", "email"),
+    ] {
+        report(&api, "shop", "pay", result, name).await;
+    }
+    let body = json!({"flags": ["pay", "idle"], "with_reads": true});
+    let reply = api
+        .send("POST", &format!("{PROD}/describe"), &[], Some(body))
+        .await;
+    let reads = |at: usize| {
+        let minutes: Vec<u64> =
+            serde_json::from_value(reply.json["items"][at]["reads"].clone()).unwrap();
+        (minutes.len(), minutes.iter().sum::<u64>())
+    };
+    assert_eq!([reads(0), reads(1)], [(30, 14), (30, 0)]);
+    node.shutdown().await;
+}

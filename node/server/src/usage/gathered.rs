@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use pennon_evaluator::{EnvironmentKey, StateKey};
 use pennon_raft_store::exposures::LastUsed;
+use pennon_raft_store::machine::Machine;
 
 use super::Summary;
 use crate::usage_ledger::{ReadResult, Series, Total};
@@ -38,6 +40,46 @@ impl Gathered {
             };
             *known_ms = last_ms.unwrap_or(0).max(*known_ms);
         }
+    }
+
+    /// By flag: its last use, and the flag that was read for it. A prerequisite is in use whenever a flag that needs it is.
+    pub(crate) fn with_prerequisites(
+        &self,
+        view: &Machine,
+        environment: &EnvironmentKey,
+    ) -> BTreeMap<String, (u64, &str)> {
+        let own = self.used.flags.iter();
+        let mut used =
+            BTreeMap::from_iter(own.map(|(flag, at)| (flag.clone(), (*at, flag.as_str()))));
+        let mut pending = Vec::from_iter(used.clone());
+        while let Some((flag, read)) = pending.pop() {
+            let key = flag.parse().ok().map(|flag| StateKey::flag(&flag));
+            let state = key.and_then(|key| view.compiled(environment)?.state(&key));
+            let uses = state.iter().flat_map(|state| state.uses.iter());
+            for needed in uses.filter_map(StateKey::as_flag) {
+                if used.get(needed.as_str()).is_none_or(|(at, _)| *at < read.0) {
+                    used.insert(needed.to_string(), read);
+                    pending.push((needed.to_string(), read));
+                }
+            }
+        }
+        used
+    }
+
+    /// Whether each service that has read the flag since a time has got only type errors in its latest report.
+    pub(crate) fn is_misread_by_all(&self, flag: &str, since_ms: u64) -> bool {
+        let last_ms = |service: &str, result: ReadResult| {
+            let all = self.summary.totals.iter();
+            let own = all.filter(|(series, _)| series.flag == flag && series.result == result);
+            own.filter_map(|(_, services)| Some(services.get(service)?.last_ms))
+                .max()
+        };
+        let mut readers = self.summary.readers(flag);
+        readers.retain(|_, total| total.last_ms >= since_ms);
+        let is_broken = |service: &&str| {
+            last_ms(service, ReadResult::WrongType) > last_ms(service, ReadResult::Variant)
+        };
+        !readers.is_empty() && readers.keys().all(is_broken)
     }
 
     pub(crate) fn unreachable(&self) -> impl Iterator<Item = String> {

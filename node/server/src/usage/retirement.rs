@@ -23,6 +23,7 @@ use crate::usage_ledger::{DAY_MS, Step};
 
 /// The setting of an environment that turns the warning into a refusal.
 const PROTECTION: &str = "protect_read_flags";
+const CHANGE_OF_TYPE: &str = "change of type";
 /// Only a read within this time causes a refusal.
 const PROTECTED_MS: u64 = DAY_MS;
 /// A review is no place to wait for a member that does not answer.
@@ -93,7 +94,7 @@ impl Retirements {
                 Some((old, new))
                     if (new.value_type, new.is_integer()) != (old.value_type, old.is_integer()) =>
                 {
-                    "change of type"
+                    CHANGE_OF_TYPE
                 }
                 _ => return,
             },
@@ -139,23 +140,34 @@ impl Retirements {
                     findings.warnings.push(Code::FlagInUse.warning(message));
                 }
             };
+            let used = gathered.with_prerequisites(view, environment);
             for (flag, action) in flags {
-                let Some(&last_ms) = gathered.used.flags.get(flag).filter(|at| **at >= from_ms)
-                else {
+                // A dependent names only the variants of its prerequisite, whatever their type.
+                let is_retyped = *action == CHANGE_OF_TYPE;
+                let last = match is_retyped {
+                    true => gathered.used.flags.get(flag).map(|at| (*at, flag.as_str())),
+                    false => used.get(flag).copied(),
+                };
+                let Some((last_ms, read)) = last.filter(|(at, _)| *at >= from_ms) else {
                     continue;
                 };
-                let readers = match (is_visible, gathered.summary.readers(flag)) {
+                let place = match read == flag {
+                    true => format!("in {environment}"),
+                    false => format!("as a prerequisite of {read} in {environment}"),
+                };
+                let readers = match (is_visible, gathered.summary.readers(read)) {
                     (false, _) => "in an environment that this token does not cover".into(),
                     (true, none) if none.is_empty() => format!(
-                        "in {environment} by a client that does not report counts (last at {})",
+                        "{place} by a client that does not report counts (last at {})",
                         minute(last_ms)
                     ),
-                    (true, readers) => {
-                        format!("in {environment} by {}", describe_readers(&readers))
-                    }
+                    (true, readers) => format!("{place} by {}", describe_readers(&readers)),
                 };
                 warn(format!("{flag} was read {readers}"));
-                if last_ms + PROTECTED_MS > now_ms
+                // Readers that get only errors have nothing to lose, and this may be their repair.
+                let since_ms = now_ms.saturating_sub(PROTECTED_MS);
+                if last_ms > since_ms
+                    && !(is_retyped && gathered.is_misread_by_all(flag, since_ms))
                     && is_protected(view, environment)
                     && is_served(view, environment, flag)
                 {

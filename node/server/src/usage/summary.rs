@@ -1,6 +1,6 @@
 //! Adds up the stored ledgers of an environment.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use super::archive::Archive;
@@ -22,7 +22,7 @@ pub(crate) struct Summary {
 pub(crate) struct Selection {
     pub(crate) from_ms: u64,
     /// Series without a flag are always selected.
-    pub(crate) flag: Option<String>,
+    pub(crate) flags: Option<BTreeSet<String>>,
     /// The buckets to read.
     pub(crate) step: Option<Step>,
 }
@@ -32,7 +32,7 @@ impl Selection {
     pub(crate) fn since(from_ms: u64) -> Self {
         Self {
             from_ms,
-            flag: None,
+            flags: None,
             step: None,
         }
     }
@@ -40,9 +40,9 @@ impl Selection {
 
 impl Summary {
     pub(super) fn read(archive: Archive<'_>, selection: &Selection) -> io::Result<Self> {
-        let Selection { from_ms, flag, .. } = selection;
+        let Selection { from_ms, flags, .. } = selection;
         let is_selected = |series: &Series| {
-            series.flag.is_empty() || flag.as_ref().is_none_or(|flag| *flag == series.flag)
+            series.flag.is_empty() || flags.as_ref().is_none_or(|all| all.contains(&series.flag))
         };
         let mut summary = Self::default();
         for head in archive.heads()? {

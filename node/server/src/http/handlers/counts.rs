@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::stored::document;
+use pennon_evaluator::document::Policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -29,6 +31,7 @@ use crate::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());
 pub(crate) const PERIOD_MAX: Duration = Duration::from_millis(Step::Hour.retention_ms());
+const RECENT_MINUTES: usize = 30;
 const CHANGES_MAX: usize = 100;
 const MISTAKES_MAX: usize = 100;
 /// A mistake that has not recurred for so long counts as fixed.
@@ -102,7 +105,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     let from_ms = end_ms.saturating_sub(len * step.ms());
     let selection = Selection {
         from_ms,
-        flag: Some(flag.to_string()),
+        flags: Some([flag.to_string()].into()),
         step: Some(step),
     };
     let (gathered, ()) = tokio::join!(
@@ -119,18 +122,14 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     }
     let series = buckets.iter().filter(|(series, _)| is_own(series));
     let series = series.map(|(series, by_end)| {
-        let mut counts = vec![0_u64; len as usize];
-        for (bucket_end_ms, count) in by_end {
-            // A node whose clock is ahead adds to the last bucket.
-            let index = ((bucket_end_ms - from_ms) / step.ms()).clamp(1, len) - 1;
-            counts[index as usize] = counts[index as usize].saturating_add(*count);
-        }
+        let mut counts = vec![0; len as usize];
+        add_buckets(&mut counts, by_end, from_ms, step);
         build!(api::ResultSeries {
             result: series.result.as_str().into(),
             name: Some(series.name.clone()).filter(|name| !name.is_empty()),
             total: counts
                 .iter()
-                .fold(0, |sum, count| count.saturating_add(sum)),
+                .fold(0, |sum, count: &u64| count.saturating_add(sum)),
             first_at: time(
                 by_end
                     .keys()
@@ -152,7 +151,8 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     let gaps = gathered
         .gaps()
         .chain(super::usage::missed_clients(core, &read.key))
-        .chain(exits(core, &read.key));
+        .chain(exits(core, &read.key))
+        .chain(indirect_reads(&read.view, &read.key, flag.as_str()));
     let body = build!(api::FlagTraffic {
         flag: flag.to_string(),
         environment: read.key.to_string(),
@@ -164,6 +164,60 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         changes: changes_since(core, [object, policy], from_ms).await?
     });
     Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// Adds buckets, by their end, to the counts that start at `from_ms`.
+fn add_buckets(counts: &mut [u64], by_end: &BTreeMap<u64, u64>, from_ms: u64, step: Step) {
+    for (end_ms, count) in by_end {
+        // A node whose clock is ahead adds to the last bucket.
+        let index = ((end_ms - from_ms) / step.ms()).clamp(1, counts.len() as u64) as usize - 1;
+        counts[index] = counts[index].saturating_add(*count);
+    }
+}
+
+/// The reads of each flag in each of the last minutes, and why they may be too low.
+pub(super) async fn recent_reads(
+    core: &Core,
+    environment: &EnvironmentKey,
+    flags: &[String],
+) -> (BTreeMap<String, Vec<u64>>, Vec<String>) {
+    let step = Step::Minute;
+    let end_ms = step.end_after(core.sharing.time_ms());
+    let from_ms = end_ms.saturating_sub(RECENT_MINUTES as u64 * step.ms());
+    let selection = Selection {
+        from_ms,
+        flags: Some(flags.iter().cloned().collect()),
+        step: Some(step),
+    };
+    let gathered = core.usage.gather(environment, selection, GATHER_MAX).await;
+    let empty = |flag: &String| (flag.clone(), vec![0; RECENT_MINUTES]);
+    let mut reads = BTreeMap::from_iter(flags.iter().map(empty));
+    for (series, by_end) in &gathered.summary.buckets {
+        if let Some(counts) = reads.get_mut(&series.flag)
+            && !series.result.is_about_attribute()
+        {
+            add_buckets(counts, by_end, from_ms, step);
+        }
+    }
+    (reads, gathered.gaps().collect())
+}
+
+/// Clients count only the flag that the application names.
+fn indirect_reads(view: &Machine, environment: &EnvironmentKey, flag: &str) -> Option<String> {
+    let policies = view.objects_of(Kind::Policy, Some(environment), None);
+    let candidates = policies.filter(|(_, object)| object.value.contains("prerequisites"));
+    let dependent = candidates.map(|(id, _)| id).find(|id| {
+        document::<Policy>(view, id).is_some_and(|policy| {
+            policy
+                .prerequisites
+                .iter()
+                .any(|one| one.flag.as_str() == flag)
+        })
+    })?;
+    Some(format!(
+        "it is a prerequisite of other flags, such as {}, whose reads count only for those",
+        dependent.key()
+    ))
 }
 
 /// A process that is killed sends no last report.

@@ -281,6 +281,10 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             .object(&object)
             .ok_or_else(|| Problem::missing(&object))?;
     }
+    let (mut reads, gaps) = match request.with_reads {
+        Some(true) => super::counts::recent_reads(call.core()?, &read.key, &request.flags).await,
+        _ => Default::default(),
+    };
     let caller = call.caller.clone();
     let (decided, now_ms) = (read.decided, call.core()?.replica.clock.unix_ms());
     let text = call.core()?.compute(move || {
@@ -289,13 +293,15 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             let detailed = request.detailed == Some(true);
             let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
             (item.created_at, item.created_by) = objects::creation(&read.view, key);
+            item.reads = reads.remove(key);
             if let Some(other) = &other {
                 item.differences = present::flag::compare(&read.view, &object, other);
             }
             Some(item)
         });
         json::text(&build!(api::FlagDescriptions {
-            items: items.collect()
+            items: items.collect(),
+            gaps: Some(gaps).filter(|all| !all.is_empty())
         }))
     });
     let text = text.await.map_err(|why| Problem::internal(&why))?;

@@ -7,8 +7,8 @@ use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
+use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy};
-use pennon_evaluator::{EnvironmentKey, StateKey};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
@@ -159,32 +159,14 @@ fn items(
     from: u64,
     is_certain: bool,
 ) -> Vec<api::FlagUsage> {
-    let mut used = gathered.used.flags;
-    // A prerequisite is in use whenever a flag that needs it is.
-    let mut pending = Vec::from_iter(used.clone());
-    while let Some((flag, at)) = pending.pop() {
-        let state = flag
-            .parse()
-            .ok()
-            .and_then(|flag| view.compiled(environment)?.state(&StateKey::flag(&flag)));
-        for needed in state
-            .iter()
-            .flat_map(|state| state.uses.iter())
-            .filter_map(StateKey::as_flag)
-        {
-            if used.get(needed.as_str()) < Some(&at) {
-                used.insert(needed.to_string(), at);
-                pending.push((needed.to_string(), at));
-            }
-        }
-    }
+    let used = gathered.with_prerequisites(view, environment);
     let items = view
         .objects_of(Kind::Flag, None, None)
         .filter_map(|(id, object)| {
             let flag = document::<Flag>(view, id).filter(|flag| !flag.archived)?;
             let (policy, last) = (
                 ObjectId::policy(environment.clone(), id.key()),
-                used.get(id.key()).copied(),
+                used.get(id.key()).map(|(at_ms, _)| *at_ms),
             );
             let status = if last >= Some(from) {
                 "used"
