@@ -158,7 +158,9 @@ fn a_restore_from_another_cluster_raises_the_version_once() {
 
     restore(&new, "--dry-run").complains("raises the version");
     assert!(version(&new) < 100);
-    restore(&new, "--yes").prints("restored as version");
+    restore(&new, "--yes")
+        .prints("restored as version")
+        .complains("flags that its cluster disabled since are on again");
     let raised = version(&new);
     assert!(raised > version(&old) + 1_000_000_000);
     new.run("predecessor list")

@@ -37,6 +37,7 @@ use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
+use pennon_server::clock::{Clock, SystemClock};
 use pennon_server::verify;
 use serde_json::{Value, json};
 
@@ -193,6 +194,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
             "digest": machine.digest(),
             "objects": Value::Object(counts.into_iter().collect()),
             "history": history,
+            "changed_at_ms": machine.time_ms(),
         }));
     }
     terminal.line(format!(
@@ -204,24 +206,39 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
     ))?;
     terminal.line(format!(
         "{}; a history of {}",
-        content(machine),
+        content(machine, &Kind::ALL).unwrap_or("no flags".into()),
         counted(history, "change")
-    ))
+    ))?;
+    terminal.line(format!("its newest change is {}", age_of(machine)))
+}
+
+fn age_of(backup: &Machine) -> String {
+    super::recover::age(backup.time_ms(), SystemClock.unix_ms())
 }
 
 /// `2 environments, 14 flags, …`: what there is any of.
-fn content(machine: &Machine) -> String {
-    let kinds = Kind::ALL.map(|kind| (machine.count_of(kind), KindSpec::of(kind)));
-    let some = kinds.into_iter().filter(|(count, _)| *count > 0);
-    let words: Vec<String> = some
-        .map(|(count, spec)| match count {
-            1 => format!("1 {}", spec.name()),
-            _ => format!("{count} {}", spec.plural),
-        })
-        .collect();
-    match words.is_empty() {
-        true => "no flags".into(),
-        false => words.join(", "),
+fn content(machine: &Machine, kinds: &[Kind]) -> Option<String> {
+    let counts = kinds
+        .iter()
+        .map(|kind| (machine.count_of(*kind), KindSpec::of(*kind)));
+    let words = counts.filter_map(|(count, spec)| match count {
+        0 => None,
+        1 => Some(format!("1 {}", spec.name())),
+        _ => Some(format!("{count} {}", spec.plural)),
+    });
+    Some(Vec::from_iter(words).join(", ")).filter(|text| !text.is_empty())
+}
+
+/// Says what only the backup's own cluster would still have, or could warn of.
+fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
+    terminal.note(format!(
+        "warning: the backup's newest change is {}; flags that its cluster disabled since are on again",
+        age_of(backup)
+    ));
+    if let Some(omitted) = content(backup, &[Kind::Token, Kind::Webhook, Kind::Pending]) {
+        terminal.note(format!(
+            "warning: not restored: {omitted}; create again those that you need"
+        ));
     }
 }
 
@@ -348,6 +365,9 @@ async fn repeat_kill_switches(asking: &Asking, backup: &Machine) -> Result<(), F
 async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Failure> {
     let cluster = asking.admin.cluster().await?;
     let old = backup.cluster().to_string();
+    if cluster.cluster_id != old {
+        note_other_cluster(&asking.terminal, backup);
+    }
     if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(cluster.version.get()) {
         return Ok(false);
     }
@@ -382,7 +402,11 @@ async fn continue_versions(asking: &Asking, backup: &Machine) -> Result<(), Fail
         .await?
         .map_or(Expected::Absent, |_| Expected::Exists);
     let put = ops::PutObject::new(&name, &json!(predecessor(backup))).expecting(expected);
-    asking.call(put).await.map(drop)
+    let version = asking.call(put).await?.version;
+    asking
+        .terminal
+        .note(format!("the cluster is now at version {version}"));
+    Ok(())
 }
 
 fn report(

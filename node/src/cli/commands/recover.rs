@@ -98,9 +98,11 @@ impl RecoverCommand {
         let first = first_node(&self.name);
         let warning = match backup {
             Some(_) => backup_warning(remains.machine().time_ms(), first.unix_ms),
-            None => {
-                "warning: writes and events that this survivor had not received are lost.".into()
-            }
+            None => format!(
+                "warning: this survivor's newest change is {}. Later writes and events are lost: \
+                 flags that were disabled since are on again unless --disable names them.",
+                age(remains.machine().time_ms(), first.unix_ms)
+            ),
         };
         let (recovered, damage) = remains
             .recover(&disk, &first, &amendments)
@@ -222,12 +224,17 @@ fn policies(old: &Machine, name: &str) -> Result<Vec<ObjectId>, Failure> {
     Ok(found)
 }
 
+/// `5m old, from 2026-11-22T10:00:00Z`.
+pub(super) fn age(change_ms: u64, now_ms: u64) -> String {
+    let at = jiff::Timestamp::from_second((change_ms / 1_000) as i64).unwrap_or_default();
+    let age = jiff::SignedDuration::from_secs((now_ms.saturating_sub(change_ms) / 1_000) as i64);
+    format!("{age:#} old, from {at}")
+}
+
 fn backup_warning(last_change_ms: u64, now_ms: u64) -> String {
-    let at = jiff::Timestamp::from_second((last_change_ms / 1_000) as i64).unwrap_or_default();
-    let age =
-        jiff::SignedDuration::from_secs((now_ms.saturating_sub(last_change_ms) / 1_000) as i64);
+    let age = age(last_change_ms, now_ms);
     format!(
-        "warning: the backup's newest change is {age:#} old, from {at}. Everything later is undone: \
+        "warning: the backup's newest change is {age}. Everything later is undone: \
          flags that were disabled since are on again unless --disable names them, revoked tokens work again, \
          and scheduled changes run again. A backup has no events, so running experiments lose their subjects so far. \
          Webhooks are sent the retained history again, under new ids."
