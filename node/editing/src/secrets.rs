@@ -14,7 +14,7 @@ fn placeholder(text: &str) -> String {
     let path = text
         .match_indices('/')
         .nth(2)
-        .filter(|_| text.contains("://"));
+        .filter(|(at, _)| text.contains("://") && !text[..*at].contains('?'));
     let origin = path.map_or("", |(at, _)| &text[..=at]);
     format!("{origin}{REDACTED}{:08x}]", xxh3_64(text.as_bytes()) as u32)
 }
@@ -25,9 +25,11 @@ pub fn redact(kind: Kind, value: &mut Value) {
         return;
     }
     let is_chat = value["slack"] == true || value["teams"] == true;
+    // Receivers that cannot verify a signature take a key in the query.
+    let has_query = value["url"].as_str().is_some_and(|url| url.contains('?'));
     for field in FIELDS
         .into_iter()
-        .filter(|field| is_chat || *field != "url")
+        .filter(|field| is_chat || has_query || *field != "url")
     {
         if let Some(Value::String(text)) = value.get_mut(field)
             && !text.contains(REDACTED)

@@ -67,3 +67,16 @@ fn an_unknown_placeholder_is_refused() {
     node.run_with("webhook put chat --value", &[&value.to_string()])
         .complains("the history of this webhook does not have it");
 }
+
+#[test]
+fn a_key_in_the_query_of_a_url_is_a_secret() {
+    let receiver = Held::any();
+    let (node, _) = rotated(&receiver);
+    let url = format!("http://{}/hooks?key=letmein", receiver.address);
+    node.run(&format!("webhook create plain {url}")).exits(0);
+    for line in ["webhook list", "webhook history plain", "audit -o json"] {
+        let said = node.run(line).exits(0);
+        assert!(!said.out.contains("letmein"), "{line}: {}", said.out);
+    }
+    node.run("webhook get plain").prints("letmein");
+}

@@ -252,17 +252,26 @@ fn changed_lines(diffs: impl Iterator<Item = (ObjectId, Vec<String>)>) -> Vec<St
     shown.collect()
 }
 
-/// What the puts of a pending change would alter. The summary describes the other operations, and a rollout.
+/// What a pending change would alter. The summary describes deletions, and a rollout.
 fn proposed(change: &PendingChange) -> Vec<String> {
-    let puts = change
-        .writes
-        .iter()
-        .filter(|write| write.op == PendingOp::Put && change.rollout.is_none());
-    changed_lines(puts.filter_map(|write| {
+    let writes = change.writes.iter().filter(|_| change.rollout.is_none());
+    changed_lines(writes.filter_map(|write| {
         let object = write.object()?;
-        let lines = diff::of(&object, &write.before, &write.value).lines;
+        let lines = match (write.op, &write.shown) {
+            (PendingOp::Put, _) => diff::of(&object, &write.before, &write.value).lines,
+            (PendingOp::Enable | PendingOp::Disable, Some(shown)) => {
+                diff::of(&object, &shown.before, &shown.after).lines
+            }
+            _ => return None,
+        };
         Some((object, lines))
     }))
+}
+
+/// For a chat, to the minute.
+fn minute(time_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(time_ms as i64).unwrap_or_default();
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
 /// One item for each new entry of a timeline; `None` if the webhook does not get it.
@@ -316,7 +325,10 @@ fn transitions(line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
             text,
             diff: match &*event.event {
                 "requested" | "scheduled" if Format::of(webhook) != Format::Json => {
-                    proposed(&change)
+                    let due = change
+                        .at_ms
+                        .map(|at_ms| format!("Due at {}", minute(at_ms)));
+                    due.into_iter().chain(proposed(&change)).collect()
                 }
                 _ => Vec::new(),
             },
@@ -421,9 +433,12 @@ impl Event {
     /// In a chat, users' text must not become a mention or a link.
     pub(super) fn body(&self, format: Format) -> String {
         let time = jiff::Timestamp::from_millisecond(self.time_ms as i64).unwrap_or_default();
+        // A chat shows when a message arrived, which is long after its event in a retry or after a recovery.
+        let origin = format!("Version {}, {}", self.data["version"], minute(self.time_ms));
         let lines = [&self.text]
             .into_iter()
             .chain(&self.diff)
+            .chain([&origin])
             .map(String::as_str);
         let body = match format {
             Format::Json => {

@@ -96,7 +96,7 @@ pub(super) fn read(
     entries.collect()
 }
 
-/// Empty if a value is large or no longer retained. Of new objects, only a policy affects anyone by itself.
+/// Empty if a value is large or no longer retained. Of new objects, only a policy or a segment says who is affected.
 fn diff_of(changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
     let change = &line.change;
     let value = |line: &Line| {
@@ -104,7 +104,8 @@ fn diff_of(changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
             .ok()
     };
     let before = match change.previous {
-        None => (change.object.stored_kind() == Kind::Policy).then_some(Value::Null),
+        None => matches!(change.object.stored_kind(), Kind::Policy | Kind::Segment)
+            .then_some(Value::Null),
         Some(previous) => {
             let older = changes.lines(Some(&change.object), Some(change.version), 1)?;
             older

@@ -261,9 +261,15 @@ fn a_chat_message_has_the_changed_lines_of_its_environments() {
         edited("production", &["+ hidden"]),
         edited("staging", &["  same", "- old", "+ <new>"]),
     ];
+    let text = body(&lines, Format::Slack)["text"].take();
+    let (change, origin) = text.as_str().unwrap().rsplit_once('\n').unwrap();
     assert_eq!(
-        body(&lines, Format::Slack)["text"],
+        change,
         "ana created the policy f in staging (on)\n- old\n+ &lt;new&gt;"
+    );
+    assert!(
+        origin.starts_with("Version ") && origin.ends_with(" UTC"),
+        "{origin}"
     );
     assert!(!body(&lines, Format::Json).to_string().contains("old"));
 }
@@ -277,7 +283,7 @@ fn a_request_for_approval_says_what_would_change() {
     assert!(
         text.as_str()
             .unwrap()
-            .ends_with("\n- Default: serve off\n+ Default: serve on"),
+            .contains("\n- Default: serve off\n+ Default: serve on\n"),
         "{text}"
     );
 }
