@@ -147,7 +147,7 @@ impl ChangeSet<'_> {
             let was_off = self.before.text(object).and_then(is_enabled) == Some(false);
             let what = match record.hold {
                 true => "is held until it is enabled",
-                false if was_off => "has a new kill switch",
+                false if was_off => "was already off, and has a new kill switch",
                 false => return None,
             };
             Some(Code::Note.warning(format!(

@@ -114,6 +114,7 @@ fn mistakes(env: &str, list: &UsageList) -> impl Iterator<Item = Finding> {
 fn explained(env: &str, mistake: &Mistake) -> (String, String) {
     let flag = &mistake.flag;
     let attribute = mistake.reads.name.as_deref().unwrap_or_default();
+    let deleted = format!("If it was deleted, see: pennon audit --key {flag}");
     match mistake.reads.result.as_str() {
         "not_found" if mistake.exists => (
             format!(
@@ -124,8 +125,10 @@ fn explained(env: &str, mistake: &Mistake) -> (String, String) {
         "not_found" => (
             format!("reads {flag}, which does not exist"),
             match &mistake.nearest {
-                Some(nearest) => format!("Did it mean {nearest}?"),
-                None => "Create the flag, or correct the code or alert that names it.".into(),
+                Some(nearest) => format!("Did it mean {nearest}? {deleted}"),
+                None => format!(
+                    "Create the flag, or correct the code or alert that names it. {deleted}"
+                ),
             },
         ),
         "wrong_type" => (

@@ -112,6 +112,10 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
             let todo = match cluster.failure_tolerance {
                 // Nobody decides about members now.
                 ..0 => "Restart the node.".to_owned(),
+                _ if !member.voter => format!(
+                    "Restart this learner. If it is permanently lost: pennon cluster remove {}",
+                    member.name
+                ),
                 _ => format!(
                     "Restart the node. If it is permanently lost, start a new node with \
                      --learner, then: pennon cluster replace {} NEW",
