@@ -101,6 +101,8 @@ api_types! {
         values_omitted?: bool,
         /// With `diff=lines`. Each starts with `+`, `-` or a space.
         lines?: Vec<String>,
+        /// With `diff=lines`: what it changed, in one line.
+        title?: String,
     }
 }
 

@@ -59,7 +59,8 @@ operations! {
     ListAudit "audit": Read Get "/v1/audit"
         new() -> Audit {
             actor: &'a str, kind: &'a str, environment: &'a str, key: &'a str, since_version: Version,
-            from: &'a str, to: &'a str, limit: u32, before: &'a str, values: &'a str, diff: &'a str, search: &'a str
+            from: &'a str, to: &'a str, limit: u32, before: &'a str, values: &'a str, diff: &'a str, search: &'a str,
+            flag: &'a str
         };
 
     /// Enables a flag.
@@ -204,6 +205,9 @@ operations! {
     /// Resumes a paused or suspended change.
     ResumePending "resumePending": Action Post "/v1/pending-changes/{pending}:resume"
         new(pending: &str) -> PendingWritten { reason: &'a str };
+    /// Lists pending changes in the order of their times, with what each does.
+    GetAgenda "getAgenda": Read Get "/v1/agenda"
+        new() -> Agenda { environment: &'a str, flag: &'a str };
     /// Shows what a pending change does.
     ReviewPending "reviewPending": Read Get "/v1/pending-changes/{pending}/review"
         new(pending: &str) -> PendingReview;

@@ -38,6 +38,22 @@ api_types! {
         warnings: Vec<Warning> as "Vec<schema::Warning>",
     }
 
+    /// Pending changes, open or finished, as a timeline.
+    struct Agenda {
+        /// The earliest first.
+        items: Vec<AgendaItem>,
+    }
+
+    /// One pending change.
+    struct AgendaItem {
+        /// Its key.
+        pending: String,
+        /// What it does. The wording may change between releases.
+        title: String,
+        /// When it next acts or is meant to. Otherwise, the time of its latest event.
+        at: String,
+    }
+
     /// What the guards of a rollout see now.
     struct GuardStatuses {
         /// Metrics, queries, then the canary. Empty unless it is an open rollout.
@@ -52,6 +68,20 @@ api_types! {
         verdict: String [extend("enum" = ["safe", "skipped", "waiting", "no_data", "blind", "regression"])],
         /// What is known, and what is missing.
         text: String,
+        /// Its measure against its limit, once it has one.
+        gauge?: GuardGauge,
+    }
+
+    /// Of a metric, the largest loss that the evidence leaves possible. Of a query, its worst sample.
+    struct GuardGauge {
+        /// The measure.
+        value: f64,
+        /// The most that allows the next step.
+        max?: f64,
+        /// The least.
+        min?: f64,
+        /// `%` of the metric, `pp` for percentage points, or empty.
+        unit: String,
     }
 
     /// How far a webhook has come.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -78,6 +79,25 @@ pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<Stri
                 queue.push(ObjectId::segment(environment.clone(), key));
             }
         }
+    }
+    found
+}
+
+/// The objects that decide what a flag serves in an environment now: its policy, definition and kill switch, its
+/// segments, and the same of its prerequisites.
+pub fn inputs(view: &Machine, environment: &EnvironmentKey, flag: &str) -> BTreeSet<ObjectId> {
+    let mut found = BTreeSet::new();
+    let mut queue = vec![ObjectId::policy(environment.clone(), flag)];
+    while let Some(policy) = queue.pop() {
+        if !found.insert(policy.clone()) {
+            continue;
+        }
+        found.extend([Kind::Flag, Kind::KillSwitch].map(|kind| policy.sibling(kind)));
+        let segments = segments_below(view, &policy).into_iter();
+        found.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
+        let needed = document::<Policy>(view, &policy).into_iter();
+        let needed = needed.flat_map(|one| one.prerequisites);
+        queue.extend(needed.map(|one| ObjectId::policy(environment.clone(), one.flag.as_str())));
     }
     found
 }

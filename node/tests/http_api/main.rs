@@ -9,6 +9,7 @@
 )]
 
 mod access;
+mod agenda;
 mod alerts;
 mod applications;
 mod backup;

@@ -47,6 +47,10 @@ pub struct AuditCommand {
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 
+    /// Only changes of this flag, and of the segments and prerequisites that it has now
+    #[arg(long, value_name = "FLAG", requires = "env")]
+    flag: Option<String>,
+
     /// Only changes after this version, or since this time
     #[arg(long, value_name = "VERSION", value_parser = past_time)]
     since: Option<String>,
@@ -90,6 +94,7 @@ impl AuditCommand {
             .kind(self.kind.as_deref())
             .environment(self.env.as_deref())
             .key(self.key.as_deref())
+            .flag(self.flag.as_deref())
             .since_version(since_version)
             .from(self.from.as_deref().or(since_time))
             .to(self.to.as_deref())

@@ -3,11 +3,13 @@
 mod print;
 mod start;
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
 use pennon_client::api::ops::{
-    AdvanceRollout, ApprovePending, CancelPending, KeepRollout, PausePending, ResumePending,
-    ReviewPending,
+    AdvanceRollout, ApprovePending, CancelPending, GetAgenda, KeepRollout, PausePending,
+    ResumePending, ReviewPending,
 };
 use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, WriteOperation};
 use pennon_raft_store::command::Kind;
@@ -32,6 +34,9 @@ pub struct ListArgs {
     /// Only those that affect this environment
     #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
     env: Option<String>,
+    /// Only those that change this flag, its segments or its prerequisites
+    #[arg(long, value_name = "FLAG", requires = "env")]
+    flag: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -230,6 +235,12 @@ impl ListArgs {
             is_of_kind && (self.all || is_current)
         };
         let mut found = find(asking, is_wanted).await?;
+        if let Some(flag) = &self.flag {
+            let agenda = GetAgenda::new().environment(self.env.as_deref());
+            let agenda = asking.call(agenda.flag(flag.as_str())).await?;
+            let keys = BTreeSet::from_iter(agenda.items.iter().map(|item| &item.pending));
+            found.retain(|(object, _)| keys.contains(&object.key));
+        }
         let total = found.len();
         if let Some(env) = &self.env {
             found.retain(|(_, one)| one.environments.is_empty() || one.environments.contains(env));

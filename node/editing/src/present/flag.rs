@@ -185,7 +185,7 @@ fn progress(change: &PendingChange) -> String {
         .at_ms
         .and_then(|ms| jiff::Timestamp::from_millisecond(ms as i64).ok());
     let time = time.map(|time| format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ")));
-    let what = change.summary() + &time.unwrap_or_default();
+    let what = super::title::of_pending(change) + &time.unwrap_or_default();
     match change.state {
         PendingState::Active if change.held.is_some() => format!("Held by its guard: {what}"),
         PendingState::Active if change.at_ms.is_none() => {

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod explanation;
 pub mod flag;
+pub mod title;
 pub mod words;
 
 use pennon_client::api::ObjectName;

@@ -58,6 +58,7 @@ pub(crate) struct Reading {
     pub(crate) verdict: GuardVerdict,
     pub(crate) text: String,
     pub(crate) details: Value,
+    pub(crate) gauge: Option<pennon_client::api::GuardGauge>,
 }
 
 impl Reading {
@@ -67,6 +68,7 @@ impl Reading {
             verdict,
             text: text.into(),
             details: Value::Null,
+            gauge: None,
         }
     }
 

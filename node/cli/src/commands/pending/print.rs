@@ -2,6 +2,7 @@
 
 use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
+use pennon_editing::present::title;
 use pennon_editing::releases::wording;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
@@ -110,13 +111,16 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
             .terminal
             .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
     }
-    let rows = found.iter().map(|(object, change)| {
+    let mut found = Vec::from_iter(found);
+    found.sort_by_key(|(_, change)| title::time_ms(change));
+    let rows = found.into_iter().map(|(object, change)| {
         let author = change
             .authors
             .last()
             .map(|author| author.actor.clone())
             .unwrap_or_default();
-        Vec::from([object.key.clone(), status(change), change.summary(), author].map(Cell::from))
+        let title = title::of_pending(change);
+        Vec::from([object.key.clone(), status(change), title, author].map(Cell::from))
     });
     print_rows(asking, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
 }

@@ -6,11 +6,12 @@
 //!
 //! Left out: the history of one object under its own path (`history.rs`).
 
+use std::collections::BTreeSet;
 use std::io;
 
 use pennon_client::api;
 use pennon_editing::earlier::concerns;
-use pennon_editing::present::diff;
+use pennon_editing::present::{diff, title};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
@@ -52,6 +53,8 @@ struct Filter {
     search: Option<String>,
     /// The one object that the kind, the environment and the key name.
     object: Option<ObjectId>,
+    /// The objects that decide the wanted flag.
+    inputs: Option<BTreeSet<ObjectId>>,
     caller: Caller,
     view: View,
     values: Values,
@@ -74,6 +77,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let (before, limit) = (call.version("before")?, call.limit()?);
     let mut filter = Filter::read(&call)?;
     let read = read::global(&call, Consistency::Linearizable).await?;
+    filter.inputs = super::agenda::flag_inputs(&call, &read.view)?;
     filter.view = read.view;
     let decided = read.decided;
     // What is newer than the view is left to a later request.
@@ -102,13 +106,7 @@ impl Filter {
             let mut kinds = Kind::ALL.into_iter();
             kinds.find(|kind| kind.as_str() == word)
         });
-        let environment = match call.param("environment") {
-            None => None,
-            Some(key) => Some(
-                EnvironmentKey::try_from(key)
-                    .map_err(|why| Problem::parameter("environment", why.to_string()))?,
-            ),
-        };
+        let environment = super::agenda::environment(call)?;
         let key = text("key");
         let object = match (kind, &key) {
             (Some(kind), Some(key)) => objects::id_of(kind, environment.clone(), key.clone())
@@ -123,6 +121,7 @@ impl Filter {
             key,
             search: call.param("search").map(str::to_lowercase),
             object,
+            inputs: None,
             caller: call.caller.clone(),
             view: call.core()?.view(),
             values: Values::of(call),
@@ -162,6 +161,7 @@ impl Filter {
             && self.kind.is_none_or(|kind| kind == object.stored_kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
+            && self.inputs.as_ref().is_none_or(|all| all.contains(object))
             && self.to_ms.is_none_or(|to| change.time_ms < to)
             && self.search.as_ref().is_none_or(mentions)
     }
@@ -269,13 +269,18 @@ fn line(
         (Some(_), None) => "create",
         (Some(_), Some(_)) => "change",
     };
-    let lines = (with_diff && omitted.is_none()).then(|| {
+    let in_words = (with_diff && omitted.is_none()).then(|| {
         let [old, new] =
             [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null));
-        diff::of(&change.object, old, new).lines
+        // Without the previous value, a title would claim that everything changed.
+        let is_known = change.previous.is_none() || before.value().is_some();
+        let title = is_known.then(|| title::of(&change.object, old, new));
+        (diff::of(&change.object, old, new).lines, title)
     });
+    let (lines, title) = in_words.unzip();
     build!(api::AuditLine {
         lines,
+        title: title.flatten(),
         object: named(&change.object),
         version: change.version,
         previous_version: change.previous,

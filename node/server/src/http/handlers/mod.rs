@@ -1,5 +1,6 @@
 //! Request handlers, one file per resource. `objects` and `history` serve every object kind.
 
+pub(crate) mod agenda;
 pub(crate) mod alerts;
 pub(crate) mod audit;
 pub(super) mod backup;

@@ -448,7 +448,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             now_ms,
         };
         json::text(&build!(api::PendingReview {
-            summary: change.summary(),
+            summary: pennon_editing::present::title::of_pending(&change),
             diffs: review.diffs(),
             differences: review.differences(),
             effects: editor.pending_effects(&review),
@@ -479,7 +479,8 @@ pub(crate) async fn guards(call: Call) -> Result<Answer, Problem> {
         build!(api::GuardStatus {
             verdict: reading.verdict.as_str().into(),
             guard: reading.guard,
-            text: reading.text
+            text: reading.text,
+            gauge: reading.gauge
         })
     });
     let body = build!(api::GuardStatuses {

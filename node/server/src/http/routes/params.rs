@@ -153,6 +153,22 @@ pub(super) const AUDIT: &[Param] = &[
         ParamKind::Text { max: 256 },
         "Only changes whose key, actor or reason contains this text, in any case.",
     ),
+    INPUTS_OF_FLAG,
+];
+
+const INPUTS_OF_FLAG: Param = param(
+    "flag",
+    ParamKind::Text { max: 256 },
+    "With `environment`: only changes of this flag, and of the segments and prerequisites that it has now.",
+);
+
+pub(super) const AGENDA: &[Param] = &[
+    param(
+        "environment",
+        ParamKind::Text { max: 256 },
+        "Only changes that affect this environment.",
+    ),
+    INPUTS_OF_FLAG,
 ];
 
 pub(super) const HISTORY_ERRORS: &[Slug] = &[

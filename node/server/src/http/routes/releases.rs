@@ -4,11 +4,11 @@ use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
-use super::params::{ACTION, APPROVAL_OVERRIDE, DRY_RUN};
+use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, READ};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
-use crate::http::handlers::{pending, sign_in};
+use crate::http::handlers::{agenda, pending, sign_in};
 
 const BODY_LEN_MAX: usize = 64 << 10;
 
@@ -30,7 +30,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     }
 }
 
-pub(super) fn routes() -> [Route; 14] {
+pub(super) fn routes() -> [Route; 15] {
     let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
@@ -102,6 +102,16 @@ pub(super) fn routes() -> [Route; 14] {
                 ops::ReadGuards::SPEC,
                 "Show what the guards of a rollout see now.",
                 |call| Box::pin(pending::guards(call)),
+            )
+        },
+        Route {
+            tag: "pending-changes",
+            query: &[READ, AGENDA],
+            conditions: Conditions::Nothing,
+            ..derived(
+                ops::GetAgenda::SPEC,
+                "List pending changes in the order of their times, with what each does.",
+                |call| Box::pin(agenda::get(call)),
             )
         },
         Route {

@@ -9,6 +9,7 @@ mod simulation;
 use std::cmp::Ordering;
 
 use pennon_analysis::statistics::{self, Sample, sequential_errors};
+use pennon_client::api::GuardGauge;
 use pennon_editing::releases::wording::amount;
 use pennon_raft_store::values::{MetricDirection, MetricKind, Tolerance};
 
@@ -260,7 +261,7 @@ impl Terms {
             }
             Finding::Safe | Finding::Unproven => {
                 let allowed = format!(
-                    "{}% of traffic allows {}",
+                    "a step to {}% allows {}",
                     self.percent,
                     self.loss(self.allowed())
                 );
@@ -280,6 +281,23 @@ impl Terms {
                 format!("{known}; could still be {bound} worse, and {allowed}{more}")
             }
         }
+    }
+
+    /// The largest loss that is still possible beside the allowed one, if nothing else decides.
+    pub(super) fn gauge(&self, finding: Finding, observed: &Observed) -> Option<GuardGauge> {
+        if !matches!(finding, Finding::Safe | Finding::Unproven) {
+            return None;
+        }
+        let (factor, unit) = match (self.tolerance, self.kind) {
+            (Tolerance::Relative(_), _) => (100.0, "%"),
+            (_, MetricKind::Conversion) => (100.0, "pp"),
+            _ => (1.0, ""),
+        };
+        Some(build!(GuardGauge {
+            value: factor * self.bound(observed)?,
+            max: Some(factor * self.allowed()),
+            unit: unit.into()
+        }))
     }
 
     fn means(&self, arms: Arms, names: [&str; 2]) -> String {
@@ -459,7 +477,7 @@ mod tests {
         assert_eq!(
             text,
             "50% with on (1,200 subjects), 50% with off (1,200 subjects); could still be 11.7% worse, \
-             and 100% of traffic allows 10%; about 1,000 more subjects"
+             and a step to 100% allows 10%; about 1,000 more subjects"
         );
         assert_eq!(CONVERSION.decide(&converting(1_700, [850, 850])), Safe);
     }

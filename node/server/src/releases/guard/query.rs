@@ -150,6 +150,14 @@ fn of_series(guard: &RolloutGuard, series: &[Series<'_>]) -> Reading {
     let labels = labels.and_then(|labels| serde_json::from_str::<Value>(labels.get()).ok());
     Reading {
         details: json!({"value": value.to_string(), "labels": labels}),
+        // JSON has no infinity.
+        gauge: value.is_finite().then(|| {
+            build!(pennon_client::api::GuardGauge {
+                value,
+                max: guard.max,
+                min: guard.min
+            })
+        }),
         ..Reading::new(name, verdict, text)
     }
 }

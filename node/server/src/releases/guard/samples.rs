@@ -331,6 +331,7 @@ impl<'a> Watched<'a> {
         let finding = terms.decide(&observed);
         let text = terms.explain(finding, &observed, self.names());
         let mut reading = Reading::new(key, finding.verdict(), text);
+        reading.gauge = terms.gauge(finding, &observed);
         // A rollback on weak evidence costs less than harm that stays live.
         let mut all = summed.phases[first..].iter().chain([&summed.step]);
         let zeros = all.find_map(|one| self.report(one).counted_zeros(column));
