@@ -157,3 +157,41 @@ fn an_option_that_release_0_2_0_ignored_only_warns() {
         assert_eq!(log.matches(&warning).count(), 1, "{name}: {log}");
     }
 }
+
+#[test]
+fn the_demo_advances_one_rollout_rolls_one_back_and_counts_a_kill_switch_in() {
+    let dev = Dev::start("--demo");
+    let sees = |line: &str, text: &str| {
+        eventually(text, || dev.run(line).out.contains(text).then_some(()));
+    };
+    let rollout = |flag: &str| format!("rollout get {flag} -e production");
+    sees(
+        "pending list -e production",
+        "serve 50% on / 50% off by default",
+    );
+    sees(&rollout("search.typo-tolerance"), "the variant is worse");
+    sees(&rollout("checkout.saved-cards"), "25%\n");
+    sees("kill-switch list -e production", "ops.image-resizing");
+    sees(
+        "status ops.image-resizing -e production",
+        "delivered to all: 5 applications",
+    );
+    sees(
+        "doctor -e production",
+        "sample-storefront reads ops.read_only",
+    );
+}
+
+#[test]
+fn the_demo_leaves_another_cluster_alone() {
+    let Dev {
+        mut process,
+        ports: _ports,
+        directory,
+    } = Dev::start("--data d");
+    process.signal("TERM");
+    process.ended();
+    let mut demo = Process::start_in(directory.path(), &["dev", "--demo", "--data", "d"], &[]);
+    demo.says("is not that of a demo");
+    assert_eq!(demo.ended(), Some(1));
+}

@@ -8,6 +8,7 @@
 //!
 //! Left out: what is printed (`screen.rs`).
 
+mod demo;
 mod screen;
 mod simulated;
 
@@ -50,6 +51,7 @@ const MADE: &str = "dev.toml";
 #[command(after_help = "\
 Examples:
   pennon dev                                     three nodes, http://127.0.0.1:7400 to 7402
+  pennon dev --demo                              with sample clients, rollouts and an incident
   pennon dev --nodes 1 --no-sample --data /tmp/p one empty node
   rm -r ./pennon-dev                             delete all data")]
 pub(crate) struct DevCommand {
@@ -57,8 +59,9 @@ pub(crate) struct DevCommand {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=NODES_MAX as i64))]
     nodes: Option<u16>,
 
-    /// Data directory; kept between runs
+    /// Data directory; kept between runs. With --demo, the default is ./pennon-demo
     #[arg(long, value_name = "DIR", default_value = "./pennon-dev")]
+    #[arg(default_value_if("demo", "true", "./pennon-demo"))]
     data: PathBuf,
 
     /// API port of the first node; other nodes use the following ports [default: 7400]
@@ -75,6 +78,10 @@ pub(crate) struct DevCommand {
     /// Do not load the sample flags
     #[arg(long)]
     no_sample: bool,
+
+    /// Also run sample clients with light traffic, two guarded rollouts and a kill switch
+    #[arg(long, conflicts_with = "no_sample")]
+    demo: bool,
 
     /// Log level: error, warn, info, debug, trace, or a tracing filter
     #[arg(
@@ -314,7 +321,7 @@ async fn failed(nodes: &[Node], terminal: Terminal) -> String {
     }
 }
 
-/// Waits for a leader, writes the sample if the cluster is new, and prints what there is.
+/// Waits for a leader, writes the sample if the cluster is new, and prints what there is. A demo then runs for good.
 async fn show(
     command: &DevCommand,
     nodes: &[Node],
@@ -342,8 +349,12 @@ async fn show(
         .hint("Run it again with --log info to see why."));
     }
 
+    let mut admin = Asking::admin(urls, None, READY_MAX)?;
+    if command.demo {
+        admin = admin.with_actor("demo")?;
+    }
     let asking = Asking {
-        admin: Asking::admin(urls, None, READY_MAX)?,
+        admin,
         terminal,
         urls: urls.to_vec(),
         token: None,
@@ -355,14 +366,21 @@ async fn show(
     let is_new = environments.items.is_empty() && flags.items.is_empty();
     let sampled = is_new && !command.no_sample;
     if sampled {
-        let sample: Value = serde_json::from_str(SAMPLE)
+        let mut sample: Vec<Value> = serde_json::from_str(SAMPLE)
             .map_err(|why| Failure::other(format!("the sample is not JSON: {why}")))?;
+        if command.demo {
+            demo::extend(&mut sample);
+        }
+        let sample = Value::from(sample);
         asking
             .call(ops::PostChanges::new(&sample).reason("sample of pennon dev"))
             .await?;
         if let Some(node) = nodes.first() {
             simulated::load(&*node.core().await).await?;
         }
+    }
+    if command.demo {
+        return demo::run(&asking, &command.data, sampled).await;
     }
     let screen = screen::screen(&asking, &command.data, sampled).await?;
     terminal.line(screen)
@@ -379,6 +397,7 @@ mod tests {
             port,
             peer_port: None,
             no_sample: false,
+            demo: false,
             additional: Additional::default(),
             log: "off".into(),
         }

@@ -10,6 +10,7 @@ use pennon_cli::commands::objects::lists::{describe, serves, state};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
+use pennon_client::Version;
 use pennon_client::api::Object;
 use pennon_raft_store::command::Kind;
 
@@ -36,21 +37,16 @@ const ENVIRONMENT: &str = "production";
 /// The flag with an experiment.
 const EXPERIMENT: &str = "search.similar-items";
 
-/// Makes the screen from what the cluster says.
-pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Result<String, Failure> {
-    let terminal = &asking.terminal;
+/// Where the cluster is.
+async fn head(asking: &Asking, data: &Path, version: Version) -> Result<Vec<String>, Failure> {
     let cluster = asking.admin.cluster().await?;
-    let members = cluster.members.len();
-    let dim = |text: &str| terminal.paint(text, Paint::Dim);
     let id = shown(&cluster.cluster_id);
-    let list = asking.list(Kind::Flag, None).await?;
-    let flags = &list.items;
     let mut lines = vec![
         String::new(),
         format!(
             "{}  {} in this process",
-            terminal.paint("Pennon is ready.", Paint::Good),
-            counted(members, "node")
+            asking.terminal.paint("Pennon is ready.", Paint::Good),
+            counted(cluster.members.len(), "node")
         ),
         String::new(),
     ];
@@ -64,10 +60,41 @@ pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Resul
     let first = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
     lines.extend([
         format!("  console  {first}/ in a browser"),
-        format!("  cluster  {id}, version {}", list.version),
+        format!("  cluster  {id}, version {version}"),
         format!("  data     {}, kept between runs", data.display()),
         String::new(),
     ]);
+    Ok(lines)
+}
+
+/// The screen of `--demo`. `is_new` says whether its rollouts and its kill switch are still to come.
+pub(super) async fn demo(asking: &Asking, data: &Path, is_new: bool) -> Result<String, Failure> {
+    let version = asking.list(Kind::Environment, None).await?.version;
+    let mut lines = head(asking, data, version).await?;
+    lines.push("  Five sample clients of an online shop send sample traffic.".into());
+    lines.push(match is_new {
+        true => "  Open the console, and watch two rollouts and a kill switch.".into(),
+        false => "  To see the rollouts again, stop, delete the data and start again.".into(),
+    });
+    lines.push(String::new());
+    lines.extend(heading(asking, "Try, in another terminal:"));
+    lines.extend([
+        format!("  pennon pending list --all --env {ENVIRONMENT}"),
+        format!("  pennon flag disable {FLAG} --env {ENVIRONMENT} --ack delivered"),
+        format!("  pennon flag usage {FLAG} --env {ENVIRONMENT}"),
+        "  pennon doctor".to_owned(),
+    ]);
+    lines.extend(last(asking));
+    lines.push(String::new());
+    Ok(lines.join("\n"))
+}
+
+/// Makes the screen from what the cluster says.
+pub(crate) async fn screen(asking: &Asking, data: &Path, sampled: bool) -> Result<String, Failure> {
+    let dim = |text: &str| asking.terminal.paint(text, Paint::Dim);
+    let list = asking.list(Kind::Flag, None).await?;
+    let flags = &list.items;
+    let mut lines = head(asking, data, list.version).await?;
     let environments = asking.list(Kind::Environment, None).await?;
     let environments = Vec::from_iter(environments.items.iter().map(|one| one.key.as_str()));
     if flags.is_empty() {

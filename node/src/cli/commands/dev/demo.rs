@@ -1,0 +1,214 @@
+//! `pennon dev --demo`: what a team does to the sample shop in two minutes, through the API that everybody uses.
+//!
+//! Only the requests and the visitors are made up. Steps, rollbacks, receipts and counts are the cluster's own.
+
+mod shop;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use jiff::{Timestamp, ToSpan, Zoned};
+use pennon_cli::failure::{Exit, Failure};
+use pennon_cli::output::terminal::shown;
+use pennon_cli::remote::connection::Asking;
+use pennon_client::admin::Ack;
+use pennon_client::api::{Approval, ObjectName, WriteOperation, ops};
+use pennon_raft_store::command::Kind;
+use pennon_raft_store::values::PendingChange;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::screen;
+
+const ENVIRONMENT: &str = "production";
+
+/// The flag of a rollout, and the metric that guards it.
+struct Release {
+    flag: &'static str,
+    description: &'static str,
+    metric: &'static str,
+    success: &'static str,
+}
+
+const HEALTHY: Release = Release {
+    flag: "checkout.saved-cards",
+    description: "Pay with a saved card",
+    metric: "payment-ok",
+    success: "The payment went through",
+};
+
+const HARMFUL: Release = Release {
+    flag: "search.typo-tolerance",
+    description: "Correct typing errors in searches; has a bug",
+    metric: "search-ok",
+    success: "The search found something",
+};
+
+const KILLED: &str = "ops.image-resizing";
+
+/// Before the harmful rollout, and from then to the kill switch. A newcomer first has to open the console.
+const PAUSES: [Duration; 2] = [Duration::from_secs(25), Duration::from_secs(45)];
+
+/// Adds projects, owners and the two releases to the change set of the sample.
+pub(super) fn extend(sample: &mut Vec<Value>) {
+    let put = |kind: &str, key: &str, value: Value| json!({"op": "put", "kind": kind, "key": key, "expected_version": 0, "value": value});
+    for release in [HEALTHY, HARMFUL] {
+        let flag = json!({
+            "type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off",
+            "description": release.description,
+        });
+        let off = json!({"enabled": true, "default": {"variant": "off"}});
+        let mut policy = put("policy", release.flag, off);
+        policy["environment"] = ENVIRONMENT.into();
+        let metric = json!({"kind": "conversion", "description": release.success});
+        sample.extend([
+            put("flag", release.flag, flag),
+            policy,
+            put("metric", release.metric, metric),
+        ]);
+    }
+    for change in sample {
+        let key = change["key"].as_str().unwrap_or_default().to_owned();
+        if change["kind"] == "flag" {
+            let project = match key.split('.').next() {
+                Some("checkout" | "payments" | "pricing") => "checkout",
+                Some("search") => "search",
+                _ => "storefront",
+            };
+            change["value"]["project"] = project.into();
+            change["value"]["owner"] = format!("team-{project}").into();
+            if key == "payments.apple-pay" {
+                let overdue = Zoned::now().date().saturating_sub(10.days());
+                change["value"]["remove_by"] = overdue.to_string().into();
+            }
+        } else if change["kind"] == "environment" && key == ENVIRONMENT {
+            change["value"]["description"] =
+                "Sample traffic: the clients and visitors here are those of pennon dev --demo"
+                    .into();
+        }
+    }
+}
+
+/// Runs until it is dropped.
+pub(super) async fn run(asking: &Asking, data: &Path, is_new: bool) -> Result<(), Failure> {
+    let own_flag = ObjectName::new(Kind::Flag.as_str(), None, HEALTHY.flag);
+    match asking.get(&own_flag).await {
+        Err(failure) if failure.exit() == Exit::NotFound => {
+            let text = format!("the cluster in {} is not that of a demo", data.display());
+            return Err(Failure::other(text).hint("Omit --demo, or use another --data directory."));
+        }
+        found => found?,
+    };
+    let shop = shop::Shop::connect(&asking.urls).await?;
+    if is_new {
+        plan_ahead(asking).await?;
+    }
+    let screen = screen::demo(asking, data, is_new).await?;
+    asking.terminal.line(screen)?;
+    let acting = async {
+        // The user may have changed anything by now, which must not end the cluster.
+        if is_new && let Err(failure) = act(asking).await {
+            say(
+                asking,
+                &format!("the demo's next change failed: {}", failure.text()),
+            );
+        }
+    };
+    tokio::join!(shop.serve(), acting, narrate(asking));
+    Ok(())
+}
+
+/// Leaves one change that waits for an approval, and two that wait for their times.
+async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
+    let in_days = |days: i32| {
+        (Timestamp::now() + (24 * days).hours())
+            .strftime("%FT%H:00:00Z")
+            .to_string()
+    };
+    let request = with_split(asking, "search.ranking-v2", [("bm25", 40), ("hybrid", 60)]).await?;
+    let request = request.reason("sample: more traffic for the hybrid ranking");
+    asking.call(request.approval(Approval::Request)).await?;
+    let half = with_split(asking, "checkout.new-ui", [("on", 50), ("off", 50)]).await?;
+    let half = half.reason("sample: the next step of the new checkout");
+    asking.call(half.at(in_days(2).as_str())).await?;
+    let end = ops::DisableFlag::new(ENVIRONMENT, "homepage.banner");
+    let end = end.reason("sample: the sale ends");
+    asking.call(end.at(in_days(7).as_str())).await?;
+    Ok(())
+}
+
+/// The write that gives a flag's default these percentages.
+async fn with_split(
+    asking: &Asking,
+    flag: &str,
+    shares: [(&str, u32); 2],
+) -> Result<ops::PostChanges, Failure> {
+    let name = ObjectName::new(Kind::Policy.as_str(), Some(ENVIRONMENT), flag);
+    let policy = asking.get(&name).await?;
+    let weights =
+        shares.map(|(variant, percent)| json!({"variant": variant, "weight": percent * 1_000}));
+    let mut value = policy.value.clone();
+    value["default"] = json!({"rollout": {"weights": weights}});
+    Ok(ops::PostChanges::new(&json!([{
+        "op": "put", "kind": "policy", "environment": ENVIRONMENT, "key": flag,
+        "expected_version": policy.version, "value": value,
+    }])))
+}
+
+async fn act(asking: &Asking) -> Result<(), Failure> {
+    for (release, pause) in [HEALTHY, HARMFUL].into_iter().zip(PAUSES) {
+        let ramp = json!({
+            "steps": [10, 25, 50, 100], "every_seconds": 35, "variant": "on",
+            "guards": [{"metric": release.metric}], "min_subjects": 50,
+        });
+        let start = ops::StartRollout::new(ENVIRONMENT, release.flag, &ramp);
+        asking.call(start.reason("sample rollout")).await?;
+        sleep(pause).await;
+    }
+    let disable = ops::DisableFlag::new(ENVIRONMENT, KILLED);
+    let disable = disable.reason("sample incident: the image servers are overloaded");
+    let waiting = asking.admin.clone().with_ack(Ack::Delivered);
+    let written = waiting.call(disable).await?;
+    let receipts = written.into_inner().delivery.map(|waited| waited.delivery);
+    let counts = receipts.and_then(|all| all.acknowledged.zip(all.connected));
+    let counts = counts.map(|(have, all)| format!(", and {have} of {all} clients have that"));
+    say(
+        asking,
+        &format!("{KILLED}: turned off{}", counts.unwrap_or_default()),
+    );
+    Ok(())
+}
+
+/// Prints the new events of rollouts.
+async fn narrate(asking: &Asking) {
+    let began_ms = Timestamp::now().as_millisecond().unsigned_abs();
+    let mut told = BTreeMap::new();
+    loop {
+        sleep(Duration::from_secs(1)).await;
+        // The console has the same events, also once the user has turned on authentication.
+        let Ok(all) = asking.list(Kind::Pending, None).await else {
+            continue;
+        };
+        for object in &all.items {
+            let change = PendingChange::deserialize(&object.value).ok();
+            let Some(change) = change.filter(|change| change.rollout.is_some()) else {
+                continue;
+            };
+            let known = told.insert(object.key.clone(), change.timeline.len());
+            let events = change.timeline.iter().skip(known.unwrap_or(0));
+            let flag = change.writes.first().map_or("", |write| &write.key);
+            for event in events.filter(|one| one.at_ms >= began_ms && one.event != "scheduled") {
+                let what = event.event.replace('_', " ");
+                let text = format!("{flag}: {what}: {}", event.detail);
+                say(asking, text.trim_end_matches([':', ' ']));
+            }
+        }
+    }
+}
+
+fn say(asking: &Asking, text: &str) {
+    let time = Zoned::now().strftime("%H:%M:%S");
+    asking.terminal.note(format!("{time}  {}", shown(text)));
+}
