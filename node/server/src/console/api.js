@@ -149,9 +149,9 @@ export const ask = (where, query, signal) => send('GET', where, { query, signal 
 
 /**
  * Has the node work something out. An evaluation from here does not count as a use of the flag.
- * @type {<W extends string>(where: W, value?: unknown) => Promise<Posted<W>>}
+ * @type {<W extends string>(where: W, value?: unknown, query?: Query) => Promise<Posted<W>>}
  */
-export const evaluate = (where, value) => send('POST', where, { headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
+export const evaluate = (where, value, query) => send('POST', where, { query, headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
 
 /** A name for a write, by which it is known however often it is sent. */
 export function requestKey() {

@@ -5,9 +5,9 @@
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { fill, h, keeper, zonedTime } from './dom.js';
-import { followAll } from './receipts.js';
+import { fill, h, inLocalTime, keeper, zonedTime } from './dom.js';
 import { mayOverride, personalMap } from './session.js';
+import { showSaved } from './ui/saved.js';
 
 /** Between two questions whether a write happened. */
 const AGAIN_MS = 1000;
@@ -18,7 +18,7 @@ const cancelled = personalMap();
 export const forgetCancelled = () => cancelled.clear();
 
 /**
- * Asks a person, writes, and shows who has it. `plan`: title, about (what it means), label (of the button), after (shown
+ * Asks a person, writes, and leaves a notice of who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
@@ -55,7 +55,7 @@ export function change(plan) {
     const approvalButtons = [
       // The Enter key presses the first one.
       h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'),
-      ...mayOverride() ? [h('button', { 'data-approval': 'override' }, 'Override as admin')] : [],
+      ...mayOverride() ? [h('button', { 'data-approval': 'override', class: 'override' }, 'Override as admin')] : [],
     ];
     const offerApproval = (isNeeded) => {
       // Replacing the buttons would lose a click that has begun.
@@ -106,6 +106,11 @@ export function change(plan) {
     const submit = async (event) => {
       event.preventDefault();
       const [at, approval] = [dueAt(), event.submitter?.dataset.approval];
+      if (approval === 'override' && !reason.value.trim()) {
+        fill(outcome, h('p', { class: 'no' }, 'An override needs a reason.'));
+        reason.focus();
+        return;
+      }
       started += 1;
       if (!api.token.get()) api.name.set(who.value.trim());
       setBusy(true);
@@ -121,31 +126,8 @@ export function change(plan) {
         dialog.scrollTop = dialog.scrollHeight;
         return;
       }
-      for (const element of [fields, about]) element.remove();
-      dialog.scrollTop = 0;
-      fill(actions, cancel);
-      const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
-      fill(title, waits || 'Saved');
-      fill(cancel, 'Close');
-      cancel.focus();
-      const before = written.previous_version;
-      const same = before === written.version;
-      const who_has_it = h('div');
-      const [, place] = location.hash.split(/[/?]/);
-      const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${zonedTime(at)}.`;
-      fill(
-        outcome,
-        waits
-          ? h('p', null, `The change is not applied yet. ${when}`)
-          : h('p', { class: 'yes' }, same ? `Unchanged since version ${before}.` : `Saved as version ${written.version}.`),
-        warningList(written.warnings),
-        written.pending && !request.where.startsWith('v1/pending-changes') && h('p', null, h(
-          'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(written.pending)}`, onclick: () => dialog.close() }, 'View the pending change',
-        )),
-        plan.after,
-        who_has_it,
-      );
-      if (!written.pending) followAll(plan.environments, written.version, who_has_it, ended.signal);
+      dialog.close();
+      announce(plan, written, { at, approval }, reviewed);
     };
     const dialog = h(
       'dialog', { onclose: close, 'aria-label': plan.title }, title, about,
@@ -156,6 +138,24 @@ export function change(plan) {
     reason.focus({ preventScroll: true });
     dialog.scrollTop = 0;
   });
+}
+
+/** Says what became of a write. The warnings that its review showed are not repeated. */
+function announce(plan, written, { at, approval }, reviewed) {
+  const { version, previous_version: before, pending } = written;
+  const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
+  const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${zonedTime(at)}.`;
+  const [, place] = location.hash.split(/[/?]/);
+  const saved = `Saved as version ${version}${approval === 'override' ? ', overriding the approval' : ''}`;
+  showSaved(waits || (before === version ? `Unchanged since version ${before}` : saved), [
+    plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
+    waits && h('p', null, `The change is not applied yet. ${when}`),
+    warningList(written.warnings).filter(({ textContent }) => !reviewed.textContent.includes(textContent)),
+    pending && !plan.request.where.startsWith('v1/pending-changes') && h('p', null, h(
+      'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` }, 'View the pending change',
+    )),
+    plan.after,
+  ], { environments: pending ? [] : plan.environments, version });
 }
 
 /** Writes until the outcome is known. */
@@ -200,10 +200,10 @@ function placeOf(pointer) {
   return names.join(', ').replace(/^./, (letter) => letter.toUpperCase());
 }
 
-const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : message);
+const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : inLocalTime(message));
 
 /** A message of the node, without the terms of its API. */
-const plain = (message) => message
+const plain = (message) => inLocalTime(message)
   .replace(/(?<=^|: )\/[^\s:]+(?=: )/, placeOf)
   .replace('; see faults)', ')')
   .replace('setting protect_read_flags', 'setting "Protect flags in use"')

@@ -41,6 +41,27 @@ function shown(children) {
 /** With the month in words and the time zone. @param {number | string} when */
 export const zonedTime = (when) => new Date(when).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
 
+const HALF_YEAR_MS = 182 * 86_400_000;
+
+/** With the date and the time of day, in the user's time zone. @param {number | string} when */
+export const shortTime = (when) => {
+  const date = new Date(when);
+  const year = Math.abs(date - Date.now()) < HALF_YEAR_MS ? undefined : 'numeric';
+  return date.toLocaleString(undefined, { year, month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' });
+};
+
+/** The same as an element, whose tooltip has the seconds and the zone. @param {number | string} when */
+export const clock = (when) => h('time', { class: 'clock', datetime: new Date(when).toISOString(), title: zonedTime(when) }, shortTime(when));
+
+/** A sentence of the node, whose times are in UTC, with local ones. Quoted values stay. @param {string} text */
+export const inLocalTime = (text) => text.replaceAll(
+  /(?<=\b(?:at|since|for|until) )(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(?:Z| UTC)/g,
+  (whole, date, time) => (Number.isNaN(Date.parse(`${date}T${time}Z`)) ? whole : shortTime(`${date}T${time}Z`)),
+);
+
+/** @param {string} text */
+export const capitalized = (text) => text.replace(/^./, (letter) => letter.toUpperCase());
+
 /** A moment, as how long ago it was; `main.js` keeps these up to date. */
 export function moment(text) {
   const when = new Date(text);

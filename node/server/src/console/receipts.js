@@ -67,7 +67,7 @@ export function receipts(said) {
     warning && absentTable(absent, laggards),
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
     absent?.probably_exited > 0 && hint(`${counted(absent.probably_exited, 'client')} probably exited.`),
-    settling(settles, Boolean(warning)),
+    (connected > 0 || settles > 0 || warning) && settling(settles, Boolean(warning)),
   );
 }
 

@@ -77,6 +77,15 @@ export const numberField = (label, object, name, more) => numberInput(label, obj
   ...more, owner: object, clear: more?.required ? undefined : () => { object[name] = undefined; },
 });
 
+/** An input for local time. The object has it in UTC. @type {(label: string, object: Json, name: string) => HTMLElement} */
+export const timeField = (label, object, name) => {
+  const time = new Date(/^\d+$/.test(object[name]) ? Number(object[name]) : object[name]);
+  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
+  return input(label, local, (text) => {
+    object[name] = text && new Date(text).toISOString();
+  }, { type: 'datetime-local', max: '9999-12-31T23:59' });
+};
+
 /** @param {Json} object */
 export const tagsField = (object) => input('Tags', object.tags?.join(', '), (text) => {
   object.tags = text.split(',').map((tag) => tag.trim()).filter(Boolean);

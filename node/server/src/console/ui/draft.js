@@ -176,7 +176,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
       const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
       if (written) reset();
       if (written && !written.pending && edit) updateDrafts(edit);
-      if (isNew) proceed(page, written, page.link(`${name.kind}s`, key));
+      if (isNew) proceed(page, written, page.link(`${name.kind}s`, key, ...name.kind === 'flag' ? ['targeting'] : []));
     } catch (why) {
       if (why.slug === 'version-conflict' && !isNew) {
         await page.refresh();

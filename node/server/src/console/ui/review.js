@@ -78,7 +78,7 @@ function presented({ warnings, diffs, effects, effects_total: total, allowed, ne
 export const review = async (page, title, edit, action) => {
   const preview = await dryRun(edit);
   const { changes, base, diffs, warnings, effects_total: total, protected: guarded } = preview;
-  if (changes.length === 0) throw new api.Problem('unchanged', 'Nothing would change.');
+  if (changes.length === 0) throw new api.Problem('unchanged', ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ') + '.');
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } };
   const tester = total > 0 && beforeAndAfter(page, edit);

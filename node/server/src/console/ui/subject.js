@@ -3,10 +3,10 @@
 
 import { evaluate, path } from '../api.js';
 import { problem } from '../change.js';
-import { fill, h } from '../dom.js';
+import { fill, h, zonedTime } from '../dom.js';
 import { parse, pretty, short } from '../json.js';
 import { personalMap } from '../session.js';
-import { field, form, submit } from './controls.js';
+import { field, form, submit, timeField } from './controls.js';
 import { killSwitch } from './description.js';
 import { badge, card, notice, row } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
@@ -68,11 +68,12 @@ function tree(lines) {
 /** Explains the saved policy, at once if a subject was entered before. @param {Page} page @param {string} key */
 export function tester(page, key) {
   const result = h('div', { role: 'status' });
+  const query = { as_of: '' };
   const explain = async () => {
-    const found = await evaluate(path('environments', page.env, 'explain', key), testSubject());
+    const found = await evaluate(path('environments', page.env, 'explain', key), testSubject(), query);
     const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
-    fill(result, h('p', null, 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
+    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
   };
   if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
-  return card('Test targeting', form(explain, row(subjectFields(), submit('Evaluate')), result));
+  return card('Test targeting', form(explain, row(subjectFields(), timeField('At an earlier time (optional)', query, 'as_of'), submit('Evaluate')), result));
 }

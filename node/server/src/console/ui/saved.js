@@ -1,0 +1,45 @@
+// @ts-check
+// The notice that follows a save. It fills with receipts, and blocks nothing.
+
+import { h } from '../dom.js';
+import { followAll } from '../receipts.js';
+import { button } from './controls.js';
+
+/** How long a notice stays once it has only good news. */
+const QUIET_MS = 8000;
+
+export const notices = h('div', { class: 'notices', 'aria-live': 'polite' });
+
+/** A warning, or a secret that cannot be shown again, stays until the user closes it. @param {Element} notice */
+const mustStay = (notice) => Boolean(notice.querySelector('.warn, .notice, .no, .copy'));
+
+/** @param {Element} notice */
+const close = (notice) => notice.dispatchEvent(new Event('close'));
+
+export const closeNotices = () => [...notices.children].forEach(close);
+
+/**
+ * @param {string} title @param {unknown} content
+ * @param {{environments: string[], version: number}} delivery Whose receipts to follow.
+ */
+export async function showSaved(title, content, { environments, version }) {
+  [...notices.children].filter((earlier) => !mustStay(earlier)).forEach(close);
+  const ended = new AbortController();
+  const receipts = h('div');
+  const onclose = () => {
+    ended.abort();
+    notice.remove();
+  };
+  const notice = h(
+    'section', { class: 'saved', 'aria-label': title, onclose },
+    h('div', { class: 'heading' }, h('h2', null, title), button('Close', onclose)), content, receipts,
+  );
+  notices.prepend(notice);
+  await followAll(environments, version, receipts, ended.signal);
+  const closeIfQuiet = () => {
+    if (ended.signal.aborted || mustStay(notice)) return;
+    if (document.hidden || notice.matches(':hover, :focus-within')) setTimeout(closeIfQuiet, QUIET_MS);
+    else onclose();
+  };
+  setTimeout(closeIfQuiet, QUIET_MS);
+}
