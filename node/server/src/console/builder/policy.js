@@ -27,7 +27,7 @@ export const suggested = ({ variants, off_variant: off } = {}) => {
 const weightOf = (weights) => weights.reduce((sum, one) => sum + one.weight, 0);
 
 /** @type {(serve: Json, variant: string) => number} */
-const percentage = ({ percentages, rollout }, variant) => (percentages
+export const percentage = ({ percentages, rollout }, variant) => (percentages
   ? new Map(Object.entries(percentages)).get(variant) ?? 0
   : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) / (weightOf(rollout.weights) || 1));
 

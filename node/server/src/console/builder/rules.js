@@ -10,7 +10,7 @@ import { picker, suggesting } from '../ui/picker.js';
 
 const SUGGESTED_VALUES_MAX = 8;
 
-const OPERATORS = {
+export const OPERATORS = {
   in: 'is', contains: 'contains', starts_with: 'starts with', ends_with: 'ends with', matches: 'matches',
   lt: '<', lte: '≤', gt: '>', gte: '≥', before: 'is before', after: 'is after', in_cidr: 'is in the network',
   semver_eq: 'is version', semver_lt: 'is a version <', semver_lte: 'is a version ≤',
@@ -21,7 +21,7 @@ const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
 const COMPARING = Object.keys(OPERATORS);
 
 /** Each option with its label and operators. @type {[string, string, string[]][]} */
-const OPTIONS = [
+export const OPTIONS = [
   ['ignore_case', 'Ignore case', TEXT],
   ['inclusive', 'Include the exact time', ['before', 'after']],
   ['lenient', 'Accept loose formats', COMPARING],

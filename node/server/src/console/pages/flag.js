@@ -8,6 +8,7 @@ import { problem } from '../change.js';
 import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { mayDisable, mayEdit } from '../session.js';
+import { isOpen, upcomingRow } from '../ui/agenda.js';
 import { button, option, select } from '../ui/controls.js';
 import { activityList, describe, killSwitch } from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
@@ -15,14 +16,42 @@ import { policyDeletions } from '../ui/followers.js';
 import { badge, card, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
 import { diffLines, diffView, reviewButton } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
-import { snippet } from '../ui/snippet.js';
+import { sentences } from '../ui/sentences.js';
+import { flagSnippet } from '../ui/snippet.js';
 import { tester } from '../ui/subject.js';
 import { archiveButton, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
-import { flagReleases } from './releases.js';
+import { flagAgenda, flagReleases, rolloutCard } from './releases.js';
 import { flagUsage } from './usage.js';
 /** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
+/** @import { Watched } from '../ui/layout.js' */
+
+/** Former tabs, whose addresses now show the overview. */
+const MERGED_TABS = ['history', 'usage'];
+
+/** @param {Watched<FlagDescription>} page @param {string} key @param {() => FlagConfig} flag */
+async function overview(page, key, flag) {
+  const [policies, agenda, past] = await Promise.all([
+    page.store.list('policy', page.env), flagAgenda(page, key, page.result?.created_at), changeList(page, { environment: page.env, flag: key, limit: 20 }),
+  ]);
+  const targetingCard = () => {
+    const policy = policies.get(key)?.value;
+    const link = mayEdit(page.env, flag().project) && h('a', { class: 'button', href: page.link('flags', key, 'targeting') }, policy ? 'Edit targeting' : 'Add targeting');
+    return h(
+      'section', { class: 'card' }, h('div', { class: 'heading' }, h('h2', null, `Targeting in ${page.env}`), link), unsavedNotice(page.env, key),
+      policy ? sentences(page, flag(), policy, page.result) : hint('None yet.'),
+    );
+  };
+  const future = agenda.live((entries) => {
+    const open = entries.filter(isOpen);
+    return h('div', { class: 'changes future' }, open.toReversed().map((entry) => upcomingRow(page, entry)), open.length > 0 && h('p', { class: 'now' }, 'Now'));
+  });
+  return [
+    h('div', { class: 'columns' }, live(page, targetingCard), await rolloutCard(page, agenda, key)), flagUsage(page, key, flag, page.result?.created_at),
+    h('h2', null, 'Timeline'), hint('With the segments and prerequisites that it uses. Open a past change to see or undo it.'), h('div', { class: 'story' }, future, past),
+  ];
+}
 
 /** @param {Page} page @param {string} key @param {string} [project] */
 async function comparison(page, key, project) {
@@ -61,7 +90,7 @@ async function delivery(page, key) {
   ), (why) => fill(element, hint(why.message)));
   await load();
   page.onChange(load);
-  return [card('Latest change', element, button('Refresh', load)), snippet(page, key)];
+  return [card('Latest change', element, button('Refresh', load)), await flagSnippet(page, key)];
 }
 
 /** Why a flag's targeting does not apply. @type {(env: string, off: string, description: FlagDescription) => string | undefined} */
@@ -103,11 +132,11 @@ export async function flagPage(page, key, tab) {
   const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
   const deleteButton = reviewButton(page, 'Delete flag', deletion, page.link('flags'));
   const header = live(page, () => [
-    heading(key, flagSwitch(page, page.env, now(), policies), !lacked && h('div', { class: 'heading' }, archiveButton(page, now()), deleteButton)),
+    heading(key, flagSwitch(page, page.env, now(), policies)),
     hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
   ]);
   // The other tabs name the missing role beside their own controls.
-  const hasOwnNotice = !['test', 'compare', 'delivery', 'usage', 'history'].includes(tab ?? '');
+  const hasOwnNotice = ['targeting', 'variants', 'releases'].includes(tab ?? '');
   const rights = () => {
     const { project } = now().value;
     if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
@@ -119,8 +148,10 @@ export async function flagPage(page, key, tab) {
     const idle = result && idleText(page.env, policies.get(key)?.value.off_variant ?? now().value.off_variant, result);
     return [result && [killSwitch(result), activityList(page.env, result)], idle && notice(idle)];
   });
-  const edit = !lacked && h('a', { href: page.link('flags', key, 'variants') }, 'Edit details');
-  return [header, live(described, () => [facts(page, now().value, described.result, edit), rights()]), status, await tabs(page, ['flags', key], {
+  // These act in all environments, so they stand apart from the switch.
+  const edit = () => !lacked && h('div', { class: 'heading' }, h('a', { class: 'button', href: page.link('flags', key, 'variants') }, 'Edit details'), archiveButton(page, now()), deleteButton);
+  return [header, live(described, () => [facts(page, now().value, described.result, edit()), rights()]), status, await tabs(page, ['flags', key], {
+    Overview: () => overview(described, key, () => now().value),
     Targeting: () => targeting(described, flag),
     Variants: async () => {
       const own = policies.get(key)?.value.off_variant;
@@ -130,7 +161,5 @@ export async function flagPage(page, key, tab) {
     Test: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key),
-    Usage: () => flagUsage(page, key, () => now().value),
-    History: () => changeList(page, { key }, (line) => line.kind === 'flag' || (['policy', 'kill-switch'].includes(line.kind) && line.environment === page.env)),
-  }, tab)];
+  }, MERGED_TABS.includes(tab ?? '') ? undefined : tab)];
 }

@@ -3,32 +3,35 @@
 
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, fill, h, moment } from '../dom.js';
+import { capitalized, clock, counted, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
-import { button, field, form, input, submit } from '../ui/controls.js';
+import { button, field, form, select, submit, timeField } from '../ui/controls.js';
 import { Filters } from '../ui/filters.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { diffLines, reviewButton } from '../ui/review.js';
 /** @import { Json, Page } from '../store.js' */
 
-/** The node's diff of one change. That of a large value is fetched on request. @type {(object: Json, version: number, isLarge: boolean) => HTMLElement} */
-const diffOf = (object, version, isLarge) => {
+/** The node's diff of one change. That of a large value is fetched on request. @param {Json} line */
+function diffOf({ kind, key, environment, version, ...line }) {
   const place = h('div', { class: 'difference', tabindex: 0 });
-  const show = async () => {
-    const { items: [{ before, lines = [] }] } = await read(path('audit'), { ...object, before: Number(version) + 1, limit: 1, diff: 'lines' });
-    fill(place, before === undefined && hint('The previous value is no longer retained.'), lines.length > 0 ? diffLines(lines) : hint('No difference.'));
-  };
-  if (isLarge) fill(place, form(show, h('button', null, 'Show the change')));
-  else show().catch((why) => fill(place, problem(why)));
-  return place;
-};
+  const show = (/** @type {Json} */ { before, lines = [] }) => fill(
+    place, before === undefined && hint('The previous value is no longer retained.'), lines.length > 0 ? diffLines(lines) : hint('No difference.'),
+  );
+  const load = async () => show((await read(path('audit'), { kind, key, environment, before: Number(version) + 1, limit: 1, diff: 'lines' })).items[0]);
+  return line.values_omitted ? fill(place, form(load, h('button', null, 'Show the change'))) : show(line);
+}
 
 /** @param {Json} line */
-function sentence({ kind, environment, key, op, before, after }) {
-  const isSwitch = kind === 'policy' && before && after && before.enabled !== after.enabled;
-  const verb = isSwitch ? `Turned ${after.enabled ? 'on' : 'off'}` : `${op[0].toUpperCase()}${op.slice(1)}d ${kind}`;
-  return [`${verb} `, h('b', null, key), environment && ` in ${environment}`];
+function sentence({ kind, environment, key, op, title }) {
+  if (kind === 'pending' && title) return capitalized(title);
+  const name = [h('b', null, key), environment && ` in ${environment}`];
+  if (kind === 'kill-switch') return [op === 'delete' ? 'Lifted the kill switch of ' : 'Kill switch on ', name];
+  if (title && op !== 'delete' && kind === 'policy') return [name, `: ${title}`];
+  return [`${capitalized(op)}d ${kind} `, name, title && op === 'change' && `: ${title}`];
 }
+
+/** Whether a line is more than the record of a pending change, an experiment or a credential. @param {Json} line */
+export const affectsFlags = ({ kind }) => !['pending', 'experiment', 'token', 'webhook', 'autopilot'].includes(kind);
 
 /** The change that names a change set. Pending changes, experiments and kill switches mostly follow from another. @param {Json[]} lines */
 const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
@@ -66,11 +69,12 @@ async function entryBody(page, lines, all) {
   const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);
   const reducedFlags = new Set(all.filter(takesVariants).map(({ key }) => key));
   /** @param {{line: Json, isAllowed: boolean}} change */
-  const cells = ({ line: { key, environment, kind, values_omitted: isLarge }, isAllowed }) => {
+  const cells = ({ line, isAllowed }) => {
+    const { key, environment, kind } = line;
     // A policy cannot come back without its flag and variants. With no environment, an undo covers the flag and all its policies.
     const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
-      [h('b', null, `${kind} ${key}`, environment && ` in ${environment}`), diffOf({ kind, key, environment }, version, isLarge)],
+      [h('b', null, `${kind} ${key}`, environment && ` in ${environment}`), diffOf(line)],
       isAllowed && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
     ];
   };
@@ -87,13 +91,13 @@ async function entryBody(page, lines, all) {
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. */
 function entry(page, lines, isWhole) {
   const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
-  // A hold has a line beside that of its policy.
-  const more = new Set(lines.map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
-  const details = h('details', null, h(
-    'summary', null, sentence(headline(lines)), more > 0 && `, and ${more} more`,
-    h('span', { class: 'about' }, ` · version ${version} · `, moment(at), ` by ${by}`),
-    approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason),
-  ));
+  // A hold has a line beside that of its policy, and so has the rollout that takes a step.
+  const more = new Set(lines.filter((line) => line === headline(lines) || affectsFlags(line)).map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
+  const details = h('details', null, h('summary', null, clock(at), h(
+    'span', null, sentence(headline(lines)), more > 0 && ` (and ${counted(more, 'other object')})`,
+    h('span', { class: 'about' }, `Version ${version} by ${by} `,
+      approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason)),
+  )));
   details.addEventListener('toggle', async () => {
     const body = details.appendChild(h('div'));
     try {
@@ -136,16 +140,16 @@ function changes(page, query, fits, isSearch) {
     const wanted = query();
     isPaged = Boolean(before);
     try {
-      const { items, next } = await read(path('audit'), { ...wanted, limit: 50, before, values: 'small' }, page.signal);
+      const { items, next } = await read(path('audit'), { limit: 50, ...wanted, before, values: 'small', diff: 'lines' }, page.signal);
       if (mine !== latest) return;
       if (!before) newer.hidden = !(unlessReading && list.querySelector('[open]'));
       if (!before && !newer.hidden) return;
       const lines = [...items].filter(fits);
       const sets = Map.groupBy(lines, changeSetOf);
-      const areWhole = !wanted.key && !wanted.search;
+      const areWhole = !wanted.key && !wanted.search && !wanted.environment && lines.length === items.length;
       matches = (before ? matches : 0) + sets.size;
       refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole))]);
-      refill(footer, ending(isSearch(), matches, next, () => load(next)));
+      refill(footer, wanted.from && !next && !isSearch() ? matches === 0 && hint('Nothing has changed since then.') : ending(isSearch(), matches, next, () => load(next)));
     } catch (why) {
       if (mine === latest) fill(footer, problem(why), button('Retry', () => load(before)));
     }
@@ -169,21 +173,9 @@ export async function changeList(page, query, fits = () => true) {
   return elements;
 }
 
-/**
- * An input for local time. The address has it in UTC.
- * @type {(label: string, typed: Json, name: string) => HTMLElement}
- */
-const timeField = (label, typed, name) => {
-  const time = new Date(/^\d+$/.test(typed[name]) ? Number(typed[name]) : typed[name]);
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
-  return input(label, local, (text) => {
-    typed[name] = text && new Date(text).toISOString();
-  }, { type: 'datetime-local', max: '9999-12-31T23:59' });
-};
-
 /** @param {Page} page */
 export async function historyPage(page) {
-  const names = ['search', 'actor', 'key', 'from', 'to'];
+  const names = ['search', 'actor', 'key', 'environment', 'from', 'to'];
   const filters = new Filters(page, 'history', Object.fromEntries(names.map((name) => [name, null])));
   const fault = filters.fault();
   if (fault) return [heading('History'), fault];
@@ -202,6 +194,7 @@ export async function historyPage(page) {
     field('Text', typed, 'search', { type: 'search', placeholder: 'In key, actor or reason' }),
     field('Actor', typed, 'actor', { placeholder: 'Exact name' }),
     field('Key', typed, 'key', { placeholder: 'Exact key' }),
+    select('Limit to', typed.environment, [['', 'All environments'], ...page.environments.keys()], (env) => { typed.environment = env; }),
     timeField('From', typed, 'from'), timeField('Before', typed, 'to'), submit('Search'),
   ))), clear, elements];
 }

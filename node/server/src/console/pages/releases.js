@@ -3,75 +3,43 @@
 
 import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
-import { fill, h, moment, zonedTime } from '../dom.js';
+import { address, clock, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
-import { withPlainNumbers } from '../store.js';
+import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
 import { button } from '../ui/controls.js';
-import { badge, card, heading, hint, live, notice, pagedTable, polled, row, table, watch } from '../ui/layout.js';
+import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
+import { openGuards, rolloutView } from '../ui/ramp.js';
 import { act, diffView, effectView } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
-/** @import { FlagConfig, PendingChange, PendingWrite } from '../openapi.js' */
+/** @import { FlagConfig, PendingChange } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
+/** @import { Agenda, Entry } from '../ui/agenda.js' */
 
-const OPEN = ['awaiting_approval', 'active', 'paused', 'suspended'];
-
-/** @type {Record<string, string>} */
-const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', rolled_back: 'no', lapsed: 'no' };
-
-/** @type {Record<string, string>} */
-const GUARD_TONES = { safe: 'yes', waiting: 'warn', no_data: 'warn', blind: 'no', regression: 'no' };
-
-const GUARDS_EVERY_MS = 10_000;
-
-/** @param {number} ms */
-const time = (ms) => zonedTime(Number(ms));
-
-/** @param {string} name */
-const words = (name) => name.replace('_', ' ');
-
-/** @param {PendingChange} value */
-function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
-  if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
-  if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
-  const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
-  if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
-  if (held) return [badge('held', 'warn'), held];
-  if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
-  if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
-  return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
-}
-
-/** @type {(keeps: boolean, flag: string, env?: string | null) => string} */
-const shortcutSummary = (keeps, flag, env) => (keeps ? `End the rollout of ${flag} in ${env} at its current percentage` : `Advance the rollout of ${flag} in ${env}`);
-
-/** @param {PendingChange} value */
-function summary({ shortcut, writes: [{ op, kind, key, environment }, ...more] }) {
-  if (shortcut) return shortcutSummary(shortcut.keeps, key, environment);
-  const verb = /** @type {Record<string, string>} */ ({ enable: 'Turn on', disable: 'Turn off', rollout: 'Roll out', delete: `Delete ${kind}` })[op] ?? `Change ${kind}`;
-  return `${verb} ${key}${environment ? ` in ${environment}` : ''}${more.length > 0 ? `, and ${more.length} more` : ''}`;
-}
-
-/** Newest first. @param {Map<string, Item<PendingChange>>} all @param {(value: PendingChange) => boolean} fits */
-const matching = (all, fits) => [...all.values()].filter(({ value }) => fits(value)).sort((a, b) => b.value.timeline[0].version - a.value.timeline[0].version);
-
-/** @param {Page} page @param {Item<PendingChange>[]} items */
-const list = (page, items) => (items.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Author', 'Updated'], items, ({ key, value, updated_at: at }) => [
-  [h('a', { href: page.link('releases', key) }, summary(value)), hint(value.reason)], status(value), value.authors.at(-1)?.actor, moment(at),
+/** @param {Page} page @param {Entry[]} entries */
+const list = (page, entries) => (entries.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Author', 'Updated'], entries, (entry) => [
+  [entryLink(page, entry), hint(entry.value.reason)], status(entry.value), entry.value.authors.at(-1)?.actor, moment(entry.updated_at),
 ]));
+
+/** What is still to come with the next first, then what has ended with the latest first. @param {Entry[]} entries */
+const nearestFirst = (entries) => [...entries.filter(isOpen), ...entries.filter((entry) => !isOpen(entry)).reverse()];
 
 /** @param {Page} page */
 export async function releasesPage(page) {
-  const all = await page.store.list('pending');
-  /** @type {(title: string, fits: (state: string) => boolean) => unknown} */
-  const section = (title, fits) => [h('h2', null, title), list(page, matching(all, ({ state }) => fits(state)))];
-  return [heading('Releases'), hint('Changes in all environments that wait for an approval, a time or a guard.'), live(page, () => [
-    section('Awaiting approval', (state) => state === 'awaiting_approval'),
-    section('Scheduled and running', (state) => OPEN.slice(1).includes(state)),
-    section('Lapsed', (state) => state === 'lapsed'),
-    section('Finished', (state) => !OPEN.includes(state) && state !== 'lapsed'),
-  ])];
+  const agenda = await watchAgenda(page);
+  /** @type {Record<string, (state: string) => boolean>} */
+  const sections = {
+    'Awaiting approval': (state) => state === 'awaiting_approval',
+    'Scheduled and running': (state) => OPEN.slice(1).includes(state),
+    Lapsed: (state) => state === 'lapsed',
+    Finished: (state) => !OPEN.includes(state) && state !== 'lapsed',
+  };
+  return [heading('Releases'), hint('Changes in all environments that wait for an approval, a time or a guard.'), agenda.live((entries) => {
+    const groups = Object.entries(sections).map(([title, fits]) => ({ title, own: nearestFirst(entries.filter(({ value }) => fits(value.state))) }));
+    if (entries.length === 0) return h('p', { class: 'nothing' }, 'None yet. Start a rollout on a flag\'s Releases tab, or choose "Apply later" in a review.');
+    return groups.map(({ title, own }) => own.length > 0 && [h('h2', null, title), list(page, own)]);
+  })];
 }
 
 /** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key */
@@ -94,8 +62,8 @@ function limits(value, lacked) {
   return isAuthor(value) ? hint('You requested this change, so another person must approve it.') : lackNotice(lacked.approver, 'Approving');
 }
 
-/** @param {Page} page @param {Item<PendingChange>} item @param {Lacked} lacked */
-function actions(page, { key, value, version }, lacked) {
+/** @param {Page} page @param {Entry} entry @param {Lacked} lacked */
+function actions(page, { key, value, version, title }, lacked) {
   const becomesAuthor = value.state === 'suspended' && value.needs_approval
     && notice('If you resume this, you become an author. It then needs a new approval from another person.');
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
@@ -103,14 +71,14 @@ function actions(page, { key, value, version }, lacked) {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
     const about = verb === 'resume' && becomesAuthor;
     const review = ['approve', 'resume'].includes(verb) && (async () => ({ view: await reviewOf(key) }));
-    await change({ title: `${label}: ${summary(value)}?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
+    await change({ title: `${label}: ${title}?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);
   const [{ key: flag, environment }] = value.writes;
   const env = environment ?? page.env;
   /** @type {(label: string, verb: string, about: string) => HTMLElement} */
   const shortcut = (label, verb, about) => button(label, () => act(page, env, `${api.path('environments', env, 'flags', flag)}:${verb}`, {
-    title: `${shortcutSummary(verb === 'keep', flag, env)}?`, about: h('p', null, about), label, immediate: true,
+    title: `${label}: the rollout of ${flag} in ${env}?`, about: h('p', null, about), label, immediate: true,
   }));
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
@@ -130,78 +98,62 @@ function actions(page, { key, value, version }, lacked) {
 }
 
 /** @param {PendingChange} value */
-const progress = ({ rollout, canary, step, state, evidence, receipt }) => [
-  rollout && h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout.steps).map((percent, at) => h(
-    'li', { class: at < step && (['rolled_back', 'cancelled'].includes(state) ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' }, percent ? `${percent}%` : 'Canary',
-  ))),
-  canary?.is_serving && OPEN.includes(state) && hint(`Canary hosts: ${canary.hosts.join(', ')}`),
-  evidence && !OPEN.includes(state) && (state === 'rolled_back' ? notice : hint)(`Guard: ${evidence.summary}`),
-  receipt && hint(`${receipt.acknowledged} of ${receipt.connected} clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
-    receipt.unreachable_nodes.length > 0 && ` Unreachable nodes: ${receipt.unreachable_nodes.join(', ')}.`),
-];
-
-/** What the guards of a rollout see now. @type {(page: Page, key: string) => Promise<HTMLElement>} */
-const guards = (page, key) => polled(page, api.path('pending-changes', key, 'guards'), GUARDS_EVERY_MS, ({ items }) => items.length > 0 && table(
-  ['Guard', 'State', 'Evidence'], items.map(({ guard, verdict, text }) => [h('code', null, guard), badge(words(verdict), GUARD_TONES[verdict]), text]),
-));
-
-/** The guards of the rollout that `current` names, while it is open. @type {(page: Page, current: () => Item<PendingChange> | undefined) => HTMLElement} */
-const openGuards = (page, current) => {
-  const element = h('div');
-  let ended = new AbortController();
-  let shown = '';
-  const follow = async () => {
-    const item = current();
-    const wanted = item?.value.rollout && OPEN.includes(item.value.state) ? `${item.key} ${item.version}` : '';
-    if (wanted === shown) return;
-    shown = wanted;
-    ended.abort();
-    ended = new AbortController();
-    const signal = AbortSignal.any([ended.signal, page.signal]);
-    const content = item && wanted && await guards({ ...page, signal }, item.key);
-    if (!signal.aborted) fill(element, content);
-  };
-  page.onChange(follow);
-  follow();
-  return element;
-};
-
-/** @param {PendingChange} value */
-const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [time(one.at_ms), words(one.event), one.by, one.detail]));
+const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [clock(Number(one.at_ms)), words(one.event), one.by, one.detail]));
 
 /** @param {Page} page @param {string} key */
 export async function releasePage(page, key) {
-  const all = await page.store.list('pending');
-  const first = all.get(key);
-  if (!first) return [heading(key), hint('This pending change does not exist. Old ones are in the history.')];
+  const agenda = await watchAgenda(page);
+  const find = () => agenda.entries().find((entry) => entry.key === key);
+  const first = find();
+  if (!first) return [heading(key), agenda.live(() => hint('This pending change does not exist. Old ones are in the history.'))];
   const [review, lacked] = await Promise.all([watch(page, () => reviewOf(key).catch(problem)), lackedForPending(page, first.value)]);
-  const now = () => all.get(key) ?? first;
+  const now = () => find() ?? first;
+  const [{ kind, key: flag }] = first.value.writes;
+  const flagLink = ['flag', 'policy'].includes(kind) && h('p', null, h('a', { href: address(first.value.writes[0].environment ?? page.env, 'flags', flag) }, `Open the flag ${flag}`));
   return [
-    live(page, () => [heading(summary(first.value), actions(page, now(), lacked)), hint(status(now().value)), limits(now().value, lacked), progress(now().value)]),
-    openGuards(page, now),
+    live(agenda.page, () => [heading(now().title, actions(page, now(), lacked)), hint(status(now().value)), flagLink, limits(now().value, lacked)]),
+    first.value.rollout && card('Rollout', live(agenda.page, () => rolloutView(now().value)), openGuards(agenda.page, now)),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
-    h('h2', null, 'Timeline'), live(page, () => timeline(now().value)),
+    h('h2', null, 'Timeline'), live(agenda.page, () => timeline(now().value)),
   ];
 }
 
 /**
- * The pending changes of one flag, without the finished ones of a deleted flag that had its key.
- * @param {Page} page @param {Item<FlagConfig>} flag @param {string} [createdAt]
+ * A flag's pending changes, without the finished ones of a deleted flag that had its key.
+ * @param {Page} page @param {string} key @param {string} [createdAt] @returns {Promise<Agenda>}
  */
-export async function flagReleases(page, flag, createdAt) {
-  const [all, metrics] = await Promise.all([page.store.list('pending'), page.store.list('metric')]);
-  const isIt = (/** @type {PendingWrite} */ { kind, key, environment }) => key === flag.key && (kind === 'flag' || (kind === 'policy' && environment === page.env));
+export async function flagAgenda(page, key, createdAt) {
+  const agenda = await watchAgenda(page, { environment: page.env, flag: key });
   const created = createdAt ? Date.parse(createdAt) : 0;
   // The change that created the flag was requested before that.
-  const isOurs = (/** @type {PendingChange} */ { state, timeline: events }) => OPEN.includes(state) || Number(events.at(state === 'applied' ? -1 : 0)?.at_ms) >= created;
-  const own = () => matching(all, (value) => value.writes.some(isIt) && isOurs(value));
-  const lacked = await lackedForPending(page, { writes: [{ kind: 'policy', environment: page.env, key: flag.key }], environments: [page.env] });
+  const isOurs = (/** @type {Entry} */ entry) => isOpen(entry) || Number(entry.value.timeline.at(entry.value.state === 'applied' ? -1 : 0)?.at_ms) >= created;
+  const entries = () => agenda.entries().filter(isOurs);
+  return { ...agenda, entries, live: (draw) => agenda.live(() => draw(entries())) };
+}
+
+/** The open rollout of a flag, or else its last. @param {Agenda} agenda @param {string} key */
+const latestRollout = (agenda, key) => nearestFirst(agenda.entries()).find(({ value }) => value.rollout && value.writes[0].key === key);
+
+/** @type {(page: Page, key: string) => Promise<Lacked>} */
+const lackedForFlag = (page, key) => lackedForPending(page, { writes: [{ kind: 'policy', environment: page.env, key }], environments: [page.env] });
+
+/** A flag's latest rollout, with its controls. @param {Page} page @param {Agenda} agenda @param {string} key @param {(entry: Entry) => unknown} [more] */
+export async function rolloutCard(page, agenda, key, more) {
+  const lacked = await lackedForFlag(page, key);
+  const readings = openGuards(agenda.page, () => latestRollout(agenda, key));
+  return live(agenda.page, () => {
+    const latest = latestRollout(agenda, key);
+    return latest && card('Latest rollout', hint(status(latest.value)), rolloutView(latest.value), readings, row(actions(page, latest, lacked)), more?.(latest));
+  });
+}
+
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {string} [createdAt] */
+export async function flagReleases(page, flag, createdAt) {
+  const [agenda, metrics, lacked] = await Promise.all([flagAgenda(page, flag.key, createdAt), page.store.list('metric'), lackedForFlag(page, flag.key)]);
   const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics);
-  const latestRollout = () => own().find(({ value }) => value.rollout);
-  const readings = openGuards(page, latestRollout);
-  return [live(page, () => {
-    const latest = latestRollout();
-    starter.hidden = OPEN.includes(latest?.value.state ?? '');
-    return latest && card('Latest rollout', hint(status(latest.value)), progress(latest.value), readings, row(actions(page, latest, lacked)), timeline(latest.value));
-  }), starter, h('h2', null, 'Pending and finished changes'), live(page, () => list(page, own()))];
+  return [await rolloutCard(page, agenda, flag.key, ({ value }) => timeline(value)), starter, h('h2', null, 'Pending and finished changes'), agenda.live((entries) => {
+    const latest = latestRollout(agenda, flag.key);
+    starter.hidden = latest !== undefined && isOpen(latest);
+    return list(page, nearestFirst(entries));
+  })];
 }

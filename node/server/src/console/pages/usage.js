@@ -2,10 +2,10 @@
 // What applications read: the traffic of one flag, and their mistakes.
 
 import { ask, path } from '../api.js';
-import { counted, fill, h, moment } from '../dom.js';
-import { TimeChart, legendEntry, shortTime } from '../ui/chart.js';
+import { counted, fill, h, inLocalTime, moment, shortTime } from '../dom.js';
+import { TimeChart, legendEntry } from '../ui/chart.js';
 import { select } from '../ui/controls.js';
-import { card, hint, linkTo, notice, pagedTable, poll, polled, refill, row, table } from '../ui/layout.js';
+import { hint, linkTo, notice, pagedTable, poll, polled, refill, table } from '../ui/layout.js';
 /** @import { FlagConfig, FlagTraffic, LastChange, Mistake, ResultSeries, ServiceReads, UsageList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 
@@ -13,8 +13,8 @@ import { card, hint, linkTo, notice, pagedTable, poll, polled, refill, row, tabl
 const TRAFFIC_EVERY_MS = 5000;
 const MISTAKES_EVERY_MS = 15_000;
 
-/** By their length in hours. */
-const PERIODS = [['3', '3 hours'], ['24', '1 day'], ['720', '30 days']];
+/** By their length in minutes. */
+const PERIODS = [['15', '15 minutes'], ['180', '3 hours'], ['1440', '1 day'], ['43200', '30 days']];
 
 /** These are counted beside another result, so they are no part of the total. */
 const ATTRIBUTE_RESULTS = ['missing_attribute', 'wrong_attribute_type'];
@@ -61,18 +61,10 @@ function totalsTable(served, series) {
 function readersTable(readers, position) {
   if (readers.length === 0) return hint('No service reported a read in this period.');
   const services = [...Map.groupBy(readers, ({ service }) => service)].sort(([a], [b]) => a.localeCompare(b));
-  return pagedTable(['Service', 'Running totals', 'Last read'], services, ([service, reads]) => [
+  return pagedTable(['Read by', 'Running totals', 'Last read'], services, ([service, reads]) => [
     service,
     reads.map((one) => h('div', null, `${resultText(one)}: ${one.count.toLocaleString()}`)),
     moment(reads.map((one) => one.last_at).sort().at(-1)),
-  ], position);
-}
-
-/** @param {LastChange[]} changes @param {{at: number}} position */
-function changesTable(changes, position) {
-  if (changes.length === 0) return hint('The flag did not change in this period.');
-  return pagedTable(['Change', 'Time', 'Actor', 'Reason'], changes.toReversed(), (one) => [
-    changeText(one), shortTime(Date.parse(one.updated_at)), one.updated_by, one.reason,
   ], position);
 }
 
@@ -88,19 +80,18 @@ function part() {
   return { element, show };
 }
 
-/** The Usage tab of a flag. @param {Page} page @param {string} key @param {() => FlagConfig} flag */
-export async function flagUsage(page, key, flag) {
+/**
+ * A flag's traffic and its readers. They fill in later, since the node asks every member.
+ * @param {Page} page @param {string} key @param {() => FlagConfig} flag @param {string} [createdAt]
+ */
+export function flagUsage(page, key, flag, createdAt) {
   const chart = new TimeChart(`Reads of ${key} over time`, 'reads');
-  const [gaps, totals, readers, changes] = [part(), part(), part(), part()];
-  const positions = { readers: { at: 0 }, changes: { at: 0 } };
+  const [gaps, totals, readers] = [part(), part(), part()];
+  const position = { at: 0 };
   let polling = new AbortController();
   let periodMs = 0;
-  const failure = h('div', { role: 'status' });
-  const content = h(
-    'div', { hidden: true }, gaps.element,
-    card('Reads', chart.element, hint('Dashed lines mark changes. Point at the chart, or use the arrow keys, to see the counts at one time.'), totals.element),
-    h('h2', null, 'Services'), readers.element, h('h2', null, 'Changes'), changes.element,
-  );
+  const failure = h('div', { role: 'status' }, hint('Loading …'));
+  const content = h('div', { hidden: true }, gaps.element, chart.element, h('div', { class: 'columns' }, totals.element, readers.element));
 
   /** @param {FlagTraffic | Error} found */
   function show(found) {
@@ -116,29 +107,29 @@ export async function flagUsage(page, key, flag) {
     const marks = found.changes.map((one) => ({ at: Date.parse(one.updated_at), label: changeText(one) }));
     chart.update({ start, stepMs, buckets: periodMs / stepMs, series, marks });
     gaps.show(found.gaps, () => found.gaps.length > 0 && h(
-      'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, gap))),
+      'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, inLocalTime(gap)))),
     ));
     totals.show([series, found.series], () => totalsTable(series, found.series));
-    readers.show(found.readers, () => readersTable(found.readers, positions.readers));
-    changes.show(found.changes, () => changesTable(found.changes, positions.changes));
+    readers.show(found.readers, () => readersTable(found.readers, position));
   }
 
-  /** @param {string} hours */
-  function follow(hours) {
+  /** @param {string} minutes */
+  function follow(minutes) {
     polling.abort();
     polling = new AbortController();
-    periodMs = Number(hours) * 3_600_000;
+    periodMs = Number(minutes) * 60_000;
     const signal = AbortSignal.any([page.signal, polling.signal]);
-    const request = () => ask(path('environments', page.env, 'flags', key, 'usage'), { period: `${hours}h` }, signal);
+    const request = () => ask(path('environments', page.env, 'flags', key, 'usage'), { period: `${minutes}m` }, signal);
     return poll(signal, TRAFFIC_EVERY_MS, request, show);
   }
-  const [[first]] = PERIODS;
-  await follow(first);
-  return [row(select('Period', first, PERIODS, follow)), failure, content];
+  const [[shortest], [usual]] = PERIODS;
+  const first = Date.now() - Date.parse(createdAt ?? '') < Number(shortest) * 60_000 ? shortest : usual;
+  follow(first);
+  return h('section', { class: 'card' }, h('div', { class: 'heading' }, h('h2', null, 'Traffic'), select('Period', first, PERIODS, follow)), failure, content);
 }
 
 /** @param {Page} page @param {Mistake} mistake */
-function mistakeText(page, { exists, nearest, reads }) {
+export function mistakeText(page, { exists, nearest, reads }) {
   if (reads.result !== 'not_found') return resultText(reads);
   if (exists) return `The flag is archived, has no targeting in ${page.env}, or is not sent to this service.`;
   return ['No such flag.', nearest && [' Did you mean ', linkTo(page, 'flags', nearest), '?']];

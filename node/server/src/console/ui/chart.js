@@ -1,8 +1,8 @@
 // @ts-check
 // A stacked chart of counts over time. It is updated in place, so the focus and the selected bucket survive a poll.
 
-import { fill, h } from '../dom.js';
-import { svg } from './plots.js';
+import { fill, h, shortTime } from '../dom.js';
+import { scaleFor, svg } from './plots.js';
 
 /**
  * @typedef {{label: string, tone: string, counts: number[]}} Series `tone` is a class that sets `--series`.
@@ -13,17 +13,8 @@ import { svg } from './plots.js';
 /** In pixels, as in the style sheet. */
 const HEIGHT = 200;
 
-/** @param {number} at */
-export const shortTime = (at) => new Date(at).toLocaleString(undefined, { month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' });
-
 /** @param {Pick<Series, 'label' | 'tone'>} series */
 export const legendEntry = ({ label, tone }) => h('span', { class: `legend ${tone}` }, label);
-
-/** The least of 1, 2, 5, 10, 20 … that holds a count, so that the scale rarely moves. @param {number} count */
-function scaleFor(count) {
-  const power = 10 ** Math.floor(Math.log10(Math.max(1, count)));
-  return power * ([1, 2, 5].find((factor) => factor * power >= count) ?? 10);
-}
 
 export class TimeChart {
   /** @type {ChartData} */
@@ -62,7 +53,7 @@ export class TimeChart {
     this.#data = data;
     const { start, stepMs, buckets, series, marks } = data;
     const sums = Array.from({ length: buckets }, (_, bucket) => series.reduce((sum, one) => sum + one.counts[bucket], 0));
-    const scale = scaleFor(Math.max(...sums));
+    const scale = scaleFor(Math.max(1, ...sums));
     const per = stepMs === 60_000 ? 'minute' : 'hour';
     this.#picture.setAttribute('viewBox', `0 0 ${buckets} ${HEIGHT}`);
     this.#drawBars(scale);

@@ -23,6 +23,19 @@ export function splitBar(shares) {
   }));
 }
 
+/** Counts over time, on a scale of their own. @param {number[]} counts */
+export function sparkline(counts) {
+  const most = Math.max(1, ...counts);
+  const bars = counts.map((count, at) => (count > 0 ? `M${at} 1h.8v${-Math.max(0.05, count / most)}h-.8z` : ''));
+  return svg('svg', { class: 'sparkline series-0', viewBox: `0 0 ${counts.length} 1`, preserveAspectRatio: 'none', 'aria-hidden': true }, svg('path', { d: bars.join('') }));
+}
+
+/** The least of 1, 2, 5, 10, 20 … or their fractions that holds a positive number. @param {number} number */
+export function scaleFor(number) {
+  const power = 10 ** Math.floor(Math.log10(number));
+  return power * ([1, 2, 5].find((factor) => factor * power >= number) ?? 10);
+}
+
 /** An estimate with its interval, on a scale from -limit to limit. @type {(lift: Lift, limit: number, tone: string) => SVGElement} */
 export const intervalPlot = (lift, limit, tone) => {
   const x = (/** @type {number} */ ratio) => `${50 + (47 * ratio) / limit}%`;
@@ -38,7 +51,7 @@ export const intervalPlot = (lift, limit, tone) => {
 export function timePlot(days) {
   const [first, last] = [days[0], days[days.length - 1]];
   // Early intervals are very wide and would flatten the rest.
-  const limit = Math.max(0.001, ...last.lift.interval.map(Math.abs)) * 2;
+  const limit = scaleFor(Math.max(0.001, ...last.lift.interval.map(Math.abs)) * 1.5);
   const y = (/** @type {number} */ ratio) => 80 - 70 * Math.max(-1, Math.min(1, ratio / limit));
   const span = Date.parse(last.date) - Date.parse(first.date) || 1;
   const x = (/** @type {string} */ date) => `${20 + (77 * (Date.parse(date) - Date.parse(first.date))) / span}%`;

@@ -1,0 +1,66 @@
+// @ts-check
+// Pending changes in the node's order and words, and where each stands.
+
+import { path, read } from '../api.js';
+import { problem } from '../change.js';
+import { capitalized, clock, h, shortTime } from '../dom.js';
+import { badge, live, watch } from './layout.js';
+/** @import { Query } from '../api.js' */
+/** @import { PendingChange } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
+
+/**
+ * @typedef {Item<PendingChange> & {title: string, at: string}} Entry
+ * @typedef {object} Agenda
+ * @property {Page} page Its `onChange` waits for the node's response.
+ * @property {() => Entry[]} entries The earliest first.
+ * @property {(draw: (entries: Entry[]) => unknown) => HTMLElement} live
+ */
+
+export const OPEN = ['awaiting_approval', 'active', 'paused', 'suspended'];
+
+/** @type {Record<string, string>} */
+const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', rolled_back: 'no', lapsed: 'no' };
+
+/** @param {{value: PendingChange}} entry */
+export const isOpen = ({ value }) => OPEN.includes(value.state);
+
+/** @param {string} name */
+export const words = (name) => name.replace('_', ' ');
+
+/** @param {number} ms */
+const time = (ms) => shortTime(Number(ms));
+
+/** @param {PendingChange} value */
+export function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
+  if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
+  if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
+  const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
+  if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
+  if (held) return [badge('held', 'warn'), held];
+  if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
+  if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
+  return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
+}
+
+/** @param {Page} page @param {Query} [query] @returns {Promise<Agenda>} */
+export async function watchAgenda(page, query) {
+  const [all, watched] = await Promise.all([page.store.list('pending'), watch(page, () => read(path('agenda'), query, page.signal))]);
+  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, title, at }) => {
+    const item = all.get(pending);
+    return item ? [{ ...item, title: capitalized(title), at }] : [];
+  });
+  return { page: watched, entries, live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))) };
+}
+
+/** @type {(page: Page, entry: Entry) => HTMLElement} */
+export const entryLink = (page, { key, title }) => h('a', { href: page.link('releases', key) }, title);
+
+/** A row of a timeline. Its time says all about a change that only waits for it. @type {(page: Page, entry: Entry) => HTMLElement} */
+export const upcomingRow = (page, entry) => {
+  const { state, step, held, blind, at_ms: at, reason, authors } = entry.value;
+  const isPlain = state === 'active' && !step && !held && !blind && at;
+  return h('div', { class: 'upcoming' }, at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'), h(
+    'div', null, entryLink(page, entry), h('p', { class: 'about' }, isPlain ? badge('scheduled') : status(entry.value), ` by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)),
+  ));
+};
