@@ -1,7 +1,9 @@
 // @ts-check
 // The form for a flag definition.
 
-import { h } from '../dom.js';
+import { evaluate, requestKey } from '../api.js';
+import { problem } from '../change.js';
+import { fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
 import { button, checkbox, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
@@ -22,6 +24,12 @@ const STARTS = {
   json: { control: [], treatment: [] },
 };
 
+/** After the last keystroke, until the values are checked against the schema. */
+const CHECK_DELAY_MS = 400;
+
+/** @param {string} type */
+const isStructured = (type) => ['object', 'json'].includes(type);
+
 /** @param {string} type */
 const start = (type) => ({ type, variants: { ...STARTS[type] }, off_variant: type === 'boolean' ? 'off' : 'control' });
 
@@ -36,7 +44,7 @@ function valueOf(type, text) {
   try {
     value = JSON.parse(text);
   } catch (why) {
-    throw new Error(['object', 'json'].includes(type) ? `${expected} ${why.message}` : expected, { cause: why });
+    throw new Error(isStructured(type) ? `${expected} ${why.message}` : expected, { cause: why });
   }
   // The node decides where null is allowed.
   if (type !== 'json' && value !== null && (typeof value !== type || Array.isArray(value))) throw new Error(expected);
@@ -57,7 +65,7 @@ function valueOf(type, text) {
 const rowsByDraft = new WeakMap();
 
 /** @type {(type: string, name: string, value: unknown) => Row} */
-const newRow = (type, name, value) => ({ name, typedName: name, value, text: type === 'string' ? String(value ?? '') : JSON.stringify(value), fault: '' });
+const newRow = (type, name, value) => ({ name, typedName: name, value, text: type === 'string' ? String(value ?? '') : pretty(value), fault: '' });
 
 /** @param {Json} flag */
 function rowsOf(flag) {
@@ -110,22 +118,24 @@ function variantFields(flag, redraw) {
   };
   const lines = rows.map((one, at) => row(
     input('Name', one.typedName, (name) => { one.typedName = name; }, { required: true }),
-    input('Value', one.text, (text) => setText(one, flag.type, text), { rows: 1 }),
+    input('Value', one.text, (text) => setText(one, flag.type, text), { rows: 1, ...isStructured(flag.type) && { class: 'json', spellcheck: 'false' } }),
     checkbox('Serve when off', flag.off_variant === one.name, () => { flag.off_variant = one.name; }, { type: 'radio', name: 'off', required: true }),
     removeButton('Remove variant', rows, at, restructure),
   ));
+  const faults = rows.map(() => h('p', { class: 'no' }));
   const mark = () => rows.forEach((one, at) => {
     const [name, value] = lines[at].querySelectorAll('input, textarea');
     const clashes = rows.some((other) => other !== one && other.typedName === one.typedName);
     setFault(/** @type {HTMLInputElement} */ (name), clashes ? 'Another variant has this name' : '');
     setFault(/** @type {HTMLInputElement} */ (value), one.fault);
+    fill(faults[at], isStructured(flag.type) && one.fault);
   });
   const oninput = () => {
     storeRows(flag);
     mark();
   };
   mark();
-  return [h('div', { oninput }, lines), button('Add variant', () => {
+  return [h('div', { oninput }, lines.map((line, at) => [line, faults[at]])), button('Add variant', () => {
     const taken = new Set(rows.flatMap(({ name, typedName }) => [name, typedName]));
     let number = rows.length + 1;
     while (taken.has(`variant-${number}`)) number += 1;
@@ -148,8 +158,28 @@ const ownershipFields = (flag, flags) => {
 const schemaField = (flag) => h('details', { open: flag.schema !== undefined }, h('summary', null, 'Schema'), row(
   input('JSON Schema', flag.schema === undefined ? '' : pretty(flag.schema), (text) => {
     flag.schema = text.trim() ? valueOf('object', text) : undefined;
-  }, { rows: 6, owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
+  }, { rows: 6, class: 'json', spellcheck: 'false', owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
 ), hint('A value that violates it cannot be saved.'));
+
+/** Has the node check the values of a draft against its schema while they are typed. @param {Json} flag @param {unknown} fields */
+function withSchemaCheck(flag, fields) {
+  const result = h('div', { class: 'schema-errors' });
+  let timer = 0;
+  const check = async () => {
+    const mine = timer;
+    const { type, variants, off_variant: off, schema, project } = flag;
+    // As a new flag, so that nothing but its values is judged.
+    const draft = { object: { kind: /** @type {const} */ ('flag'), key: requestKey() }, value: { type, variants, off_variant: off, schema, project } };
+    const why = schema && await evaluate('v1/changes:preview', { draft }).then(() => undefined, (error) => error);
+    // The review reports any other failure.
+    if (mine === timer) fill(result, why?.fields?.faults && problem(why));
+  };
+  const oninput = () => {
+    clearTimeout(timer);
+    timer = setTimeout(check, CHECK_DELAY_MS);
+  };
+  return h('div', { oninput }, fields, result);
+}
 
 /** @type {(page: Page, key: string) => Promise<HTMLElement>} */
 export const definition = async (page, key) => {
@@ -170,7 +200,7 @@ export const definition = async (page, key) => {
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       setType(flag, type);
       redraw();
-    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), variantFields(flag, redraw), schemaField(flag));
+    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), withSchemaCheck(flag, [variantFields(flag, redraw), schemaField(flag)]));
     return key === '+' ? [details, variants] : [variants, details];
   };
   return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, { followers: (before, after) => variantRenames(page, key, before, after) });
