@@ -117,7 +117,7 @@ test('a review that the role does not allow cannot be saved', async ({ page, ui,
   cluster.token = await createToken(cluster, '00000000000a', { kind: 'admin' });
   const secret = await createToken(cluster, '00000000000b', { kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] } });
   await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
-  await ui.open('flags/pay');
+  await ui.open('flags/pay/targeting');
   await page.route(/dry_run=true/, async (route) => {
     await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'ops' }));
     await route.continue();

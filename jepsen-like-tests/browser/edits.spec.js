@@ -88,7 +88,7 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   expect((await cluster.call('environments/staging/segments/beta')).value).toEqual({ project: 'shop', excluded: ['ada', 'bob'] });
   await expect(ui.field('Subject keys')).toHaveValue('');
 
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.field('Edit as JSON').check();
   await ui.fill('JSON', '{"enabled": tr');
   await leaveAndReturn('Test', 'Targeting');

@@ -111,7 +111,7 @@ test('the palette, pickers and suggestions find what exists', async ({ page, ui,
   await ui.inspect('palette');
   await page.keyboard.press('Escape');
 
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Add rule');
   expect(await suggestionsOf(ui.field('Attribute'))).toEqual(['city', 'plan', 'subject_key', '$now']);
   await ui.fill('Attribute', 'city');

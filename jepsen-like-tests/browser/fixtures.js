@@ -55,6 +55,7 @@ export function user(page, cluster) {
     refusal: (label) => ui.field(label).evaluate((input) => input.validationMessage),
     async confirm(name = 'Save') {
       await page.getByRole('dialog').getByRole('button', { name, exact: true }).click();
+      await expect(page.getByRole('dialog')).toHaveCount(0);
       await ui.sees('Saved as version');
       await ui.click('Close');
       await expect(page.locator('[aria-busy]')).toHaveCount(0);

@@ -43,7 +43,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await cluster.furnish();
   await cluster.write(put('flag', 'payments', BOOLEAN));
   const ada = () => cluster.variant('ada', { email: 'ada@example.com', os: '22.04' });
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.choose('Serve', 'A percentage rollout');
   await ui.field('on %').clear();
   await ui.field('on %').pressSequentially('1,5');
@@ -97,7 +97,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves on');
   await expect(page.locator('.trace > .yes li')).toContainText('ada@example.com');
   await ui.inspect('test');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Add prerequisite');
   await ui.fill('Required flag', 'payments');
   await ui.save();
@@ -118,7 +118,7 @@ test('fill a segment, and promote it with its flag to a protected environment', 
   await ui.fill('CSV column', 'login');
   await ui.save();
   await ui.inspect('segment');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Add rule');
   await ui.choose('Operator', 'in_segment');
   await ui.save();
@@ -164,8 +164,9 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
     await ui.sees(expected);
   }
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
+  await expect(page.getByRole('row', { name: /^off control/ })).toContainText('10.00%');
   await ui.inspect('experiment');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.sees('in experiment one-page, except holdout holdout');
   await expect(page.getByRole('group', { name: 'Rule 1' }).locator('a, input, select')).toHaveText(['experiment one-page']);
   await ui.open('experiments');
@@ -197,7 +198,7 @@ test('follow a change to clients, and archive a flag that none uses', async ({ p
   await ui.open('cleanup');
   await ui.sees('client shop-1 (unnamed caller) does not report counts');
   await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Archive');
   await ui.confirm('Archive');
   expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
@@ -250,15 +251,15 @@ test('roll out and turn off with the keyboard alone', async ({ page, ui, cluster
     for (const key of keys) await page.keyboard.press(key);
   };
   await press(page.getByRole('link', { name: 'checkout' }), 'Enter');
+  await press(page.getByRole('link', { name: 'Edit targeting' }), 'Enter');
   await press(ui.field('Serve'), 'End');
   await press(ui.field('on %'), '9', '9', 'Enter');
   await press(ui.field('Reason'), 'Enter');
-  await press(page.getByRole('button', { name: 'Close' }), 'Enter');
+  await ui.sees('Saved as version');
   expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'SPLIT' });
   await expect(page.locator('[aria-busy]')).toHaveCount(0);
   await press(page.getByRole('switch'), 'Space');
   await press(ui.field('Reason'), 'Enter');
-  await press(page.getByRole('button', { name: 'Close' }), 'Escape');
   await expect(page.getByRole('switch', { checked: false })).toBeFocused();
   expect(await cluster.variant('ada')).toBe('off');
 });

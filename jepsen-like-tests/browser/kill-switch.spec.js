@@ -52,7 +52,7 @@ test('an environment can hold every disable', async ({ page, ui, cluster }) => {
   await ui.open('environments/staging');
   await ui.field('Hold every disable').check();
   await ui.save();
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await expect(page.getByRole('dialog').getByLabel('Hold')).toBeChecked();
   await ui.confirm('Turn off');
@@ -62,7 +62,7 @@ test('an environment can hold every disable', async ({ page, ui, cluster }) => {
 test('turning on waits for its review, and turning off does not', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await page.route(/dry_run=true/, () => {});
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await ui.sees('Loading the review');
   await ui.confirm('Turn off');
@@ -114,7 +114,7 @@ test('a review follows "Apply later", and Resume shows what differs since', asyn
   const excluding = { ...off, rules: [{ when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'off' } }] };
   const { pending: exclusion } = await cluster.call('changes?at=2999-01-01T09:00:00Z', [put('policy', 'checkout', excluding)]);
   const dialog = page.getByRole('dialog');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await expect(dialog).toContainText('+ State: on');
   await expect(dialog).not.toContainText('"DE"');

@@ -35,7 +35,7 @@ test('the list and the flag page follow rollouts, schedules, approvals and exper
   await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/experiments/ranking');
   await expect(page.locator('[data-label=production]').getByRole('link')).toHaveText([/^Awaiting approval/]);
   await ui.inspect('flags-activity');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
   for (const name of ['Rolling out on: 5%', /Scheduled: .* at 2999-01-05/]) await expect(link(name)).toBeVisible();
   await ui.inspect('managed-rollout');
@@ -84,7 +84,7 @@ test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await ui.open('flags');
   await ui.choose('Status', 'archived');
   await expect(page.locator('[data-label=staging]')).toHaveText('OffstagingArchived');
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await expect(page.getByRole('switch')).not.toBeChecked();
 });
 
@@ -113,7 +113,7 @@ test('a flag stays server-only through other edits, and showing it is announced'
 test('the rule and default of a rollout are read-only, and a new exclusion holds', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   const pending = await startRollout(cluster, [40, 100]);
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await expect(ruleBox(page, 1)).toContainText('all subjects → 40% on');
   await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
   await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
@@ -132,7 +132,7 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
 test('a new rule goes before a rule without conditions', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), { when: [], serve: { variant: 'on' } }])));
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await addRule(page, ui, 2, 'country', 'DE', 'off');
   await ui.save();
   expect(await Promise.all([{ country: 'DE' }, { country: 'DE', plan: 'pro' }, {}].map((one) => cluster.variant('u', one)))).toEqual(['off', 'on', 'on']);
@@ -140,7 +140,7 @@ test('a new rule goes before a rule without conditions', async ({ page, ui, clus
 
 test('a draft outlives the start, a step and the end of a rollout', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await addRule(page, ui, 1, 'country', 'DE', 'off');
   const pending = await startRollout(cluster, [10, 60, 100], { every_seconds: 20 });
   await expect(ruleBox(page, 2)).toContainText('10% on');
@@ -160,7 +160,7 @@ test('a draft outlives the start, a step and the end of a rollout', async ({ pag
 test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])));
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Move up');
   await startRollout(cluster, [5, 100]);
   const [pro, germans, managed] = (await savedPolicy(cluster)).rules;
@@ -174,7 +174,7 @@ test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) =>
 test('a staff-only draft stays staff-only when the switch is pressed first', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'search', BOOLEAN));
-  await ui.open('flags/search');
+  await ui.open('flags/search/targeting');
   await ui.sees('Turning it on now gives them all the variant on. If you save targeting first, its default is off');
   await addRule(page, ui, 1, 'role', 'staff', 'on');
   await page.getByRole('switch').click();
@@ -229,7 +229,7 @@ for (const [title, defer] of [
     await cluster.call('environments/staging/experiments/layout:start', { flag: 'checkout', control: 'off', metrics: ['errors'], traffic: 50 });
     const warning = 'the subjects that it matches leave the experiment';
     const dialog = page.getByRole('dialog');
-    await ui.open('flags/checkout');
+    await ui.open('flags/checkout/targeting');
     await addRule(page, ui, 1, 'country', 'DE', 'off');
     await ui.click('Review and save');
     await ui.fill('Reason', 'legal');
@@ -257,7 +257,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await ui.click('Cancel');
   await cluster.write(put('flag', 'search', BOOLEAN));
   await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'billing' }), put('policy', 'pay', policy([], { prerequisites: [{ flag: 'search', variants: ['on'] }] })));
-  await ui.open('flags/search');
+  await ui.open('flags/search/targeting');
   await page.getByRole('switch').click();
   await expect(page.getByRole('dialog')).toContainText('this affects project billing: pay uses the prerequisite search');
   await ui.click('Cancel');

@@ -23,7 +23,7 @@ test('one person requests a change, and only another approves it', async ({ page
   await ui.inspect('sign-in-sso');
   await signIn(page, cluster, 'alice');
   await ui.sees('alice@example.com');
-  await page.goto(`${cluster.url}/console/#/production/flags/checkout`);
+  await page.goto(`${cluster.url}/console/#/production/flags/checkout/targeting`);
   await page.getByRole('switch', { name: 'checkout in production' }).click();
   await ui.fill('Reason', '<b>launch</b>');
   await expect(page.getByRole('dialog').getByRole('button')).toHaveText(['Cancel', 'Request approval']);

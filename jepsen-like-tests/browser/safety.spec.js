@@ -7,7 +7,7 @@ import { test } from './fixtures.js';
 
 test('a draft survives a conflict, navigation and a lost quorum, and keeps a kill switch', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.choose('Serve', 'A percentage rollout');
   await ui.fill('on %', '0.025');
   await ui.click('Review and save');
@@ -20,7 +20,7 @@ test('a draft survives a conflict, navigation and a lost quorum, and keeps a kil
   await ui.click('Cancel');
   await ui.open('segments');
   await cluster.kill(1, 2);
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.click('Review and save');
   await expect(page.locator('.problem')).toBeVisible();
   await expect(page.locator('.state')).toContainText('stale');
@@ -44,7 +44,7 @@ test('a write whose response a proxy loses is applied once', async ({ page, ui, 
     if (responses[0].status === 502) await route.fetch();
     await route.fulfill(responses.shift());
   }, { times: 3 });
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await ui.choose('Serve', 'on');
   await ui.click('Review and save');
   await ui.click('Save');

@@ -40,7 +40,7 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
 
   for (const [at, { page: own, ui: person }] of teams.entries()) {
     const { flag, project } = teams[1 - at];
-    await person.open(`flags/${flag}`);
+    await person.open(`flags/${flag}/targeting`);
     await person.sees(`Editing needs the editor role for project ${project} in staging.`);
     expect(await namesOf(controlsOf(own))).toEqual(['Show as JSON']);
   }
@@ -63,7 +63,7 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   await searcher.sees('Editing needs the editor role for project checkout in staging.');
 
   // The node refuses a page that is out of date.
-  await ui.open('flags/one-page');
+  await ui.open('flags/one-page/targeting');
   await page.getByRole('switch').click();
   await cluster.write(put('flag', 'one-page', { ...BOOLEAN, project: 'search' }));
   await ui.click('Turn off');

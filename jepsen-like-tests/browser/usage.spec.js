@@ -35,14 +35,13 @@ function token(id, value) {
 }
 
 test('a flag\'s usage shows variants, services, changes and gaps', async ({ page, ui, cluster }) => {
-  await ui.open('flags/checkout/usage');
+  await ui.open('flags/checkout');
   await ui.sees('No reads in this period');
   await ui.inspect('usage-empty');
   await report(cluster, 'shop', [read('variant', 'on', 300), read('variant', 'off', 600), read('missing_attribute', 'email', 40)]);
   await report(cluster, MARKUP, [read('wrong_type', undefined, 100)], 7);
-  await expect(page.locator('.card tbody tr')).toHaveText([/^off60060.0%/, /^on30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
+  await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([/^off60060.0%/, /^on30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
   await expect(rowOf(page, MARKUP)).toContainText('just now');
-  await expect(rowOf(page, 'changed in version')).toHaveCount(1);
   await expect(page.locator('.marks line')).toHaveCount(1);
   await ui.sees('up to 7 evaluations');
   await ui.inspect('usage');
@@ -65,8 +64,9 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   const changes = [60, 120].map((minute, n) => ({ kind: 'policy', version: 8 + n, updated_at: at(minute + 0.5), updated_by: 'ada' }));
   const json = { start: at(0), step_seconds: 60, series: [series('off', (minute) => 1 - on(minute)), series('on', on)], readers: [], changes, gaps: [] };
   await page.route('**/usage?*', (route) => route.fulfill({ json }));
-  await ui.open('flags/checkout/usage');
-  await ui.illustrate('usage', 785);
+  await ui.open('flags/checkout');
+  await ui.choose('Period', { label: '3 hours' });
+  await expect(page.getByRole('slider')).toHaveAttribute('aria-valuemax', '179');
   const chart = page.getByRole('slider');
   const { width } = await chart.boundingBox();
   await chart.hover({ position: { x: (width * 60.5) / 180, y: 50 } });
@@ -78,7 +78,7 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
 
 test('the chart keeps its focus and selection through updates and errors', async ({ page, ui, cluster }) => {
   await report(cluster, 'shop', [read('variant', 'on', 1)]);
-  await ui.open('flags/checkout/usage');
+  await ui.open('flags/checkout');
   const chart = page.getByRole('slider');
   await chart.press('Home');
   await chart.press('PageUp');
@@ -98,7 +98,7 @@ test('a hidden tab does not poll the usage', async ({ page, ui }) => {
     document.dispatchEvent(new Event('visibilitychange'));
   }, value);
   await page.clock.install();
-  await ui.open('flags/checkout/usage');
+  await ui.open('flags/checkout');
   await setHidden(true);
   let polls = 0;
   page.on('request', (request) => { polls += Number(request.url().includes('/usage?')); });
@@ -143,13 +143,13 @@ test('receipts and the Clients page name clients that are out of contact or reje
   await expect(rowOf(page, 'deployed-1')).toHaveCount(0);
   await ui.inspect('absent-clients');
 
-  await ui.open('flags/checkout');
+  await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await ui.click('Turn off');
   await ui.sees('Delivered to 0; 1 out of contact and 1 rejected may serve the old value.');
   await expect(rowOf(page, 'silent-1')).toContainText(MARKUP);
   await expect(rowOf(page, 'leaky-1')).toHaveCount(1);
-  await expect(page.getByRole('dialog').getByText(/\ball\b/i)).toHaveCount(0);
+  await expect(page.locator('.saved').getByText(/\ball\b/i)).toHaveCount(0);
   await ui.inspect('absent-receipt');
   await Promise.all(streams.map(({ body }) => body.cancel()));
 });

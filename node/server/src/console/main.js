@@ -15,7 +15,9 @@ import { flagPage } from './pages/flag.js';
 import { flagsPage } from './pages/flags.js';
 import { historyPage } from './pages/history.js';
 import { importPage } from './pages/import.js';
+import { incidentPage } from './pages/incident.js';
 import { objectPage } from './pages/objects.js';
+import { overviewPage } from './pages/overview.js';
 import { releasePage, releasesPage } from './pages/releases.js';
 import { segmentPage, segmentsPage } from './pages/segments.js';
 import { subjectPage } from './pages/subject.js';
@@ -28,12 +30,14 @@ import { banner, showHealth, statusLine } from './ui/health.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
 import { paletteButton } from './ui/palette.js';
 import { lackNotice } from './ui/rights.js';
+import { closeNotices, notices } from './ui/saved.js';
 /** @import { Page } from './store.js' */
 
 const POLL_MS = 2000;
 
 /** By section: its list, and the page of one object. @type {Record<string, ((page: Page, key: string, tab: string) => unknown)[]>} */
 const SECTIONS = {
+  Overview: [overviewPage],
   Flags: [flagsPage, flagPage],
   Releases: [releasesPage, releasePage],
   Segments: [segmentsPage, segmentPage],
@@ -42,6 +46,7 @@ const SECTIONS = {
   Subject: [subjectPage],
   Cleanup: [cleanupPage],
   History: [historyPage],
+  Incident: [incidentPage],
   Clients: [clientsPage],
   Environments: [objectPage('environment')],
   Applications: [objectPage('application')],
@@ -50,6 +55,16 @@ const SECTIONS = {
   Webhooks: [webhooksPage, webhookPage],
   Cluster: [clusterPage],
 };
+
+/** The sections under each heading of the navigation. */
+const GROUPS = {
+  '': ['Overview'],
+  Release: ['Flags', 'Releases', 'Segments', 'Cleanup'],
+  Measure: ['Experiments', 'Metrics'],
+  Investigate: ['Incident', 'History', 'Clients', 'Subject'],
+};
+
+const ADMINISTRATION = ['Environments', 'Applications', 'Import', 'Tokens', 'Webhooks', 'Cluster'];
 
 const ADMIN_SECTIONS = ['Tokens', 'Webhooks'];
 
@@ -62,6 +77,7 @@ const menuButton = button('Menu', () => { menuButton.ariaExpanded = String(menuB
 
 let store = new Store();
 let visit = new AbortController();
+let isAdministrationOpen = false;
 
 /** Drops what was loaded with the previous token, and goes on with the current one. @param {string | null} error */
 function restart(error) {
@@ -69,6 +85,7 @@ function restart(error) {
   store = new Store();
   main.inert = false;
   for (const dialog of document.querySelectorAll('dialog')) dialog.close();
+  closeNotices();
   fill(menu);
   if (api.token.get()) show();
   else fill(main, signInPage(error, show)).querySelector('[type=password]').focus();
@@ -80,6 +97,20 @@ function signOut(error) {
   restart(error);
 }
 
+/** @param {Page} page @param {string} section The current one. */
+function sectionLinks(page, section) {
+  const links = (/** @type {string[]} */ names) => names.filter((name) => ownSections().includes(name)).map(
+    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
+  );
+  return h(
+    'nav', { 'aria-label': 'Sections' },
+    Object.entries(GROUPS).map(([title, names]) => h('div', { role: 'group', 'aria-label': title || undefined }, title && h('p', null, title), links(names))),
+    h('details', {
+      open: isAdministrationOpen || ADMINISTRATION.includes(section), ontoggle: (/** @type {ToggleEvent} */ { newState }) => { isAdministrationOpen = newState === 'open'; },
+    }, h('summary', null, 'Administration'), h('div', null, links(ADMINISTRATION))),
+  );
+}
+
 /** @param {Page} page @param {string} section @param {string[]} rest */
 const navigation = (page, section, rest) => [
   page.environments.size > 0 && select('Environment', page.env, sorted(page.environments).map(({ key, value }) => [key, value.name ?? key]), (env) => {
@@ -87,9 +118,7 @@ const navigation = (page, section, rest) => [
     location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []) + query;
   }),
   page.environments.get(page.env)?.value.protected && badge('protected', 'warn'),
-  h('nav', { 'aria-label': 'Sections' }, ownSections().map(
-    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
-  )),
+  sectionLinks(page, section),
   api.token.get() && h(
     'div', { class: 'who' }, hint(h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
     button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
@@ -119,7 +148,7 @@ async function route(signal) {
   await loadSession();
   if (signal.aborted) return;
   const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
-  const section = name ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) : 'Flags';
+  const section = name ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) : 'Overview';
   const isUnknown = Boolean(wanted) && env !== wanted;
   /** @type {Page} */
   const page = {
@@ -128,7 +157,7 @@ async function route(signal) {
     onChange: (listener) => store.addEventListener('change', listener, { signal }),
   };
   sessionStorage.setItem('pennon-place', env);
-  refill(menu, [paletteButton(page, ownSections()), live(page, () => navigation(page, section ?? 'Flags', rest))]);
+  refill(menu, [paletteButton(page, ownSections()), live(page, () => navigation(page, section ?? 'Overview', rest))]);
   if (!section) throw new Error(`The console has no page named ${name}.`);
   const content = isUnknown ? unknownEnvironment(page, wanted, [section.toLowerCase(), ...rest]) : await sectionPage(page, section, rest);
   if (signal.aborted) return;
@@ -169,7 +198,7 @@ async function poll() {
     if (document.hidden) return;
     showHealth(await api.look());
     if (api.last.version > store.version) await refresh();
-    for (const time of document.querySelectorAll('time')) fill(time, ago(new Date(time.dateTime)));
+    for (const time of document.querySelectorAll('time')) if (!time.matches('.clock')) fill(time, ago(new Date(time.dateTime)));
   } catch (why) {
     showHealth([`${why.message}. This page may be stale.`], true);
   } finally {
@@ -179,7 +208,7 @@ async function poll() {
 
 document.body.append(
   h('header', { class: 'side' }, h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), menuButton, menu, statusLine),
-  h('div', { class: 'content' }, banner, main),
+  h('div', { class: 'content' }, banner, main), notices,
 );
 addEventListener('keydown', (event) => {
   const search = main.querySelector('[type=search]');

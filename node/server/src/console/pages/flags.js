@@ -1,16 +1,17 @@
 // @ts-check
-// The flag table, with a column per environment.
+// The flag table: the selected environment in full, and the state in the others.
 
 import { read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, fill, h } from '../dom.js';
+import { address, counted, fill, h, inLocalTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button, input } from '../ui/controls.js';
-import { activityList, describedCells, killSwitch } from '../ui/description.js';
+import { activityList, describe, describedCells, descriptions, killSwitch } from '../ui/description.js';
 import { Filters, LABELS, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
+import { sparkline } from '../ui/plots.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
 import { flagSwitch } from '../ui/switch.js';
@@ -68,6 +69,18 @@ const summaryCell = (env, description) => {
   return [killSwitch(description, ''), hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
 };
 
+/** @param {{reads?: number[]}} description */
+function readsCell({ reads = [] }) {
+  const total = reads.reduce((sum, count) => sum + count, 0);
+  return total > 0 ? [sparkline(reads), hint(total.toLocaleString())] : hint('None');
+}
+
+/** A link to the flag in another environment, which shows its state there. @type {(flag: Item, env: string, policy?: Item) => HTMLElement} */
+const stateLink = ({ key, value }, env, policy) => {
+  const state = (!policy && 'no targeting') || (policy?.value.enabled && !value.archived ? 'on' : 'off');
+  return h('a', { href: address(env, 'flags', key), class: `elsewhere ${state === 'on' ? 'on' : ''} ${policy ? '' : 'absent'}`, title: `${env}: ${state}`, 'aria-label': `${env}: ${state}` }, env);
+};
+
 /** The input of the OpenFeature CLI. It needs the token, so a plain link would not do. */
 async function downloadManifest() {
   const href = URL.createObjectURL(new Blob([pretty(await read('v1/manifest'))], { type: 'application/json' }));
@@ -81,21 +94,30 @@ export async function flagsPage(page) {
   const filters = new Filters(page, 'flags', allowed);
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const selection = await bulkSelection(page, flags, redraw);
-  const environments = [...new Set([page.env, ...page.environments.keys()])];
-  const policies = new Map([[page.env, here]]);
+  const others = [...page.environments.keys()].filter((env) => env !== page.env);
+  /** @type {Map<string, Map<string, Item>>} */
+  const elsewhere = new Map();
   const definitions = () => [...flags.values()].map(({ value }) => value);
-  const [controls, errors, list] = [h('div', { class: 'filters' }), h('div'), h('div')];
-  const summaries = environments.map((env) => describedCells(page, env, (found) => summaryCell(env, found)));
+  const [controls, errors, list, gaps] = [h('div', { class: 'filters' }), h('div'), h('div', { class: 'flag-list' }), h('div')];
+  const summary = describedCells(page, (keys) => describe(page, page.env, keys), (found) => summaryCell(page.env, found));
+  const reads = describedCells(page, async (keys) => {
+    const found = await descriptions(page, page.env, keys, { with_reads: true });
+    fill(gaps, found.gaps && hint(`The reads may be too low: ${inLocalTime(found.gaps.join('; '))}.`));
+    return found.items;
+  }, readsCell);
+  const columns = ['Flag', 'Ownership', page.env, 'Reads in 30 minutes', ...others.length > 0 ? ['Other environments'] : []];
   /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
-  const cells = (flag, _, shown) => [
-    [selection.box(flag), linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
-      [...flag.value.tags ?? []].map((tag) => badge(tag)), hint(flag.value.description)],
-    ownership(flag.value),
-    ...environments.map((env, at) => {
-      const there = policies.get(env);
-      return [there && flagSwitch(page, env, flag, there), summaries[at](flag.key, shown.map(({ key }) => key))];
-    }),
-  ];
+  const cells = (flag, _, shown) => {
+    const keys = shown.map(({ key }) => key);
+    return [
+      [selection.box(flag), linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
+        hint([...flag.value.tags ?? []].map((tag) => badge(tag)), flag.value.description)],
+      ownership(flag.value),
+      [flagSwitch(page, page.env, flag, here), summary(flag.key, keys)],
+      reads(flag.key, keys),
+      [...elsewhere].map(([env, policies]) => stateLink(flag, env, policies.get(flag.key))),
+    ].slice(0, columns.length);
+  };
   function draw() {
     const fault = filters.fault(definitions());
     const found = fault ? [] : ordered(matching(flags, here, filters), here, filters.get('sort'));
@@ -107,7 +129,7 @@ export async function flagsPage(page) {
     }
     return [
       h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
-      found.length > 0 && pagedTable(['Flag', 'Ownership', ...environments], found, cells, filters),
+      found.length > 0 && pagedTable(columns, found, cells, filters),
     ];
   }
   function redraw() {
@@ -132,10 +154,12 @@ export async function flagsPage(page) {
   }
   page.onChange(follow);
   follow();
-  const others = environments.slice(1).map(async (env) => policies.set(env, await page.store.list('policy', env)));
-  if (others.length > 0) Promise.all(others).then(redraw, (why) => fill(errors, problem(why)));
+  Promise.all(others.map((env) => page.store.list('policy', env))).then((lists) => {
+    lists.forEach((policies, at) => elsewhere.set(others[at], policies));
+    if (others.length > 0) redraw();
+  }, (why) => fill(errors, problem(why)));
   return [
     heading('Flags', createLink(page, 'flag')), lackNotice(lackedCreator(page.env), 'Editing flags'),
-    controls, errors, list, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
+    controls, errors, list, gaps, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
   ];
 }

@@ -1,10 +1,10 @@
 // @ts-check
 // The figures of an experiment's results. Every interval shown is the one that decides.
 
-import { h } from '../dom.js';
+import { h, shortTime } from '../dom.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-/** @import { Breakdown, Comparison, ExperimentResults, OutcomeCounts } from '../openapi.js' */
+/** @import { Breakdown, Comparison, ExperimentResults, MetricResult, OutcomeCounts } from '../openapi.js' */
 
 /** @param {number} count */
 const grouped = (count) => count.toLocaleString();
@@ -38,18 +38,28 @@ export function outlook({ plan, verdict, unit, final_at: finalAt }) {
       plan.units_needed && plan.target_effect !== undefined && plan.target_effect < plan.detectable_effect
         && ` One of ${percent(plan.target_effect)} needs about ${grouped(plan.units_needed)} ${unit ? `values of ${unit}` : 'subjects'}${days}.`,
     ),
-    finalAt && hint(`The results are not final before ${finalAt}.`),
+    finalAt && hint(`The results are not final before ${shortTime(finalAt)}.`),
   ];
+}
+
+/** @param {MetricResult} result */
+const isRate = ({ kind, denominator }) => kind === 'conversion' && !denominator;
+
+/** @param {MetricResult} result */
+function meanText(result) {
+  const mean = result.matured_mean ?? undefined;
+  if (mean === undefined) return '–';
+  return isRate(result) ? `${(100 * mean).toPrecision(4)}%` : mean.toPrecision(4);
 }
 
 /** @param {ExperimentResults} results */
 function variantTable({ variants, control, unit }) {
-  const titles = variants[0].metrics.map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `Mean of ${one.metric}`));
+  const titles = variants[0].metrics.map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `${isRate(one) ? 'Rate' : 'Mean'} of ${one.metric}`));
   return table(['Variant', 'Subjects', ...titles], variants.map((arm) => [
     [arm.variant, ' ', arm.variant === control && badge('control')],
     [grouped(arm.subjects), unit && hint(`${grouped(arm.units ?? 0)} values of ${unit}`)],
     ...arm.metrics.map((one) => [
-      one.matured_mean?.toPrecision(4) ?? '–',
+      meanText(one),
       one.matured !== undefined && one.matured < (arm.units ?? arm.subjects) && hint(`of ${grouped(one.matured)} whose window has closed`),
     ]),
   ]));
@@ -85,7 +95,7 @@ export function figures(results) {
   return [
     variantTable(results),
     table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [one.metric, one.variant, ...judged(one, limit)])),
-    hint(results.fixed_interval ? `Intervals are for the one look at ${results.decides_at}.` : 'Intervals are sequential: they hold however often you look.'),
+    hint(results.fixed_interval ? `Intervals are for the one look at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they hold however often you look.'),
     h('div', { class: 'columns' }, timelines), breakdowns.map(breakdownCard), outcomes && outcomeCard(outcomes),
   ];
 }

@@ -51,6 +51,7 @@ static PARTS: &[Part] = parts![
     "builder/suggestions.js" "pages/cleanup.js" "pages/subject.js" "ui/bulk.js" "ui/filters.js" "ui/palette.js" "ui/picker.js"
     "ui/snippet.js" "ui/subject.js" "ui/switch.js"
     "ui/followers.js" "ui/rights.js" "pages/usage.js" "ui/chart.js"
+    "pages/incident.js" "pages/overview.js" "ui/agenda.js" "ui/ramp.js" "ui/saved.js" "ui/sentences.js"
 ];
 
 const KINDS_MODULE: &str = "kinds.js";

@@ -1,0 +1,130 @@
+// Reading before editing: the overview, a flag's sentences and timeline, the incident view, and the list.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test as base } from './fixtures.js';
+
+const test = base.extend({
+  async cluster({ cluster }, use) {
+    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(12);
+    await cluster.furnish();
+    await use(cluster);
+  },
+});
+
+test.use({ timezoneId: 'Asia/Tokyo', locale: 'en-GB' });
+
+const split = (on) => ({ rollout: { weights: [{ variant: 'on', weight: on }, { variant: 'off', weight: 100 - on }] } });
+const serving = (serve, more) => ({ enabled: true, default: serve, ...more });
+const schedule = (cluster, at, change) => cluster.call(`changes?at=${at}`, [change]);
+const report = (cluster, counts) => cluster.call('environments/staging/usage', { flags: [], counts }, { 'pennon-service': 'shop', 'pennon-usage': '2' });
+
+test('the overview lists what needs a person, and empties when that is done', async ({ page, ui, cluster }) => {
+  await page.goto(`${cluster.url}/console/#/staging`);
+  await ui.sees('Nothing needs attention');
+  await ui.inspect('overview-empty');
+  await cluster.write(put('flag', 'search', BOOLEAN), put('policy', 'search', serving({ variant: 'on' })));
+  await cluster.call('changes?approval=request', [put('policy', 'checkout', serving(split(30)))], { 'pennon-actor': 'ada' });
+  await cluster.call('environments/staging/flags/search:disable?reason=<b>INC-7</b>', {});
+  await schedule(cluster, '2099-01-04T09:00:00Z', put('flag', 'later', BOOLEAN));
+  await report(cluster, [{ flag: 'chekout', result: 'not_found', count: 3 }]);
+  const items = page.locator('.attention li');
+  await expect(items).toHaveText([
+    /^Approval.*serve 30% on \/ 70% off by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did you mean checkout/,
+  ]);
+  await expect(page.getByText('Nothing needs attention')).toBeHidden();
+  await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);
+  await expect(page.locator('.changes summary').first()).toContainText('search in staging: turn off');
+  await ui.inspect('overview');
+  await cluster.call('environments/staging/flags/search:enable', {});
+  await expect(items).toHaveCount(2);
+});
+
+test('a flag reads as sentences, with one timeline in local time that includes what it depends on', async ({ page, ui, cluster }) => {
+  const when = [{ attribute: 'country', op: 'in', values: ['DE', 'FR'] }, { attribute: 'email', op: 'matches', values: ['@x$'], negate: true }];
+  const rules = [{ when, serve: { variant: 'on' } }, { when: [{ op: 'in_segment', values: ['beta'] }], serve: { variant: 'on' } }];
+  const policy = (on) => put('policy', 'checkout', serving(split(on), { rules, prerequisites: [{ flag: 'base', variants: ['on'] }] }));
+  await cluster.write(put('segment', 'beta', { included: ['ada'] }), put('flag', 'base', BOOLEAN), put('policy', 'base', serving({ variant: 'on' })), policy(10));
+  await cluster.write(put('segment', 'beta', { included: ['ada', 'bob'] }));
+  await schedule(cluster, '2099-01-06T09:00:00Z', policy(50));
+  await schedule(cluster, '2099-01-04T09:00:00Z', policy(25));
+  await cluster.call('environments/staging/flags/base:disable?at=2099-01-08T20:00:00Z', {});
+  await ui.open('flags/checkout');
+  await expect(page.locator('.sentences > li')).toHaveText([
+    'If base does not serve on, serve off false', 'If country is DE or FR and email does not match @x$, serve on true',
+    'If the subject is in the segment beta, serve on true', 'Otherwise, serve a split10% on true90% off false',
+  ]);
+  await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00Disable base/, /^6 Jan.*serve 50% on/, /^4 Jan 2099, 18:00.*serve 25% on/]);
+  await expect(page.locator('.story summary').first()).toContainText('Changed segment beta in staging: Included (1): bob');
+  await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');
+  await ui.inspect('flag');
+  await ui.open('releases');
+  await expect(page.locator('tbody td:first-child')).toHaveText([/serve 25% on/, /serve 50% on/, /^Disable base/]);
+  await ui.open('flags/checkout/history');
+  await expect(page.locator('.tabs [aria-current]')).toHaveText('Overview');
+});
+
+test('the incident view undoes a period in one review, and keeps a kill switch', async ({ page, ui, cluster }) => {
+  await cluster.write(put('flag', 'search', BOOLEAN), put('policy', 'search', serving({ variant: 'on' })));
+  const since = new Date(Date.parse((await cluster.call('audit?limit=1')).items[0].updated_at) + 1000).toISOString();
+  await expect.poll(() => Date.now()).toBeGreaterThan(Date.parse(since));
+  await ui.open(`incident?since=${since}`);
+  await ui.sees('Nothing has changed since then');
+  await cluster.write(put('policy', 'checkout', serving(split(50))));
+  await cluster.write(put('policy', 'checkout', serving({ variant: 'on' })));
+  await cluster.write(put('policy', 'checkout', serving({ variant: 'on' }), 'production'));
+  await cluster.call('environments/staging/flags/search:disable', {});
+  await expect(page.locator('.changes summary')).toHaveText([/search in staging: turn off/, /serve on by default/, /serve 50% on/]);
+  await ui.inspect('incident');
+  await ui.click('Undo these changes');
+  await ui.confirm('Undo these changes');
+  expect([await cluster.variant('u'), await cluster.variant('u', {}, 'search'), await cluster.variant('u', {}, 'checkout', 'production')]).toEqual(['off', 'off', 'on']);
+  await ui.click('15 minutes');
+  await expect(page.locator('.changes summary')).toHaveCount(6);
+});
+
+test('the list has traffic, and fits six environments', async ({ page, ui, cluster }) => {
+  const names = ['development', 'integration', 'performance', 'pre-production'];
+  await cluster.write(...names.map((name) => put('environment', name, {})), put('flag', 'payments.saved-cards.second-attempt', BOOLEAN));
+  await cluster.write(put('policy', 'checkout', serving({ variant: 'on' }), 'integration'));
+  await report(cluster, [{ flag: 'checkout', result: 'variant', name: 'off', count: 1200 }]);
+  await ui.open('flags');
+  const row = page.getByRole('row', { name: /One-page checkout/ });
+  await expect(row.locator('.sparkline + p')).toHaveText('1,200');
+  await expect(row.locator('.elsewhere')).toHaveCount(5);
+  await expect(row.locator('.elsewhere.on')).toHaveText('integration');
+  await ui.inspect('six-environments');
+  expect(await page.locator('.table').evaluate((one) => one.scrollWidth - one.clientWidth)).toBe(0);
+});
+
+test('a JSON value is edited indented, and its schema errors show before the review', async ({ page, ui, cluster }) => {
+  const schema = { type: 'object', properties: { timeout_ms: { type: 'integer' } } };
+  await cluster.write(put('flag', 'pay', { type: 'object', variants: { usual: { timeout_ms: 3000, retries: 2 } }, off_variant: 'usual', schema }));
+  await ui.open('flags/pay/variants');
+  await expect(ui.field('Value')).toHaveValue('{\n  "timeout_ms": 3000,\n  "retries": 2\n}');
+  await ui.fill('Value', '{"timeout_ms": ');
+  await ui.sees('Enter a JSON object');
+  await ui.fill('Value', '{"timeout_ms": "3000"}');
+  await expect(page.locator('.schema-errors')).toContainText(/timeout.ms/);
+  await ui.inspect('json-value');
+  await ui.fill('Value', '{"timeout_ms": 4000}');
+  await expect(page.locator('.schema-errors')).toBeEmpty();
+});
+
+test('the snippet has the getter of the flag and the attributes of its segments', async ({ page, ui, cluster }) => {
+  const rules = [{ when: [{ op: 'in_segment', values: ['big'] }, { attribute: 'is_staff', op: 'in', values: [true] }], serve: { variant: 'many' } }];
+  await cluster.write(
+    put('segment', 'big', { rules: [{ when: [{ attribute: 'seats', op: 'gte', values: [50] }] }] }),
+    put('flag', 'rows', { type: 'number', variants: { few: 20, many: 100 }, off_variant: 'few' }), put('policy', 'rows', serving({ variant: 'few' }, { rules })),
+  );
+  await ui.open('flags/rows/delivery');
+  for (const [language, code] of Object.entries({
+    Go: 'map[string]any{"is_staff": true, "seats": 50}}\nvalue := flags.Int("rows", user, 20)',
+    Java: '.set("seats", 50).build();\nlong value = flags.getLong("rows", user, 20L);',
+    Python: 'flags.get_int("rows", "user-42", {"is_staff": True, "seats": 50}, default=20)',
+    Rust: '.with("seats", 50);\nlet value = flags.integer("rows", &user, 20);',
+  })) {
+    await ui.choose('Language', language);
+    await expect(page.locator('pre').first()).toContainText(code);
+  }
+});

@@ -1,0 +1,124 @@
+// @ts-check
+// The home page: what needs attention, what comes next, and what changed.
+
+import { ask, list, path } from '../api.js';
+import { counted, h, moment } from '../dom.js';
+import { ABSENT_STATES } from '../receipts.js';
+import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
+import { badge, card, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
+import { rolloutView } from '../ui/ramp.js';
+import { affectsFlags, changeList } from './history.js';
+import { mistakeText } from './usage.js';
+/** @import { ClientList, KillSwitch, UsageList } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
+/** @import { Entry } from '../ui/agenda.js' */
+
+/** Of each kind of item. */
+const SHOWN_MAX = 5;
+const CHANGES_MAX = 12;
+const CLIENTS_EVERY_MS = 5000;
+const MISTAKES_EVERY_MS = 15_000;
+const ROLLBACK_SHOWN_MS = 86_400_000;
+
+/** @type {(label: string, tone: string, title: unknown, ...detail: unknown[]) => HTMLElement} */
+const item = (label, tone, title, ...detail) => h('li', null, badge(label, tone), h('div', null, title, hint(detail)));
+
+/** The first items, and a link to the rest. @type {<T>(all: T[], draw: (one: T) => unknown, href: string, total?: number) => unknown[]} */
+const some = (all, draw, href, total = all.length) => [
+  ...all.slice(0, SHOWN_MAX).map(draw), ...total > SHOWN_MAX ? [h('li', null, h('a', { href }, `… and ${total - SHOWN_MAX} more`))] : [],
+];
+
+/** The label, tone and cause of a pending change that needs a person. @param {Entry} entry @returns {[string, string, unknown] | undefined} */
+function obstacle({ value: { state, held, blind, evidence, timeline, authors, reason }, at }) {
+  if (state === 'awaiting_approval') return ['Approval', 'warn', [`Requested by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)]];
+  if (state === 'rolled_back') return Date.parse(at) > Date.now() - ROLLBACK_SHOWN_MS ? ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]] : undefined;
+  const cause = [...timeline].findLast(({ event }) => event === state)?.detail;
+  if (state === 'suspended') return ['Suspended', 'warn', cause];
+  if (state === 'lapsed') return ['Lapsed', 'no', cause];
+  if (state !== 'active' && state !== 'paused') return undefined;
+  if (blind) return ['Guard is blind', 'no', blind];
+  return held ? ['Held', 'warn', held] : undefined;
+}
+
+/** @param {Page} page @param {Entry[]} entries */
+function pendingItems(page, entries) {
+  const found = entries.flatMap((entry) => {
+    const own = obstacle(entry);
+    return own ? [{ entry, own }] : [];
+  });
+  const groups = Map.groupBy(found, ({ own: [label] }) => label);
+  return [...groups.values()].flatMap((group) => some(group, ({ entry, own: [label, tone, cause] }) => item(label, tone, entryLink(page, entry), cause), page.link('releases')));
+}
+
+/** @param {Page} page @param {Item<KillSwitch>[]} records */
+const killSwitchItems = (page, records) => some(records.toSorted((a, b) => b.value.version - a.value.version), ({ key, value: { by, at_ms: at, reason, hold } }) => item(
+  hold ? 'Held off' : 'Turned off', 'no', linkTo(page, 'flags', key), moment(new Date(Number(at)).toISOString()), ` by ${by}`, reason ? h('q', null, reason) : ', without a reason',
+), `${page.link('flags')}?state=off`);
+
+/** @param {Page} page @param {ClientList} clients */
+function clientItems(page, { others = [] }) {
+  return [...ABSENT_STATES].flatMap(([state, text]) => {
+    const own = others.filter((one) => one.state === state);
+    const services = [...new Set(own.map(({ service, id }) => service ?? id))];
+    const behind = own.filter(({ lag }) => lag > 0).length;
+    const names = services.slice(0, SHOWN_MAX).join(', ') + (services.length > SHOWN_MAX ? ', …' : '');
+    const title = h('a', { href: page.link('clients') }, `${counted(own.length, 'client')} ${text}`);
+    return own.length > 0 ? [item('Clients', 'warn', title, names, behind > 0 && `. ${behind} may serve old values.`)] : [];
+  });
+}
+
+/** @param {Page} page @param {UsageList} usage */
+const mistakeItems = (page, { mistakes = [], mistakes_total: total }) => some(mistakes, (one) => item(
+  'Mistake', 'warn', [one.reads.service, ' reads ', one.exists ? linkTo(page, 'flags', one.flag) : h('code', null, one.flag)], mistakeText(page, one),
+), page.link('clients'), total);
+
+/** @type {(what: string, error: Error) => HTMLElement} */
+const unknownItem = (what, error) => item('Unknown', 'warn', `Cannot load ${what}`, error.message);
+
+/**
+ * A list of items that a repeated request fills. It is drawn again only if they differ, which keeps the focus.
+ * @type {<T>(page: Page, what: string, everyMs: number, request: () => Promise<T>, draw: (found: T) => unknown[]) => HTMLElement}
+ */
+const polledItems = (page, what, everyMs, request, draw) => {
+  const element = h('ul', null, h('li', { class: 'about' }, `Checking ${what} …`));
+  poll(page.signal, everyMs, request, (found) => {
+    const next = h('ul', null, found instanceof Error ? unknownItem(what, found) : draw(found));
+    if (next.textContent !== element.textContent) element.replaceChildren(...next.children);
+  });
+  return element;
+};
+
+/** @param {Page} page @param {Entry[]} entries */
+function upcoming(page, entries) {
+  const waiting = entries.filter((entry) => isOpen(entry) && entry.value.state !== 'awaiting_approval');
+  const isRunning = (/** @type {Entry} */ { value }) => Boolean(value.rollout) && value.step > 0;
+  const more = waiting.length - SHOWN_MAX;
+  return [
+    waiting.length === 0 && hint('No rollout is running, and nothing is scheduled.'),
+    waiting.slice(0, SHOWN_MAX).map((entry) => (
+      isRunning(entry) ? h('div', { class: 'running' }, entryLink(page, entry), hint(status(entry.value)), rolloutView(entry.value)) : upcomingRow(page, entry)
+    )),
+    more > 0 && h('p', null, h('a', { href: page.link('releases') }, `… and ${more} more`)),
+  ];
+}
+
+/** @param {Page} page */
+export async function overviewPage(page) {
+  const { env, signal } = page;
+  const [agenda, switches, changes] = await Promise.all([
+    watchAgenda(page), watch(page, () => list(path('environments', env, 'kill-switches'), signal)), changeList(page, { environment: env, limit: CHANGES_MAX }, affectsFlags),
+  ]);
+  const attention = h(
+    'div', { class: 'attention' },
+    agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
+    live(switches, () => h('ul', null, switches.error ? unknownItem('kill switches', switches.error) : killSwitchItems(page, switches.result?.items ?? []))),
+    polledItems(page, 'clients', CLIENTS_EVERY_MS, () => ask(path('environments', env, 'clients'), {}, signal), (found) => clientItems(page, found)),
+    polledItems(page, 'mistakes', MISTAKES_EVERY_MS, () => ask(path('environments', env, 'usage'), { period: '1h' }, signal), (found) => mistakeItems(page, found)),
+    h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
+  );
+  return [
+    heading('Overview', environmentBadge(page, env)), hint(page.environments.get(env)?.value.description),
+    h('div', { class: 'columns' }, card('Needs attention', attention), card('Coming next', agenda.live((entries) => upcoming(page, entries)))),
+    h('div', { class: 'heading' }, h('h2', null, `Recent changes in ${env}`), h('a', { href: page.link('incident') }, 'Undo a period')), changes,
+  ];
+}
