@@ -134,7 +134,7 @@ test('a link to something that does not exist says so', async ({ page, ui, clust
   await expect(page.getByRole('switch')).toHaveCount(0);
   await ui.inspect('unknown-environment');
   await page.getByRole('link', { name: 'Open this page in production' }).click();
-  await expect(page.locator('.switch-in')).toHaveText(['Offproduction', 'Onstaging']);
+  await expect(page.locator('.switch-in')).toHaveText(['Offproduction']);
   for (const [place, text] of [
     ['segments/gone', 'This segment does not exist in staging.'], ['metrics/gone', 'This metric does not exist.'],
     ['flags/checkout/clients', 'no tab named clients'], ['flag', 'no page named flag'],

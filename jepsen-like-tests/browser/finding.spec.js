@@ -173,7 +173,7 @@ test('the history is searched by text, actor, key and time, and says how far', a
   await ui.open('history');
   await ui.fill('Text', 'ticket');
   await ui.click('Search');
-  await expect(entries).toHaveText([/and 1 more.*ada.*Ticket-7/]);
+  await expect(entries).toHaveText([/and 1 other object.*ada.*Ticket-7/]);
   await ui.sees('1 matching change in all the history');
   await ui.inspect('history-search');
   await ui.fill('Text', '');

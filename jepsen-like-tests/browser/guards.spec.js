@@ -27,6 +27,7 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
   await cluster.call('environments/staging/flags/checkout:enable?at=2999-01-05T09:00:00Z', {});
   await page.reload();
   await ui.sees(/could still be .* worse, and a step to 100% allows 12%; about .* more subjects/);
+  await ui.sees(/Largest possible loss: [\d.]+% · Limit: 12%/);
   await ui.inspect('guard-waiting');
 
   await ui.click('Cancel rollout');

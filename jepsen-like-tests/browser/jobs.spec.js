@@ -81,7 +81,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   expect((await cluster.evaluate('CN=Io,OU=Sales')).reason).toBe('TARGET_MATCH');
 
   await ui.open('history');
-  await page.locator('summary').nth(1).click();
+  await page.locator('main summary').nth(1).click();
   await cluster.write(put('flag', 'other', BOOLEAN));
   await ui.sees('Show newer changes');
   await expect(page.locator('details[open] .diff')).toContainText('Default: serve');

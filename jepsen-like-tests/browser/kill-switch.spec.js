@@ -30,8 +30,8 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await ui.inspect('kill-switch');
 
   await ui.open('history');
-  await expect(page.locator('summary').first()).toContainText('Turned off checkout in staging');
-  await page.locator('summary').first().click();
+  await expect(page.locator('main summary').first()).toContainText('checkout in staging: turn off');
+  await page.locator('main summary').first().click();
   await ui.click('Undo');
   await expect(page.getByRole('alert')).toContainText(record);
   await ui.inspect('undo-held');
@@ -90,14 +90,14 @@ test('turning off many flags makes their records in one version', async ({ page,
   expect(first).toMatch(/disabled and held .* \(version \d+\): INC-8/);
   expect(others).toEqual([first, first, undefined]);
   await ui.open('history');
-  await expect(page.locator('summary').first()).toContainText(/Turned off (checkout|pay) in staging, and 2 more/);
+  await expect(page.locator('main summary').first()).toContainText(/(checkout|pay) in staging: turn off \(and 2 other objects\)/);
 });
 
 test('an undo lifts no kill switch that came during its review', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'off' } }));
   await ui.open('history');
-  await page.locator('summary').first().click();
+  await page.locator('main summary').first().click();
   await ui.click('Undo');
   await expect(page.getByRole('dialog')).toContainText('+ State: on');
   // The flag is already off, so this leaves the policy at its version.
@@ -140,7 +140,7 @@ test('advance a rollout, and keep it at its percentage', async ({ page, ui, clus
   await expect(page.locator('dialog ins')).toContainText(['35%']);
   await ui.inspect('advance');
   await ui.confirm('Advance');
-  await expect(page.locator('[aria-current=step]')).toHaveText('35%');
+  await expect(page.locator('[aria-current=step] span')).toHaveText('35%');
   await ui.inspect('advanced');
   await ui.click('Keep at this percentage');
   await ui.inspect('keep');

@@ -33,11 +33,12 @@ test('the list and the flag page follow rollouts, schedules, approvals and exper
   const link = (name) => page.getByRole('link', { name });
   await expect(link('Rolling out on: 5%')).toHaveAttribute('href', `#/staging/releases/${pending}`);
   await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/experiments/ranking');
-  await expect(page.locator('[data-label=production]').getByRole('link')).toHaveText([/^Awaiting approval/]);
   await ui.inspect('flags-activity');
+  await ui.choose('Environment', 'production');
+  await expect(page.locator('[data-label=production]').getByRole('link')).toHaveText([/^Awaiting approval/]);
   await ui.open('flags/checkout/targeting');
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
-  for (const name of ['Rolling out on: 5%', /Scheduled: .* at 2999-01-05/]) await expect(link(name)).toBeVisible();
+  for (const name of ['Rolling out on: 5%', /Scheduled: .* at Jan \d, 2999/]) await expect(link(name)).toBeVisible();
   await ui.inspect('managed-rollout');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
   await expect(page.locator('.activity a')).toHaveText([/Scheduled/]);
@@ -48,7 +49,7 @@ test('only a change with a time is called scheduled', async ({ page, ui, cluster
   await cluster.furnish();
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
   await ui.open('releases');
-  const row = page.getByRole('row', { name: 'Turn off checkout in staging' });
+  const row = page.getByRole('row', { name: 'Disable checkout in staging' });
   await expect(row).toContainText('scheduled');
   // A change without a time is applied too soon to be seen, so the node's response loses the time instead.
   await page.route(/\/pending-changes\?/, async (route) => {
@@ -65,12 +66,12 @@ test('a paused change is overdue once its time has passed', async ({ page, ui, c
   await cluster.furnish();
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
   await ui.open('releases');
-  await page.getByRole('link', { name: 'Turn off checkout in staging' }).click();
+  await page.getByRole('link', { name: 'Disable checkout in staging' }).click();
   await page.getByRole('button', { name: 'Pause' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Pause' }).click();
   await expect(page.getByRole('button', { name: 'Resume' })).toBeVisible();
   await ui.open('releases');
-  const row = page.getByRole('row', { name: 'Turn off checkout in staging' });
+  const row = page.getByRole('row', { name: 'Disable checkout in staging' });
   await expect(row).toContainText('paused');
   await expect(row).not.toContainText('overdue');
   await page.clock.setFixedTime('2999-01-05T09:01:00Z');
@@ -233,10 +234,10 @@ for (const [title, defer] of [
     await addRule(page, ui, 1, 'country', 'DE', 'off');
     await ui.click('Review and save');
     await ui.fill('Reason', 'legal');
-    await defer(ui, cluster);
-    await expect(dialog.getByRole('heading', { level: 2 })).toHaveText(title);
     await expect(dialog).toContainText(warning);
-    await expect(dialog).not.toContainText('Saved');
+    await defer(ui, cluster);
+    await expect(page.locator('.saved h2')).toHaveText(title);
+    await expect(page.locator('.saved')).not.toContainText('Saved');
     await ui.inspect(title.toLowerCase().replace(' ', '-'));
     await page.getByRole('link', { name: 'View the pending change' }).click();
     await expect(page.locator('.card .notice')).toContainText(warning);
@@ -268,9 +269,13 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await ui.click('Cancel');
   await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');
+  await expect(page.getByRole('dialog')).toContainText('flag checkout is disabled');
+  const reviewed = await page.locator('dialog .notice').allTextContents();
   const response = page.waitForResponse(/:start$/);
   await ui.click('Start');
   const { warnings } = await (await response).json();
   expect(warnings).not.toEqual([]);
-  await expect(page.locator('dialog .notice')).toContainText(warnings.map(({ message }) => message));
+  await ui.sees('Saved as version');
+  // Each is shown once: in the review, or else in the notice.
+  expect([...reviewed, ...await page.locator('.saved .notice').allTextContents()]).toEqual(warnings.map(({ message }) => message));
 });

@@ -20,7 +20,7 @@ test('a rollout with a canary says what it waits for', async ({ page, ui }) => {
   await ui.click('Start rollout');
   await ui.sees('on 2 canary hosts');
   await ui.confirm('Start');
-  await expect(page.locator('.ramp [aria-current]')).toHaveText('Canary');
+  await expect(page.locator('.ramp [aria-current] span')).toHaveText('Canary');
   await ui.sees('waiting for clients to report which hosts read the flag');
   await ui.inspect('canary');
 });

@@ -76,7 +76,7 @@ test('10,000 flags arrive live, page, and stay text', async ({ page, ui, cluster
   await expect(page.locator('tbody tr')).toHaveCount(1);
   await ui.open('history');
   await ui.click('Older changes');
-  await expect(page.locator('summary')).toHaveText([/and 9998 more/, /and 9998 more/]);
+  await expect(page.locator('main summary')).toHaveText([/and 9998 other objects/, /and 9998 other objects/]);
 });
 
 test('opening and saving any policy of the decision catalogue changes nothing', async ({ page, ui, cluster }) => {
@@ -120,7 +120,7 @@ test('the code snippet names the node, the environment and the flag in every lan
   await cluster.furnish();
   await ui.open('flags/checkout/delivery');
   const code = page.locator('.card', { hasText: 'Connect an application' }).locator('pre').first();
-  const calls = { Java: 'Subject.of', 'Node.js': 'Client.connect', Python: 'pennon.Client', Rust: 'Subject::new', Go: 'pennon.Connect' };
+  const calls = { Java: 'Subject.builder', 'Node.js': 'Client.connect', Python: 'pennon.Client', Rust: 'Subject::new', Go: 'pennon.Connect' };
   for (const [language, call] of Object.entries(calls)) {
     await ui.choose('Language', language);
     for (const text of [call, `"${new URL(page.url()).origin}"`, '"staging"', '"checkout"']) await expect(code).toContainText(text);

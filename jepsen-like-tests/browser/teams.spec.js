@@ -32,11 +32,9 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
     expect(await cluster.variant('u', {}, flag)).toBe('on');
   }
   await ui.inspect('team-flag');
-  await ui.illustrate('flag', 640);
   await ui.open('flags');
   await expect(page.getByText('Serves: on')).toHaveCount(2);
-  expect(await namesOf(page.getByRole('switch'))).toEqual(['one-page in staging', 'one-page in production']);
-  await ui.illustrate('flags', 560);
+  expect(await namesOf(page.getByRole('switch'))).toEqual(['one-page in staging']);
 
   for (const [at, { page: own, ui: person }] of teams.entries()) {
     const { flag, project } = teams[1 - at];
@@ -124,7 +122,8 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await enter(secrets.viewer);
   const editor = 'needs the editor role';
   for (const [place, text, controls] of [
-    ['flags/checkout', editor, ['Show as JSON']], ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
+    ['flags/checkout', editor, ['Period']], ['flags/checkout/targeting', editor, ['Show as JSON']], ['incident', editor, ['Since', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day']],
+    ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
     ['flags/+', editor, []], ['segments', editor, []], ['segments/beta', editor, ['Search']], ['experiments', editor, []],
     ['experiments/layout', editor, ['Refresh']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],
     ['environments/staging', editor, ['Show as JSON']], ['import', editor, []], [`releases/${pending}`, 'needs the approver role', []],

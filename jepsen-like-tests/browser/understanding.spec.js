@@ -105,7 +105,7 @@ test('a JSON value is edited indented, and its schema errors show before the rev
   await ui.fill('Value', '{"timeout_ms": ');
   await ui.sees('Enter a JSON object');
   await ui.fill('Value', '{"timeout_ms": "3000"}');
-  await expect(page.locator('.schema-errors')).toContainText(/timeout.ms/);
+  await expect(page.locator('.schema-errors')).toContainText('Variant usual, timeout_ms: violates the schema');
   await ui.inspect('json-value');
   await ui.fill('Value', '{"timeout_ms": 4000}');
   await expect(page.locator('.schema-errors')).toBeEmpty();

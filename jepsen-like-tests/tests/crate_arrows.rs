@@ -74,7 +74,7 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 32] = [
+const TIME_OF_DAY: [(&str, &str); 34] = [
     ("node/cli/src/commands/events.rs", "stamps an erasure"),
     ("node/server/src/plane.rs", "supplies $now"),
     ("node/server/src/relay/outbox.rs", "timestamps exposures"),
@@ -141,6 +141,14 @@ const TIME_OF_DAY: [(&str, &str); 32] = [
         "a number that differs from one start to the next; the propagation metric",
     ),
     ("node/cli/src/commands/watch.rs", "shows it"),
+    (
+        "node/src/cli/commands/backup.rs",
+        "says how old a backup is",
+    ),
+    (
+        "node/src/cli/commands/dev/demo.rs",
+        "dates the demo's schedules",
+    ),
     (
         "node/src/cli/commands/tls.rs",
         "says when a new certificate ends",

@@ -1,20 +1,17 @@
-//! What the README shows is what happens: its commands, pasted into a shell next to `pennon dev`.
+//! What the README shows is what happens: its commands, pasted into a shell next to `pennon dev --demo`.
 //!
-//! Left out: times of day, ages, and what it leaves out itself with an `…`.
+//! Left out: versions, which depend on how far the demo has come, and what it leaves out itself with an `…`.
 
 use std::path::Path;
 use std::process::Command;
 
 use crate::support::{Process, Row};
 
-/// What `pennon watch` says in a line, which begins with the time of day, up to how old the state was.
-fn watched(line: &str) -> Option<&str> {
-    let (time, said) = line.split_at_checked(8)?;
-    let is_time = time
-        .split(':')
-        .all(|part| part.len() == 2 && part.parse::<u8>().is_ok());
-    let (said, _) = said.split_once(", at most").unwrap_or((said, ""));
-    is_time.then(|| said.trim())
+fn without_versions(text: &str) -> String {
+    let lines = text
+        .lines()
+        .map(|line| line.split(", version ").next().unwrap());
+    lines.map(|line| format!("{line}\n")).collect()
 }
 
 #[test]
@@ -22,7 +19,7 @@ fn the_readme_shows_what_happens() {
     let directory = tempfile::tempdir().unwrap();
     let row = Row::of(6);
     let (port, peer_port) = (row.first.to_string(), (row.first + 3).to_string());
-    let args = ["dev", "--port", &port, "--peer-port", &peer_port];
+    let args = ["dev", "--demo", "--port", &port, "--peer-port", &peer_port];
     let mut cluster = Process::start_in(directory.path(), &args, &[]);
     cluster.says("Ctrl-C to stop");
     let url = format!("http://127.0.0.1:{port}");
@@ -31,15 +28,11 @@ fn the_readme_shows_what_happens() {
     let readme = std::fs::read_to_string(readme).unwrap();
     let (_, shown) = readme.split_once("```console\n$ alias pennon=").unwrap();
     let (shown, _) = shown.split_once("```").unwrap();
-    let (mut watch, mut ran, mut answer) = (None::<Process>, "", String::new());
+    let (mut ran, mut answer) = ("", String::new());
+    let shown = without_versions(shown);
     for line in shown.lines().skip(1) {
         if let Some(command) = line.strip_prefix("$ ") {
             ran = command;
-            if let Some(watching) = command.strip_suffix(" &") {
-                let args: Vec<&str> = watching.split(' ').skip(1).collect();
-                watch = Some(Process::start(&args, &[("PENNON_URL", &url)]));
-                continue;
-            }
             let script = format!(
                 "pennon() {{ '{}' \"$@\"; }}\n{command}",
                 env!("CARGO_BIN_EXE_pennon")
@@ -52,9 +45,8 @@ fn the_readme_shows_what_happens() {
                 .output()
                 .unwrap();
             assert!(said.status.success(), "{command}: {said:?}");
-            answer = format!("\n{}", String::from_utf8(said.stdout).unwrap());
-        } else if let Some(change) = watched(line) {
-            watch.as_mut().unwrap().says(&change.replace("7400", &port));
+            let said = String::from_utf8(said.stdout).unwrap();
+            answer = format!("\n{}", without_versions(&said));
         } else if line.trim() != "…" {
             // In this order: what comes before it is not looked at again.
             let rest = answer.split_once(&format!("\n{line}\n"));

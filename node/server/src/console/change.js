@@ -192,7 +192,7 @@ function placeOf(pointer) {
   while (parts.length > 0) {
     const part = parts.shift();
     const name = PLACES.get(part);
-    if (part === 'variants' && names.length === 0 && parts.length > 0) names.push(`variant ${parts.shift()}`);
+    if (part === 'variants' && names.length === 0 && parts.length > 0) names.push(`variant ${parts.shift()}`, ...parts.length > 0 ? [parts.splice(0).join('.')] : []);
     else if (name && /^\d+$/.test(parts[0])) names.push(`${name} ${Number(parts.shift()) + 1}`);
     else if (part === 'default') names.push(name);
     else if (name !== '' || names.length === 0) names.push(part.replaceAll('_', ' '));

@@ -23,8 +23,8 @@ pub(crate) mod upstream;
 #[cfg(test)]
 mod vectors;
 
-pub(crate) use client::{ANSWER_MAX, Greeter};
 pub use client::PeerClient;
+pub(crate) use client::{ANSWER_MAX, Greeter};
 pub use messages::PeerStatus;
 pub(crate) use pieces::Transfers;
 pub(crate) use server::{Answering, Handler, Reply, answer, bad_request};

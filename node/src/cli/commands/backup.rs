@@ -402,11 +402,7 @@ async fn continue_versions(asking: &Asking, backup: &Machine) -> Result<(), Fail
         .await?
         .map_or(Expected::Absent, |_| Expected::Exists);
     let put = ops::PutObject::new(&name, &json!(predecessor(backup))).expecting(expected);
-    let version = asking.call(put).await?.version;
-    asking
-        .terminal
-        .note(format!("the cluster is now at version {version}"));
-    Ok(())
+    asking.call(put).await.map(drop)
 }
 
 fn report(

@@ -161,8 +161,8 @@ const schemaField = (flag) => h('details', { open: flag.schema !== undefined }, 
   }, { rows: 6, class: 'json', spellcheck: 'false', owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
 ), hint('A value that violates it cannot be saved.'));
 
-/** Has the node check the values of a draft against its schema while they are typed. @param {Json} flag @param {unknown} fields */
-function withSchemaCheck(flag, fields) {
+/** Has the node check the values of a draft against its schema while they are typed. @param {Json} flag @param {unknown} variants */
+function withSchema(flag, variants) {
   const result = h('div', { class: 'schema-errors' });
   let timer = 0;
   const check = async () => {
@@ -178,7 +178,7 @@ function withSchemaCheck(flag, fields) {
     clearTimeout(timer);
     timer = setTimeout(check, CHECK_DELAY_MS);
   };
-  return h('div', { oninput }, fields, result);
+  return h('div', { oninput }, variants, result, schemaField(flag));
 }
 
 /** @type {(page: Page, key: string) => Promise<HTMLElement>} */
@@ -200,7 +200,7 @@ export const definition = async (page, key) => {
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       setType(flag, type);
       redraw();
-    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), withSchemaCheck(flag, [variantFields(flag, redraw), schemaField(flag)]));
+    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), withSchema(flag, variantFields(flag, redraw)));
     return key === '+' ? [details, variants] : [variants, details];
   };
   return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, { followers: (before, after) => variantRenames(page, key, before, after) });

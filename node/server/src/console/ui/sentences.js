@@ -62,7 +62,8 @@ function served(env, flag, serve, described = {}) {
 /** @param {Page} page @param {FlagConfig} flag @param {Json} policy @param {FlagDescription} [description] */
 export function sentences(page, flag, policy, description) {
   const { prerequisites = [], targets = [], rules = [] } = policy;
-  const serve = (/** @type {Json} */ what, /** @type {RuleDescription=} */ described) => served(page.env, flag, what, described);
+  /** @type {(what: Json, described?: RuleDescription) => unknown} */
+  const serve = (what, described) => served(page.env, flag, what, described);
   const off = { variant: policy.off_variant ?? flag.off_variant };
   const steps = [
     ...prerequisites.map((/** @type {Json} */ { flag: key, variants, negate }) => [

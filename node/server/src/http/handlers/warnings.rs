@@ -188,11 +188,15 @@ impl Review {
             false => core.view(),
         };
         let after = Some(view).filter(|view| view.version() >= version);
-        let lag = (is_limited && after.is_none()).then(|| {
-            Code::OtherProject.warning(
+        let lag = match after {
+            None if is_limited => Some(Code::OtherProject.warning(
                 "this node lags, so it may not name every project that this affects".into(),
-            )
-        });
+            )),
+            None if is_involved || interrupts => Some(Code::Note.warning(
+                "this node lags, so it may not list every warning about this change".into(),
+            )),
+            _ => None,
+        };
         let replaced = match is_involved && after.is_some() {
             true => self.replaced(results).await,
             false => BTreeMap::new(),
