@@ -214,5 +214,5 @@ fn writes_with_more_values_than_one_request_takes_are_not_sent_for_review() {
     }
     node.run_with("apply --dry-run -f", &[root])
         .exits(0)
-        .complains("not validated: they do not fit into one change set");
+        .complains("not validated: they are too large for one request");
 }

@@ -7,6 +7,7 @@ use crate::support::{Api, PATIENCE, flag, furnished};
 /// Calls every route of previews and usage.
 pub(crate) async fn exercise(api: &Api) {
     api.get("/v1/cleanup").await.ok();
+    api.get("/v1/agenda").await.ok();
     let set = json!([{"op": "put", "kind": "flag", "key": "unsaved", "value": flag(), "expected_version": 0}]);
     api.post("/v1/changes:check", set).await.ok();
     api.create("/v1/flags/previewed", flag()).await;

@@ -28,6 +28,9 @@ const SINGLE_BYTES_MAX: usize = 15 << 20;
 const PART_WRITES: usize = 2_000;
 const PART_BYTES: usize = 2 << 20;
 
+/// The JSON values and names that a node reads in one review, with its default limits.
+const REVIEW_VALUES_MAX: usize = 2_400_000;
+
 /// One conditional write.
 pub struct Write<'a> {
     pub object: &'a ObjectId,
@@ -36,6 +39,15 @@ pub struct Write<'a> {
     pub before: Option<Compact>,
     /// `None` deletes.
     pub after: Option<Compact>,
+}
+
+impl Write<'_> {
+    /// At least the number of values and names that it has in a request.
+    fn values(&self) -> usize {
+        const OWN_FIELDS: usize = 14;
+        let text = self.after.as_deref().unwrap_or_default();
+        OWN_FIELDS + text.matches([',', ':', '[', '{']).count()
+    }
 }
 
 /// The response to the last change set, with the results and warnings of all.
@@ -238,10 +250,12 @@ impl<'a> ChangeSets<'a> {
                 why.is_dry_run().then(|| Code::Validation.warning(text)),
             ))
         };
-        let [set] = &self.sets[..] else {
-            return unreviewed("they do not fit into one change set");
-        };
-        let review = ops::ReviewChanges::new(&self.body(set));
+        // The request would take a gigabyte to build, only to be refused.
+        if self.writes.iter().map(Write::values).sum::<usize>() > REVIEW_VALUES_MAX {
+            return unreviewed("they are too large for one request");
+        }
+        let all = Vec::from_iter(0..self.writes.len());
+        let review = ops::ReviewChanges::new(&self.body(&all));
         match asking.question(review).await {
             Ok(preview) => {
                 if asking.terminal.is_table() {

@@ -5,13 +5,14 @@ import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
 import { ABSENT_STATES } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
-import { badge, card, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
+import { badge, card, environmentBadge, heading, hint, linkTo, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
 import { affectsFlags, changeList } from './history.js';
 import { mistakeText } from './usage.js';
 /** @import { ClientList, KillSwitch, UsageList } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Entry } from '../ui/agenda.js' */
+/** @import { Watched } from '../ui/layout.js' */
 
 /** Of each kind of item. */
 const SHOWN_MAX = 5;
@@ -50,10 +51,23 @@ function pendingItems(page, entries) {
   return [...groups.values()].flatMap((group) => some(group, ({ entry, own: [label, tone, cause] }) => item(label, tone, entryLink(page, entry), cause), page.link('releases')));
 }
 
-/** @param {Page} page @param {Item<KillSwitch>[]} records */
-const killSwitchItems = (page, records) => some(records.toSorted((a, b) => b.value.version - a.value.version), ({ key, value: { by, at_ms: at, reason, hold } }) => item(
-  hold ? 'Held off' : 'Turned off', 'no', linkTo(page, 'flags', key), moment(new Date(Number(at)).toISOString()), ` by ${by}`, reason ? h('q', null, reason) : ', without a reason',
-), `${page.link('flags')}?state=off`);
+/** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
+function receiptText({ items, total, others = [] }, version) {
+  const absent = others.filter(({ state }) => ABSENT_STATES.has(state));
+  const lacking = [...items, ...absent].filter((one) => one.version < version).length;
+  const all = total + absent.length;
+  return all > 0 && h('p', { class: lacking > 0 ? 'warn' : 'yes' }, `${all - lacking} of ${counted(all, 'client')} ${all === 1 ? 'has' : 'have'} this.`);
+}
+
+/** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */
+const killSwitchItems = (page, records, clients) => some(
+  records.toSorted((a, b) => b.value.version - a.value.version),
+  ({ key, value: { by, at_ms: at, reason, hold, version } }) => item(
+    hold ? 'Held off' : 'Turned off', 'no', [linkTo(page, 'flags', key), clients && receiptText(clients, version)],
+    moment(new Date(Number(at)).toISOString()), ` by ${by}`, reason ? h('q', null, reason) : ', without a reason',
+  ),
+  `${page.link('flags')}?state=off`,
+);
 
 /** @param {Page} page @param {ClientList} clients */
 function clientItems(page, { others = [] }) {
@@ -75,18 +89,39 @@ const mistakeItems = (page, { mistakes = [], mistakes_total: total }) => some(mi
 /** @type {(what: string, error: Error) => HTMLElement} */
 const unknownItem = (what, error) => item('Unknown', 'warn', `Cannot load ${what}`, error.message);
 
+/** Replaces the items of a list only if their text differs, which keeps the focus. @param {HTMLElement} element @param {unknown} items */
+function setItems(element, items) {
+  const next = h('ul', null, items);
+  if (next.textContent !== element.textContent) element.replaceChildren(...next.children);
+}
+
 /**
- * A list of items that a repeated request fills. It is drawn again only if they differ, which keeps the focus.
+ * A list of items that a repeated request fills.
  * @type {<T>(page: Page, what: string, everyMs: number, request: () => Promise<T>, draw: (found: T) => unknown[]) => HTMLElement}
  */
 const polledItems = (page, what, everyMs, request, draw) => {
   const element = h('ul', null, h('li', { class: 'about' }, `Checking ${what} …`));
-  poll(page.signal, everyMs, request, (found) => {
-    const next = h('ul', null, found instanceof Error ? unknownItem(what, found) : draw(found));
-    if (next.textContent !== element.textContent) element.replaceChildren(...next.children);
-  });
+  poll(page.signal, everyMs, request, (found) => setItems(element, found instanceof Error ? unknownItem(what, found) : draw(found)));
   return element;
 };
+
+/** The kill switches with their receipts, and the clients that are gone. @param {Watched<{items: Item<KillSwitch>[]}>} page */
+function deliveryItems(page) {
+  const switches = h('ul');
+  /** @type {ClientList | undefined} */
+  let clients;
+  const draw = () => setItems(switches, page.error ? unknownItem('kill switches', page.error) : killSwitchItems(page, page.result?.items ?? [], clients));
+  const request = async () => {
+    // Receipts must not outlast a failed request.
+    const found = await ask(path('environments', page.env, 'clients'), {}, page.signal).catch((why) => why);
+    clients = found instanceof Error ? undefined : found;
+    draw();
+    return found;
+  };
+  page.onChange(draw);
+  draw();
+  return [switches, polledItems(page, 'clients', CLIENTS_EVERY_MS, request, (found) => clientItems(page, found))];
+}
 
 /** @param {Page} page @param {Entry[]} entries */
 function upcoming(page, entries) {
@@ -111,8 +146,7 @@ export async function overviewPage(page) {
   const attention = h(
     'div', { class: 'attention' },
     agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
-    live(switches, () => h('ul', null, switches.error ? unknownItem('kill switches', switches.error) : killSwitchItems(page, switches.result?.items ?? []))),
-    polledItems(page, 'clients', CLIENTS_EVERY_MS, () => ask(path('environments', env, 'clients'), {}, signal), (found) => clientItems(page, found)),
+    deliveryItems(switches),
     polledItems(page, 'mistakes', MISTAKES_EVERY_MS, () => ask(path('environments', env, 'usage'), { period: '1h' }, signal), (found) => mistakeItems(page, found)),
     h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
   );
