@@ -61,10 +61,16 @@ test('a flag reads as sentences, with one timeline in local time that includes w
   ]);
   await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00Disable base/, /^6 Jan.*serve 50% on/, /^4 Jan 2099, 18:00.*serve 25% on/]);
   await expect(page.locator('.story summary').first()).toContainText('Changed segment beta in staging: Included (1): bob');
-  await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');
   await ui.inspect('flag');
+  await ui.open('flags/checkout/targeting');
+  await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');
+  await ui.click('Schedule a return to today\'s default');
+  await ui.fill('Apply later', '2099-01-07T18:00');
+  await expect(page.locator('dialog :is(del, ins)')).toHaveText([/Default: serve 50% on/, /Default: serve 10% on/]);
+  await ui.click('Schedule change');
+  await ui.sees('The change is not applied yet');
   await ui.open('releases');
-  await expect(page.locator('tbody td:first-child')).toHaveText([/serve 25% on/, /serve 50% on/, /^Disable base/]);
+  await expect(page.locator('tbody td:first-child')).toHaveText([/serve 25% on/, /serve 50% on/, /serve 10% on/, /^Disable base/]);
   await ui.open('flags/checkout/history');
   await expect(page.locator('.tabs [aria-current]')).toHaveText('Overview');
 });
@@ -84,8 +90,10 @@ test('the incident view undoes a period in one review, and keeps a kill switch',
   await ui.click('Undo these changes');
   await ui.confirm('Undo these changes');
   expect([await cluster.variant('u'), await cluster.variant('u', {}, 'search'), await cluster.variant('u', {}, 'checkout', 'production')]).toEqual(['off', 'off', 'on']);
+  await cluster.write(put('flag', 'search', { ...BOOLEAN, off_variant: 'on' }));
+  await expect(page.locator('main .notice')).toContainText('Undo each of their changes below: search');
   await ui.click('15 minutes');
-  await expect(page.locator('.changes summary')).toHaveCount(6);
+  await expect(page.locator('.changes summary')).toHaveCount(7);
 });
 
 test('the list has traffic, and fits six environments', async ({ page, ui, cluster }) => {

@@ -195,3 +195,14 @@ fn the_demo_leaves_another_cluster_alone() {
     demo.says("is not that of a demo");
     assert_eq!(demo.ended(), Some(1));
 }
+
+#[test]
+fn it_starts_again_after_authentication_was_turned_on() {
+    let mut dev = Dev::start("--no-sample");
+    dev.run("token create --kind admin").exits(0);
+    dev.process.signal("TERM");
+    dev.process.ended();
+    dev.process = Process::start_in(dev.directory.path(), &["dev"], &[]);
+    dev.process.says("Authentication is on");
+    dev.run("flag list").exits(6);
+}

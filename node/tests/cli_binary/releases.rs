@@ -248,6 +248,34 @@ fn a_scheduled_edit_starts_from_the_changes_that_are_scheduled_before_it() {
 }
 
 #[test]
+fn a_scheduled_edit_starts_from_changes_that_were_scheduled_out_of_order() {
+    let node = with_flag();
+    for (percent, day) in [(100, 6), (50, 2)] {
+        let line = format!("flag rollout f -e e on={percent} --at 2999-01-0{day}T09:00Z");
+        node.run(&line).exits(0);
+    }
+    for (percent, day) in [(50, 8), (0, 9)] {
+        let line = format!("flag rollout f -e e on={percent} --at 2999-01-0{day}T09:00Z");
+        node.run(&line).exits(0).prints("scheduled for");
+    }
+}
+
+#[test]
+fn the_effect_of_a_scheduled_change_says_which_other_ones_it_ignores() {
+    let node = with_flag();
+    node.run("flag create g").exits(0);
+    let policy = r#"{"enabled":true,"default":{"variant":"off"},"prerequisites":[{"flag":"f","variants":["on"]}]}"#;
+    node.run(&format!("policy put g -e e --value {policy}"))
+        .exits(0);
+    node.run("flag disable f -e e --at 2999-01-04T09:00Z")
+        .exits(0);
+    let scheduled = node.run("flag rollout g -e e on=50 --at 2999-01-05T09:00Z -o json");
+    let id = scheduled.exits(0).json()["pending"].take();
+    node.run(&format!("pending get {}", id.as_str().unwrap()))
+        .prints("these figures ignore the pending changes of the policy f in e");
+}
+
+#[test]
 fn a_write_names_the_pending_changes_that_it_affects() {
     let node = with_flag();
     node.run("segment add staff -e e u").exits(0);

@@ -20,7 +20,7 @@ export const forgetCancelled = () => cancelled.clear();
 /**
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
+ * needsTime (can only be scheduled), * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
  * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
  */
@@ -44,7 +44,7 @@ export function change(plan) {
     const reason = h('input', { name: 'reason', value: earlier?.reason, maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
     reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
-    const later = h('input', { type: 'datetime-local', value: earlier?.later, 'aria-label': 'Apply later' });
+    const later = h('input', { type: 'datetime-local', value: earlier?.later, required: plan.needsTime, 'aria-label': 'Apply later' });
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
@@ -75,7 +75,7 @@ export function change(plan) {
     let started = 0;
     const showReview = async () => {
       fill(go, later.value ? 'Schedule change' : plan.label);
-      if (!plan.review) return;
+      if (!plan.review || (plan.needsTime && !later.value)) return;
       started += 1;
       const number = started;
       allowSaving(plan.urgent);
@@ -101,7 +101,7 @@ export function change(plan) {
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
       plan.fields,
-      canWait && h('label', null, `Apply later (optional; ${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
+      canWait && h('label', null, `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
     );
     const submit = async (event) => {
       event.preventDefault();
@@ -143,6 +143,8 @@ export function change(plan) {
 /** Says what became of a write. The warnings that its review showed are not repeated. */
 function announce(plan, written, { at, approval }, reviewed) {
   const { version, previous_version: before, pending } = written;
+  // In a change set, a pointer starts at the list of writes, which the user has never seen.
+  const warnings = (written.warnings ?? []).map((one) => ({ ...one, pointer: one.pointer?.replace(/^\/\d+(\/value)?/, '') }));
   const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
   const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${zonedTime(at)}.`;
   const [, place] = location.hash.split(/[/?]/);
@@ -150,7 +152,7 @@ function announce(plan, written, { at, approval }, reviewed) {
   showSaved(waits || (before === version ? `Unchanged since version ${before}` : saved), [
     plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
     waits && h('p', null, `The change is not applied yet. ${when}`),
-    warningList(written.warnings).filter(({ textContent }) => !reviewed.textContent.includes(textContent)),
+    warningList(warnings.filter(({ message }) => ![message, inLocalTime(message)].some((text) => reviewed.textContent.includes(text)))),
     pending && !plan.request.where.startsWith('v1/pending-changes') && h('p', null, h(
       'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` }, 'View the pending change',
     )),
@@ -214,7 +216,7 @@ export const isNote = ({ code, pointer }) => code === 'note' && !pointer;
 
 /** The node's warnings about a change, and its notes as hints. */
 export const warningList = (warnings) => (warnings ?? []).map((one) => h(
-  'p', { class: isNote(one) ? 'about note' : `notice${one.pointer ? ' pointed' : ''}` }, faultText(one),
+  'p', { class: isNote(one) ? 'about note' : `notice${one.pointer || /^\S*[._/-]/.test(one.message) ? ' pointed' : ''}` }, faultText(one),
 ));
 
 /** How many users of an object the message of a problem names. */

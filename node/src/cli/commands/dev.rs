@@ -13,7 +13,7 @@ mod screen;
 mod simulated;
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use clap::Args;
@@ -190,11 +190,12 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         .collect();
     let nodes = start(&command, listeners, extensions).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
+    let shop = OnceLock::new();
     let life = async {
         tokio::select! {
             why = failed(&nodes, terminal) => Failure::other(why),
             // A cluster that is ready lives until a signal or a failure.
-            shown = show(&command, &nodes, &urls, terminal) => match shown {
+            shown = show(&command, &nodes, &urls, terminal, &shop) => match shown {
                 Ok(()) => Failure::other(failed(&nodes, terminal).await),
                 Err(failure) => failure,
             },
@@ -209,6 +210,9 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
         command.data.display()
     ));
     let end = async {
+        if let Some(shop) = shop.get() {
+            shop.close().await;
+        }
         join_all(nodes.into_iter().map(Node::shutdown)).await;
     };
     signals.unless_impatient(end).await?;
@@ -327,6 +331,7 @@ async fn show(
     nodes: &[Node],
     urls: &[String],
     terminal: Terminal,
+    shop: &OnceLock<demo::Shop>,
 ) -> Result<(), Failure> {
     let all = join_all(nodes.iter().map(|node| async {
         let core = node.core().await;
@@ -361,6 +366,11 @@ async fn show(
         authority: None,
         timeout: READY_MAX,
     };
+    if let Some(node) = nodes.first()
+        && node.core().await.view().has_tokens()
+    {
+        return terminal.line(screen::closed(&asking, &command.data, command.demo));
+    }
     let environments = asking.list(Kind::Environment, None).await?;
     let flags = asking.list(Kind::Flag, None).await?;
     let is_new = environments.items.is_empty() && flags.items.is_empty();
@@ -380,7 +390,7 @@ async fn show(
         }
     }
     if command.demo {
-        return demo::run(&asking, &command.data, sampled).await;
+        return demo::run(&asking, &command.data, sampled, shop).await;
     }
     let screen = screen::screen(&asking, &command.data, sampled).await?;
     terminal.line(screen)

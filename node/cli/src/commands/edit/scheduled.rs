@@ -39,7 +39,12 @@ pub(super) async fn expected(
         .filter(|write| PendingWrite::object(write) == object)
         .filter_map(|write| write.shown.as_ref());
     let expected = effects.fold(current.clone(), |value, effect| {
-        merge(&effect.before, &effect.after, &value).unwrap_or(value)
+        // As on the leader, a default replaces that of an earlier change, also of one that was scheduled afterwards.
+        let mut before = effect.before.clone();
+        if before.is_object() && value.is_object() && before["default"] != effect.after["default"] {
+            before["default"] = value["default"].clone();
+        }
+        merge(&before, &effect.after, &value).unwrap_or(value)
     });
     Ok(Some(expected).filter(|expected| expected != current && !expected.is_null()))
 }

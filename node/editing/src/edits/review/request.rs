@@ -106,6 +106,20 @@ impl Editor {
             effect.audiences.clear();
             effect.lines.truncate(1);
         }
+        let own = Vec::from_iter(review.change.objects());
+        for effect in &mut effects {
+            let inputs = effect.environment.parse().ok();
+            let inputs = inputs.map(|key| crate::stored::inputs(review.view, &key, &effect.flag));
+            let mut inputs = inputs.into_iter().flatten();
+            let moving = inputs.find(|object| {
+                !own.contains(object) && review.view.pending_on(object).next().is_some()
+            });
+            effect.lines.extend(
+                moving.map(|object| {
+                    format!("these figures ignore the pending changes of the {object}")
+                }),
+            );
+        }
         effects
     }
 

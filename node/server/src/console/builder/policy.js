@@ -1,13 +1,17 @@
 // @ts-check
 // The targeting form of a flag. It sends percentages; the node lays out the bucket ranges.
 
+import { path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
-import { choices, field, input, numberInput, option, select } from '../ui/controls.js';
+import { isOpen } from '../ui/agenda.js';
+import { button, choices, field, input, numberInput, option, select } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
-import { card, hint, notice, row } from '../ui/layout.js';
+import { card, hint, live, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { splitBar } from '../ui/plots.js';
+import { act } from '../ui/review.js';
+import { mayEdit } from '../session.js';
 import { managedParts, ownersIn } from './managed.js';
 import { addButton, removeButton, rulesCard } from './rules.js';
 import { ruleSuggestions } from './suggestions.js';
@@ -91,6 +95,27 @@ const targetFields = (target, variants, remove) => {
   }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
 };
 
+/**
+ * An edit that equals the saved policy changes nothing. So a return to today's default is sent as an edit of a scheduled one.
+ * @param {Watched} page @param {Item} flag @param {() => Json | undefined} saved
+ */
+async function returnButton(page, { key, value: { project } }, saved) {
+  const pending = await page.store.list('pending');
+  const environment = page.env;
+  return live(page, () => {
+    const value = saved();
+    const writes = [...pending.values()].filter((one) => isOpen(one) && one.value.at_ms).flatMap((one) => one.value.writes);
+    const defaults = writes.filter((one) => one.op === 'put' && one.kind === 'policy' && one.key === key && one.environment === environment)
+      .map((one) => /** @type {Json} */ (one.value).default);
+    const other = defaults.find((one) => JSON.stringify(one) !== JSON.stringify(value?.default));
+    const body = [{ op: 'put', kind: 'policy', environment, key, value, base: { ...value, default: other } }];
+    const plan = { title: `Return ${key} in ${environment} to today's default?`, label: 'Schedule change', body, needsTime: true };
+    return value && other && mayEdit(environment, project) && row(
+      hint('A scheduled change replaces the default.'), button('Schedule a return to today\'s default', () => act(page, environment, path('changes'), plan)),
+    );
+  });
+}
+
 /** @param {Watched} page Its result is the flag's detailed description. @param {Item} flag */
 export async function targeting(page, flag) {
   const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
@@ -98,6 +123,7 @@ export async function targeting(page, flag) {
   const variant = suggested(flag.value);
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
+  const returning = await returnButton(page, flag, saved);
   const hooks = {
     dependsOn: () => ownersIn(page.result),
     /** Overwriting spares a kill switch, a rollout and an experiment. @param {Json} policy */
@@ -128,7 +154,7 @@ export async function targeting(page, flag) {
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),
-      card('Default rule', managed.default(policy, base, serveFields(policy, 'default', variants, redraw))),
+      card('Default rule', managed.default(policy, base, serveFields(policy, 'default', variants, redraw)), returning),
     ];
   }, hooks);
 }

@@ -3,7 +3,7 @@
 
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, h, moment } from '../dom.js';
+import { counted, h, inLocalTime, moment } from '../dom.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button } from '../ui/controls.js';
 import { Filters, labelsIn } from '../ui/filters.js';
@@ -86,7 +86,7 @@ export async function cleanupPage(page) {
     });
     const doubts = survey.unknown_because;
     return [
-      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
+      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${inLocalTime(doubts.join('; '))}.`),
       h(
         'div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()),
         selection.offer(found.filter(({ item }) => item.can_archive).map(({ flag }) => flag)),

@@ -142,11 +142,13 @@ export async function flagPage(page, key, tab) {
     if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
     return !hasOwnNotice && lackNotice(lackedEditor(page.env, project));
   };
+  // The overview has a timeline and the rollout.
+  const isNews = (/** @type {{obstacle?: string, experiment?: string}} */ one) => (tab && tab !== 'overview') || one.obstacle || one.experiment;
   const status = live(described, () => {
     const { result, error } = described;
     if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
     const idle = result && idleText(page.env, policies.get(key)?.value.off_variant ?? now().value.off_variant, result);
-    return [result && [killSwitch(result), activityList(page.env, result)], idle && notice(idle)];
+    return [result && [killSwitch(result), activityList(page.env, { activity: result.activity.filter(isNews) })], idle && notice(idle)];
   });
   // These act in all environments, so they stand apart from the switch.
   const edit = () => !lacked && h('div', { class: 'heading' }, h('a', { class: 'button', href: page.link('flags', key, 'variants') }, 'Edit details'), archiveButton(page, now()), deleteButton);

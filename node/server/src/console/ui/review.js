@@ -12,7 +12,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Edit } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
+/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
 const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 

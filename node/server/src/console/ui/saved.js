@@ -10,6 +10,9 @@ const QUIET_MS = 8000;
 
 export const notices = h('div', { class: 'notices', 'aria-live': 'polite' });
 
+// The page leaves room for them, so they never cover a control for good.
+new ResizeObserver(() => document.documentElement.style.setProperty('--notices', `${notices.offsetHeight}px`)).observe(notices);
+
 /** A warning, or a secret that cannot be shown again, stays until the user closes it. @param {Element} notice */
 const mustStay = (notice) => Boolean(notice.querySelector('.warn, .notice, .no, .copy'));
 
@@ -25,14 +28,14 @@ export const closeNotices = () => [...notices.children].forEach(close);
 export async function showSaved(title, content, { environments, version }) {
   [...notices.children].filter((earlier) => !mustStay(earlier)).forEach(close);
   const ended = new AbortController();
-  const receipts = h('div');
+  const receipts = h('div', { class: 'receipts' });
   const onclose = () => {
     ended.abort();
     notice.remove();
   };
   const notice = h(
     'section', { class: 'saved', 'aria-label': title, onclose },
-    h('div', { class: 'heading' }, h('h2', null, title), button('Close', onclose)), content, receipts,
+    h('div', null, h('h2', null, title), content), receipts, button('Close', onclose),
   );
   notices.prepend(notice);
   await followAll(environments, version, receipts, ended.signal);

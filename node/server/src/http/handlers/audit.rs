@@ -204,7 +204,7 @@ impl Filter {
                         || policy_then(environment)?.0 != change.version
                 }
                 (Kind::Alert | Kind::Pause, _) => self.kind.is_some(),
-                (Kind::Flag, Some(environment)) => {
+                (Kind::Flag, Some(environment)) if self.inputs.is_none() => {
                     let (version, exists) = policy_then(environment)?;
                     exists || version == change.version
                 }

@@ -6,6 +6,7 @@ mod shop;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use jiff::{Timestamp, ToSpan, Zoned};
@@ -20,6 +21,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
+pub(super) use self::shop::Shop;
 use super::screen;
 
 const ENVIRONMENT: &str = "production";
@@ -84,6 +86,7 @@ pub(super) fn extend(sample: &mut Vec<Value>) {
                 change["value"]["remove_by"] = overdue.to_string().into();
             }
         } else if change["kind"] == "environment" && key == ENVIRONMENT {
+            change["value"]["name"] = "Production (sample)".into();
             change["value"]["description"] =
                 "Sample traffic: the clients and visitors here are those of pennon dev --demo"
                     .into();
@@ -91,8 +94,13 @@ pub(super) fn extend(sample: &mut Vec<Value>) {
     }
 }
 
-/// Runs until it is dropped.
-pub(super) async fn run(asking: &Asking, data: &Path, is_new: bool) -> Result<(), Failure> {
+/// Runs until it is dropped. The caller then closes the `shop`.
+pub(super) async fn run(
+    asking: &Asking,
+    data: &Path,
+    is_new: bool,
+    shop: &OnceLock<Shop>,
+) -> Result<(), Failure> {
     let own_flag = ObjectName::new(Kind::Flag.as_str(), None, HEALTHY.flag);
     match asking.get(&own_flag).await {
         Err(failure) if failure.exit() == Exit::NotFound => {
@@ -101,7 +109,8 @@ pub(super) async fn run(asking: &Asking, data: &Path, is_new: bool) -> Result<()
         }
         found => found?,
     };
-    let shop = shop::Shop::connect(&asking.urls).await?;
+    let connected = Shop::connect(&asking.urls).await?;
+    let shop = shop.get_or_init(|| connected);
     if is_new {
         plan_ahead(asking).await?;
     }

@@ -40,13 +40,28 @@ const EXPERIMENT: &str = "search.similar-items";
 /// Where the cluster is.
 async fn head(asking: &Asking, data: &Path, version: Version) -> Result<Vec<String>, Failure> {
     let cluster = asking.admin.cluster().await?;
-    let id = shown(&cluster.cluster_id);
+    let identity = format!("{}, version {version}", shown(&cluster.cluster_id));
+    Ok(places(asking, data, cluster.members.len(), Some(identity)))
+}
+
+/// The screen of a cluster with tokens, which this process cannot read.
+pub(super) fn closed(asking: &Asking, data: &Path, is_demo: bool) -> String {
+    let mut lines = places(asking, data, asking.urls.len(), None);
+    lines.push("  Authentication is on: give the console and the CLI one of its tokens.".into());
+    if is_demo {
+        lines.push("  The sample clients have none, so there is no sample traffic.".into());
+    }
+    lines.extend(last(asking));
+    lines.join("\n")
+}
+
+fn places(asking: &Asking, data: &Path, nodes: usize, cluster: Option<String>) -> Vec<String> {
     let mut lines = vec![
         String::new(),
         format!(
             "{}  {} in this process",
             asking.terminal.paint("Pennon is ready.", Paint::Good),
-            counted(cluster.members.len(), "node")
+            counted(nodes, "node")
         ),
         String::new(),
     ];
@@ -58,13 +73,11 @@ async fn head(asking: &Asking, data: &Path, version: Version) -> Result<Vec<Stri
         ));
     }
     let first = asking.urls.first().map_or(URL_DEFAULT, String::as_str);
-    lines.extend([
-        format!("  console  {first}/ in a browser"),
-        format!("  cluster  {id}, version {version}"),
-        format!("  data     {}, kept between runs", data.display()),
-        String::new(),
-    ]);
-    Ok(lines)
+    lines.push(format!("  console  {first}/ in a browser"));
+    lines.extend(cluster.map(|cluster| format!("  cluster  {cluster}")));
+    lines.push(format!("  data     {}, kept between runs", data.display()));
+    lines.push(String::new());
+    lines
 }
 
 /// The screen of `--demo`. `is_new` says whether its rollouts and its kill switch are still to come.

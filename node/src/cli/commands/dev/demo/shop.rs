@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use pennon_cli::failure::Failure;
 use pennon_client::{Client, Subject};
 use rand::rngs::StdRng;
@@ -30,7 +31,7 @@ const SERVICES: [(&str, usize, Visit); 3] = [
     ("sample-storefront", 1, browse),
 ];
 
-pub(super) struct Shop {
+pub(crate) struct Shop {
     services: Vec<(Vec<Client>, Visit)>,
 }
 
@@ -47,6 +48,12 @@ impl Shop {
             services.push((clients, visit));
         }
         Ok(Self { services })
+    }
+
+    /// Sends the last counts and the goodbyes.
+    pub(crate) async fn close(&self) {
+        let clients = self.services.iter().flat_map(|(clients, _)| clients);
+        join_all(clients.map(|client| client.close())).await;
     }
 
     pub(super) async fn serve(&self) {
