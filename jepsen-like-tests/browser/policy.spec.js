@@ -270,7 +270,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');
   await expect(page.getByRole('dialog')).toContainText('flag checkout is disabled');
-  const reviewed = await page.locator('dialog .notice').allTextContents();
+  const reviewed = await page.locator('dialog .notice:visible').allTextContents();
   const response = page.waitForResponse(/:start$/);
   await ui.click('Start');
   const { warnings } = await (await response).json();

@@ -122,7 +122,7 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await enter(secrets.viewer);
   const editor = 'needs the editor role';
   for (const [place, text, controls] of [
-    ['flags/checkout', editor, ['Period']], ['flags/checkout/targeting', editor, ['Show as JSON']], ['incident', editor, ['Since', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day']],
+    ['flags/checkout', editor, ['Period']], ['flags/checkout/targeting', editor, ['Show as JSON']], ['incident', editor, ['Since', 'Project', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day']],
     ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
     ['flags/+', editor, []], ['segments', editor, []], ['segments/beta', editor, ['Search']], ['experiments', editor, []],
     ['experiments/layout', editor, ['Refresh']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],

@@ -250,6 +250,7 @@ fn a_scheduled_edit_starts_from_the_changes_that_are_scheduled_before_it() {
 #[test]
 fn a_scheduled_edit_starts_from_changes_that_were_scheduled_out_of_order() {
     let node = with_flag();
+    node.run("flag rollout f -e e on=10").exits(0);
     for (percent, day) in [(100, 6), (50, 2)] {
         let line = format!("flag rollout f -e e on={percent} --at 2999-01-0{day}T09:00Z");
         node.run(&line).exits(0);

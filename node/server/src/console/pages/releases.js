@@ -78,7 +78,8 @@ function actions(page, { key, value, version, title }, lacked) {
   const env = environment ?? page.env;
   /** @type {(label: string, verb: string, about: string) => HTMLElement} */
   const shortcut = (label, verb, about) => button(label, () => act(page, env, `${api.path('environments', env, 'flags', flag)}:${verb}`, {
-    title: `${label}: the rollout of ${flag} in ${env}?`, about: h('p', null, about), label, immediate: true,
+    title: verb === 'keep' ? `End the rollout of ${flag} in ${env} at its current percentage?` : `Advance the rollout of ${flag} in ${env}?`,
+    about: h('p', null, about), label, immediate: true,
   }));
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
