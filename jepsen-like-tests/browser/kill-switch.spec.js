@@ -145,7 +145,7 @@ test('advance a rollout, and keep it at its percentage', async ({ page, ui, clus
   await ui.click('Keep at this percentage');
   await ui.inspect('keep');
   await ui.confirm('Keep at this percentage');
-  await ui.sees('End the rollout of checkout in staging at its current percentage');
+  await ui.sees('End the rollout of checkout at its current percentage in staging');
   await expect(page.getByRole('button', { name: 'Advance' })).toHaveCount(0);
   expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value).toMatchObject({ state: 'applied', step: 2 });
 });

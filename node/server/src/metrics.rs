@@ -44,6 +44,7 @@ const LEADER_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Names with their values.
 type Labels<const N: usize> = [(&'static str, String); N];
+type OperationLabel = [(&'static str, &'static str); 1];
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, prometheus_client::encoding::EncodeLabelSet)]
 struct RequestLabels {
@@ -108,7 +109,7 @@ pub struct Metrics {
     /// By operation of the HTTP surface and status.
     requests: Family<RequestLabels, Counter>,
     /// By operation.
-    request_times: Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>,
+    request_times: Family<OperationLabel, Histogram, fn() -> Histogram>,
     log_writes: Histogram,
     pub(crate) propagation: Histogram,
     pub(crate) connections: Gauge,
