@@ -34,7 +34,8 @@ class Receiver(http.server.ThreadingHTTPServer):
 
     def delivered(self):
         bodies = {id: body for _, code, id, body in list(self.requests) if code == 200}
-        return [body["text"] for body in bodies.values()]
+        # The last line of each has its version and time.
+        return [body["text"].rsplit("\nVersion ", 1)[0] for body in bodies.values()]
 
 
 @pytest.fixture

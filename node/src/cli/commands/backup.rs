@@ -232,7 +232,8 @@ fn content(machine: &Machine, kinds: &[Kind]) -> Option<String> {
 /// Says what only the backup's own cluster would still have, or could warn of.
 fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
     terminal.note(format!(
-        "warning: the backup's newest change is {}; flags that its cluster disabled since are on again",
+        "warning: the backup's newest change is {}; \
+         flags that its cluster disabled since are on again",
         age_of(backup)
     ));
     if let Some(omitted) = content(backup, &[Kind::Token, Kind::Webhook, Kind::Pending]) {
