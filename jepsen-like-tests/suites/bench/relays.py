@@ -52,13 +52,8 @@ def start_fleet(
         relays.append(stack.enter_context(server))
         log = c.folder / f"clients-{n}.log"
         url = f"http{'s' * bool(c.tls)}://{address}"
-        # Real clients have machines of their own, and cannot starve a relay.
         holder = Server(
-            log,
-            "nice",
-            program,
-            str(clients // RELAYS),
-            env=environ | {"PENNON_URL": url},
+            log, program, str(clients // RELAYS), env=environ | {"PENNON_URL": url}
         )
         holders.append(stack.enter_context(holder))
         until(lambda: "connected" in log.read_text(), True)  # noqa: B023
