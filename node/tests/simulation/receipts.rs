@@ -345,3 +345,59 @@ async fn a_client_id_reused_on_another_node_does_not_inherit_a_receipt() {
     drop(third);
     cluster.stop().await;
 }
+
+/// Opens streams from the first two members, which acknowledge nothing. Their ids interleave only in part.
+async fn silent_fleet(cluster: &Cluster, ids: &[String]) -> Vec<hyper::body::Incoming> {
+    let streams = ids.iter().enumerate().map(async |(n, id)| {
+        let path = format!("/v1/environments/production/stream?client={id}");
+        let request = http::Request::get(path)
+            .header("accept", pennon_evaluator::wire::MEDIA_TYPE_FRAMES)
+            .body(Default::default());
+        let node = usize::from(n % 3 == 0 && n > ids.len() / 2);
+        let response = ask(&cluster.network, node, request.unwrap()).await;
+        assert!(response.status().is_success(), "{response:?}");
+        response.into_body()
+    });
+    let mut open = Vec::new();
+    for stream in streams {
+        open.push(stream.await);
+    }
+    open
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_large_fleet_is_counted_exactly_without_naming_every_laggard() {
+    const FLEET: usize = 3_000;
+    let (cluster, _, core) = Cluster::written().await;
+    let ids = Vec::from_iter((0..FLEET).map(|n| format!("shop-{n:04}")));
+    let streams = silent_fleet(&cluster, &ids).await;
+    let (version, lagging) = switch(&core, 1, Duration::ZERO).await;
+    assert_eq!((lagging.connected, lagging.acknowledged), (FLEET, 0));
+    let connected = Vec::from_iter(lagging.nodes.iter().map(|node| node.connected));
+    assert_eq!(connected, [2_501, 499, 0]);
+    assert!((1_000..FLEET).contains(&lagging.laggards.len()));
+    assert!(!lagging.is_delivered());
+
+    // The list of clients needs all of them.
+    let everywhere = [environment()];
+    let listed = core.delivery(&everywhere, Version::MAX, Duration::ZERO);
+    assert!(listed.await.laggards.iter().map(|one| &one.id).eq(&ids));
+
+    // Behind a load balancer, the receipts reach a member that has none of the streams.
+    tokio::time::sleep(HEARTBEAT).await;
+    let third = cluster.core(2).await;
+    let acknowledge = |id: &str| {
+        let receipts = third.hub().receipts();
+        receipts.acknowledge(&environment(), id, version, third.now());
+    };
+    let (last, others) = ids.split_last().unwrap();
+    others.iter().for_each(|id| acknowledge(id));
+    let nearly = core.delivery(&everywhere, version, Duration::ZERO).await;
+    assert_eq!(laggards(&nearly), [(last.as_str(), Lag::Connected)]);
+    assert_eq!((nearly.connected, nearly.acknowledged), (FLEET, FLEET - 1));
+    acknowledge(last);
+    let all = core.delivery(&everywhere, version, Duration::ZERO).await;
+    assert!(all.is_delivered(), "{:?}", laggards(&all));
+    drop((streams, third));
+    cluster.stop().await;
+}

@@ -111,6 +111,9 @@ pub const PAUSES: u32 = 12;
 /// The level from which there are relays and their tokens.
 pub const RELAYS: u32 = 12;
 
+/// Members send their receipt reports in pages of a bounded size.
+pub const RECEIPT_PAGES: u32 = 12;
+
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{
     let mut parts = [(Part::State(2), STATE_FORMAT_2); ObjectKind::ALL.len() + 2];

@@ -140,6 +140,7 @@ calls! {
     "applied", Http: AppliedCall { version: Version, within_ms: u64 } -> bool;
     "receipts", Http: ReceiptsCall { environment: EnvironmentKey, version: Version, within_ms: u64 } -> Said;
     "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally where {
+        fn tail(&mut self) -> Option<&mut Tail> { Some(&mut self.query.tail) }
         fn response_tail(tally: &mut Tally) -> Option<&mut Tail> { Some(&mut tally.tail) }
     };
     "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;

@@ -233,6 +233,8 @@ pub(crate) struct TallyQuery {
     pub(crate) clients: std::collections::BTreeSet<String>,
     /// The client lists of these unreachable members.
     pub(crate) members: Vec<u64>,
+    #[serde(skip)]
+    pub(crate) tail: pennon_raft_store::tail::Tail,
 }
 
 /// The response to a `tally` call.

@@ -388,6 +388,7 @@ fn questions_are_frozen() {
         all: true,
         clients: ["shop-1".into()].into(),
         members: vec![2],
+        tail: Tail::default(),
     };
     frozen_call(
         "tally",

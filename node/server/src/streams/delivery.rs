@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::level::RECEIPT_PAGES;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::{Change, MemberStatus};
 use pennon_raft_store::tail::Tail;
@@ -30,12 +31,14 @@ use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
 
 mod evaluators;
+mod pages;
 mod relays;
 mod rolls;
 mod tally;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use self::pages::LAGGARDS_NAMED_MAX;
 pub(crate) use self::relays::{Relays, summarize};
 pub(crate) use self::rolls::{Rolls, call_rolls};
 
@@ -114,7 +117,7 @@ pub struct Delivery {
     pub acknowledged: usize,
     /// Streams without a name: nothing is known of them.
     pub unnamed: u64,
-    /// Who may lag behind, by name.
+    /// Who may lag behind, by name. Beyond the first thousand, connected ones may only be counted.
     pub laggards: Vec<Laggard>,
     /// After so many milliseconds nobody acts on an older state as if it were fresh.
     pub settled_ms: u64,
@@ -132,7 +135,7 @@ impl Delivery {
             && self.nodes.iter().all(|node| node.answers)
     }
 
-    /// Adds what was found out for another environment.
+    /// Adds what was found out for another environment, or from another page.
     fn add(&mut self, other: Delivery) {
         if self.nodes.is_empty() {
             self.nodes = other.nodes;
@@ -158,6 +161,8 @@ struct Heard {
     said: Option<Said>,
     /// If it left out entries: how many of them are connected, all with the version.
     counted: Option<u64>,
+    /// If its answer is a page that others follow.
+    rest: Option<pages::Rest>,
     /// When the answer arrived, on this node's clock.
     at: Duration,
     /// Who was connected to it, when it does not answer.
@@ -202,13 +207,13 @@ fn left_of(bound: u64, passed: u64) -> u64 {
 fn merge(
     environment: &EnvironmentKey,
     version: Version,
-    heard: Vec<Heard>,
+    heard: &[Heard],
     bound: u64,
     left: u64,
 ) -> Delivery {
     let mut delivery = Delivery::default();
-    let mut by_id = evaluators(&heard);
-    for member in &heard {
+    let mut by_id = evaluators(heard);
+    for member in heard {
         let said = member.said.as_ref();
         let doubt_ms = said.and_then(|said| said.count.doubt_ms);
         let of = |said: &Said| {
@@ -276,6 +281,31 @@ fn merge(
         .laggards
         .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
     delivery
+}
+
+/// Counts as laggards the clients that have the version, but with a substitute for what it changed.
+fn add_substituted(
+    delivery: &mut Delivery,
+    environment: &EnvironmentKey,
+    version: Version,
+    heard: &[Heard],
+    bound: u64,
+) {
+    for (id, one) in evaluators(heard) {
+        if !id.reads_format_2() && one.version >= version && (one.connected || one.seen_ms <= bound)
+        {
+            delivery.acknowledged -= usize::from(one.connected);
+            delivery.laggards.push(Laggard {
+                id: id.id().to_owned(),
+                environment: environment.clone(),
+                node: one.node,
+                version: one.version,
+                seen_ms: Some(one.seen_ms),
+                lag: Lag::Connected,
+                fresh_ms: 0,
+            });
+        }
+    }
 }
 
 /// Who was connected to a member that does not answer, and is not known to have the version or to be
@@ -453,8 +483,10 @@ impl Tracker {
         version: Version,
         deadline: Instant,
     ) -> (Delivery, bool) {
-        let members = self.replica.raft.status().members;
-        let mut query = TallyQuery::default();
+        let mut members = self.replica.raft.status().members;
+        members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
+        let mut from = pages::first();
+        let mut query = self.first_query();
         let mut heard = self
             .ask_members(&members, |_| true, environment, version, &query, deadline)
             .await;
@@ -462,43 +494,100 @@ impl Tracker {
         let is_withheld = view
             .downgrade(environment)
             .is_some_and(|older| !older.withheld(version).is_empty());
-        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
+        let ask_again = async |heard: &[Heard], query: &TallyQuery| {
+            let answered = |at: usize| heard[at].said.is_some();
+            let now = Instant::now();
+            self.ask_members(&members, answered, environment, version, query, now)
+                .await
+        };
         // First for the lists that other members keep, then about the names in them.
-        for _ in 0..2 {
-            let silent = members.iter().zip(&heard).filter(|(member, heard)| {
-                heard.said.is_none()
-                    && !tally::keepers(&ids, member.id).any(|id| id == self.replica.node)
-            });
-            let mut next = TallyQuery {
-                members: silent.map(|(member, _)| member.id).collect(),
-                ..TallyQuery::default()
-            };
-            if query.all || heard.iter().any(|member| member.counted.is_some()) {
+        for round in 0.. {
+            let is_cut = heard.iter().any(|member| member.rest.is_some());
+            let mut next = query.clone();
+            next.members = self.kept_elsewhere(&members, &heard);
+            if is_cut || heard.iter().any(|member| member.counted.is_some()) {
                 next.clients = tally::suspects(&heard, version);
-                next.all = query.all || is_withheld || next.clients.len() > tally::SUSPECTS_MAX;
+                next.all |= is_cut || is_withheld || next.clients.len() > tally::SUSPECTS_MAX;
             }
             if next.all {
                 next.clients.clear();
             }
-            if next == query {
+            // A summary cannot be continued by pages, since its count includes their clients.
+            let needs_pages = is_cut && !query.all;
+            if next == query || round >= 2 && !needs_pages {
                 break;
             }
             query = next;
-            heard = self
-                .ask_members(
-                    &members,
-                    |at| heard[at].said.is_some(),
-                    environment,
-                    version,
-                    &query,
-                    Instant::now(),
-                )
-                .await;
+            heard = ask_again(&heard, &query).await;
         }
+        let mut delivery = Delivery::default();
+        let (relayed, times) = loop {
+            let next = pages::align(&mut heard, &from, version);
+            let relayed = relays::latest(heard.iter_mut().flat_map(|one| one.relays.drain(..)));
+            let bound = self.bound_ms(environment, &members, &heard, &relayed);
+            let since = self.replica.now().saturating_sub(self.hub.reached(version));
+            let left = left_of(bound, u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+            let mut page = merge(environment, version, &heard, bound, left);
+            if is_withheld {
+                add_substituted(&mut page, environment, version, &heard, bound);
+            }
+            // Every page repeats that count.
+            page.unnamed = page.unnamed.saturating_sub(delivery.unnamed);
+            delivery.add(page);
+            let Some(next) = next else {
+                break (relayed, [bound, left]);
+            };
+            // The members' counts do not show substitutes, and the newest possible version asks for the list of all clients.
+            if !is_withheld && version < Version::MAX && pages::is_enough(&delivery) {
+                pages::add_unread(&mut delivery, &heard);
+                break (relayed, [bound, left]);
+            }
+            from = next;
+            query.tail.set(&pages::FROM, &from);
+            heard = ask_again(&heard, &query).await;
+        };
+        delivery
+            .laggards
+            .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
+        let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
+        for part in relayed {
+            relays::add(&mut delivery, part, environment, version, times);
+        }
+        (delivery, awaits_relays)
+    }
+
+    /// Asks for a summary, which is bounded once all members can do that.
+    fn first_query(&self) -> TallyQuery {
+        let mut query = TallyQuery::default();
+        if self.replica.raft.view().level() >= RECEIPT_PAGES {
+            query.tail.set(&pages::FROM, &pages::first());
+        }
+        query
+    }
+
+    /// The silent members whose client lists this node does not keep.
+    fn kept_elsewhere(&self, members: &[MemberStatus], heard: &[Heard]) -> Vec<u64> {
+        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
+        let silent = members.iter().zip(heard).filter(|(member, heard)| {
+            heard.said.is_none()
+                && !tally::keepers(&ids, member.id).any(|id| id == self.replica.node)
+        });
+        silent.map(|(member, _)| member.id).collect()
+    }
+
+    /// The greatest staleness bound that any client may go by.
+    fn bound_ms(
+        &self,
+        environment: &EnvironmentKey,
+        members: &[MemberStatus],
+        heard: &[Heard],
+        relayed: &[RelayPart],
+    ) -> u64 {
+        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
         let answers = |id| {
             members
                 .iter()
-                .zip(&heard)
+                .zip(heard)
                 .any(|(member, heard)| member.id == id && heard.said.is_some())
         };
         let is_unknown = |id: &u64| !answers(*id) && !tally::keepers(&ids, *id).any(answers);
@@ -508,54 +597,16 @@ impl Tracker {
         } else {
             0
         };
-        heard.sort_by(|a, b| a.name.cmp(&b.name));
+        let view = self.replica.raft.view();
         let bound = replica::environment(&view, environment).unwrap_or_default();
         // Who was cut off before it was lowered does not know. (I5)
-        let relayed = relays::latest(heard.iter_mut().flat_map(|member| member.relays.drain(..)));
         let told = heard
             .iter()
             .map(Heard::bound_ms)
             .chain(relayed.iter().map(|part| part.bound_ms))
             .max()
             .unwrap_or(0);
-        let bound = bound.staleness_bound_ms.max(told).max(untold);
-        let since = self.replica.now().saturating_sub(self.hub.reached(version));
-        let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
-        let known = if is_withheld {
-            evaluators(&heard)
-        } else {
-            BTreeMap::new()
-        };
-        let mut delivery = merge(environment, version, heard, bound, left_of(bound, since));
-        // These have the version, but with a substitute for what it changed.
-        for (id, one) in known {
-            if !id.reads_format_2()
-                && one.version >= version
-                && (one.connected || one.seen_ms <= bound)
-            {
-                delivery.acknowledged -= usize::from(one.connected);
-                delivery.laggards.push(Laggard {
-                    id: id.id().to_owned(),
-                    environment: environment.clone(),
-                    node: one.node,
-                    version: one.version,
-                    seen_ms: Some(one.seen_ms),
-                    lag: Lag::Connected,
-                    fresh_ms: 0,
-                });
-            }
-        }
-        let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
-        for part in relayed {
-            relays::add(
-                &mut delivery,
-                part,
-                environment,
-                version,
-                [bound, left_of(bound, since)],
-            );
-        }
-        (delivery, awaits_relays)
+        bound.staleness_bound_ms.max(told).max(untold)
     }
 
     /// One round of calls, to the members at the positions that `asks` selects.
@@ -613,6 +664,9 @@ impl Tracker {
                     .remove(&member.id)
                     .unwrap_or_else(|| self.rolls.lost(member.id, environment, self.replica.now())),
                 counted: tally.as_ref().and_then(|tally| tally.counted),
+                rest: tally
+                    .as_ref()
+                    .and_then(|tally| tally.tail.get(&pages::REST)),
                 relays: tally
                     .as_ref()
                     .and_then(|tally| tally.tail.get(&RELAY_PARTS))
@@ -646,6 +700,10 @@ impl Tracker {
         let bound =
             replica::environment(&self.replica.raft.view(), environment).unwrap_or_default();
         let bound_ms = bound.staleness_bound_ms.max(said.count.bound_ms);
+        let from = query.tail.get(&pages::FROM);
+        if from.is_some() {
+            tail.set(&rolls::FORMAT_1, &said.count.may_have_format_1());
+        }
         let counted = (!query.all)
             .then(|| tally::summarize(&mut said.count, version, bound_ms, &query.clients));
         let members = self.replica.raft.status().members;
@@ -656,7 +714,7 @@ impl Tracker {
                 self.rolls.lost(member.id, environment, self.replica.now()),
             )
         });
-        Tally {
+        let mut tally = Tally {
             tail,
             said,
             counted: counted.flatten(),
@@ -669,7 +727,11 @@ impl Tracker {
                 .filter(|(_, lost)| lost.is_recent() && !lost.present.evaluators.is_empty())
                 .map(|(node, lost)| (node, lost.present, lost.noticed_ms))
                 .collect(),
+        };
+        if let Some(from) = from {
+            pages::cut(&mut tally, &from, version);
         }
+        tally
     }
 
     fn note_members(&self) {

@@ -28,7 +28,7 @@ use crate::streams::hub::receipts::Known;
 use pennon_evaluator::Fault;
 
 /// Laggards named in one answer at most.
-pub(super) const NAMED_MAX: usize = 1_000;
+pub(super) const NAMED_MAX: usize = crate::streams::delivery::LAGGARDS_NAMED_MAX;
 
 /// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
@@ -287,7 +287,7 @@ async fn shown(
 ) -> api::Delivery {
     let absent = clients::add_absent(core, environments, &mut delivery, version).await;
     let named = delivery.laggards.iter().take(NAMED_MAX);
-    // A relay names only some of its laggards.
+    // Relays, and members with very many laggards, name only some.
     let connected = delivery
         .laggards
         .iter()

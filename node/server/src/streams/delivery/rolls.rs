@@ -8,12 +8,16 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::raft::MemberStatus;
+use pennon_raft_store::tail::Field;
 use tokio::time::Instant;
 
 use super::tally::{KEEPERS, keepers};
 use super::{Lost, Tracker};
 use crate::peer::compat::ClientList;
 use crate::peer::messages::Roll;
+
+/// In a bounded report: whether the member may have clients of state format 1.
+pub(super) const FORMAT_1: Field<bool> = Field::new("format_1");
 
 /// How often members are asked who is connected to them.
 const ROLL_CALL: Duration = Duration::from_secs(1);
@@ -145,6 +149,25 @@ impl Tracker {
                 .may_have_format_1()
     }
 
+    /// True also if the member does not answer.
+    async fn may_have_format_1_at(
+        &self,
+        member: &MemberStatus,
+        environment: &EnvironmentKey,
+    ) -> bool {
+        let mut query = self.first_query();
+        // A member that does not state it must list all its clients.
+        query.all = query.tail.is_empty();
+        let now = Instant::now();
+        let tally = self
+            .peers
+            .tally(member, environment, Version::ZERO, &query, now);
+        tally.await.is_none_or(|tally| {
+            let stated = tally.tail.get(&FORMAT_1);
+            stated.unwrap_or_else(|| tally.said.count.may_have_format_1())
+        })
+    }
+
     /// Keeps a member's new list, and finds out where it may have clients of state format 1.
     async fn take_roll(&self, member: &MemberStatus, roll: Roll, is_large: bool) {
         let in_use = roll
@@ -155,16 +178,8 @@ impl Tracker {
         self.rolls.keep(member.id, roll, self.replica.now());
         // A list has neither polling nor unnamed clients, but a report has.
         let calls = in_use.into_iter().map(|environment| async move {
-            let said = match is_large {
-                // Some lists are missing here anyway, so the answer would not help.
-                true => None,
-                false => {
-                    self.peers
-                        .receipts(&member.member, &environment, Version::ZERO, Instant::now())
-                        .await
-                }
-            };
-            said.is_none_or(|said| said.count.may_have_format_1())
+            // In a large cluster some lists are missing here anyway, so the answer would not help.
+            (is_large || self.may_have_format_1_at(member, &environment).await)
                 .then_some(environment)
         });
         let format_1 = join_all(calls).await.into_iter().flatten().collect();

@@ -16,8 +16,8 @@ pub(super) const KEEPERS: usize = 4;
 /// A member with no more entries sends them all, which saves the second round.
 const NAMED_MAX: usize = 100;
 
-/// With more names than this, asking about them costs more than asking for everything.
-pub(super) const SUSPECTS_MAX: usize = 20_000;
+/// With more names than this, the response may not fit one page, so all clients are asked for.
+pub(super) const SUSPECTS_MAX: usize = super::pages::ENTRIES_MAX / 2;
 
 /// The members that follow a node in the ring of sorted ids.
 pub(super) fn keepers(members: &BTreeSet<u64>, node: u64) -> impl Iterator<Item = u64> {
@@ -119,11 +119,11 @@ mod tests {
                 let mut count = Report { evaluators: list.values().cloned().collect(), ..Report::default() };
                 let remembered = ClientList { evaluators: list.values().filter(|_| n == 3).map(|one| one.key.clone()).collect(), bound_ms: 0 };
                 let counted = wanted.filter(|_| n < 3).and_then(|wanted| summarize(&mut count, version, BOUND, wanted));
-                Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, at: Duration::ZERO, remembered, lost: Lost::default(), relays: Vec::new() }
+                Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, rest: None, at: Duration::ZERO, remembered, lost: Lost::default(), relays: Vec::new() }
             }));
             let second = ask(Some(&suspects(&ask(Some(&BTreeSet::new())), version)));
             prop_assert!(second[0].counted > Some(0));
-            let report = |heard| merge(&"e".parse().unwrap(), version, heard, BOUND, BOUND);
+            let report = |heard: Vec<Heard>| merge(&"e".parse().unwrap(), version, &heard, BOUND, BOUND);
             prop_assert_eq!(report(second), report(ask(None)));
         }
     }

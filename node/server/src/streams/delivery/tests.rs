@@ -25,6 +25,7 @@ fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
     Heard {
         at: Duration::ZERO,
         counted: None,
+        rest: None,
         relays: Vec::new(),
         name: name.into(),
         said: Some(Said {
@@ -54,7 +55,7 @@ fn who_has_acknowledged_is_counted_and_who_has_not_is_named() {
         heard("n1", vec![known("a", 7, true, 10), known("b", 6, true, 20)]),
         heard("n2", vec![known("c", 9, true, 10)]),
     ];
-    let found = merge(&e(), v(7), heard, 10_000, 9_000);
+    let found = merge(&e(), v(7), &heard, 10_000, 9_000);
     assert_eq!((found.connected, found.acknowledged), (3, 2));
     assert_eq!(laggards(&found), [("b", "n1", 6, "connected", 9_000)]);
     assert!(!found.is_delivered() && found.is_applied());
@@ -74,7 +75,7 @@ fn who_moved_is_counted_once_and_where_it_is() {
         ),
         heard("n2", vec![known("a", 7, true, 10), instance(0, true, 10)]),
     ];
-    let found = merge(&e(), v(7), heard, 10_000, 9_000);
+    let found = merge(&e(), v(7), &heard, 10_000, 9_000);
     assert_eq!((found.connected, found.acknowledged), (2, 2));
     assert!(found.is_delivered() && found.settled_ms == 0);
 }
@@ -87,7 +88,7 @@ fn it_does_not_matter_which_node_answers_first() {
         [("n2", &gone), ("n1", &here)],
     ] {
         let heard = nodes.map(|(name, known)| heard(name, vec![known.clone()]));
-        let found = merge(&e(), v(7), heard.into(), 10_000, 9_000);
+        let found = merge(&e(), v(7), &heard, 10_000, 9_000);
         assert_eq!(laggards(&found), [("a", "n1", 6, "connected", 9_000)]);
     }
 }
@@ -99,7 +100,7 @@ fn who_left_is_named_as_long_as_it_can_act_on_what_it_has() {
         known("long-ago", 6, false, 10_001),
         known("lately", 6, false, 4_000),
     ];
-    let found = merge(&e(), v(7), vec![heard("n1", evaluators)], 10_000, 9_000);
+    let found = merge(&e(), v(7), &[heard("n1", evaluators)], 10_000, 9_000);
     assert_eq!(
         laggards(&found),
         [("lately", "n1", 6, "disconnected", 6_001)]
@@ -115,7 +116,7 @@ fn a_poll_without_a_name_leaves_a_doubt_as_long_as_it_can_be_acted_on() {
         if let Some(said) = &mut heard.said {
             said.count.doubt_ms = doubt_ms;
         }
-        merge(&e(), v(7), vec![heard], 10_000, left).settled_ms
+        merge(&e(), v(7), &[heard], 10_000, left).settled_ms
     };
     assert_eq!(polled(None, 9_000), 0);
     assert_eq!(polled(Some(4_000), 9_000), 6_001);
@@ -139,7 +140,7 @@ fn who_was_there_before_a_restart_is_named_unless_it_is_somewhere() {
     // `old` was at the other one long ago.
     let elsewhere = vec![known("moved", 7, false, 10), known("old", 6, false, 60_000)];
     let other = heard("n1", elsewhere);
-    let found = merge(&e(), v(7), vec![other, restarted], 10_000, 9_000);
+    let found = merge(&e(), v(7), &[other, restarted], 10_000, 9_000);
     let expected = [
         ("late", "n2", 6, "connected", 9_000),
         ("cut", "n2", 0, "disconnected", 7_501),
@@ -158,7 +159,7 @@ fn a_node_that_lacks_the_version_may_serve_less() {
     let found = merge(
         &e(),
         v(7),
-        vec![heard("n1", Vec::new()), behind],
+        &[heard("n1", Vec::new()), behind],
         10_000,
         9_000,
     );
@@ -170,6 +171,7 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
     let silent = Heard {
         at: Duration::ZERO,
         counted: None,
+        rest: None,
         relays: Vec::new(),
         name: "n3".into(),
         said: None,
@@ -180,13 +182,7 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
         lost: Lost::default(),
     };
     let elsewhere = vec![known("moved", 6, true, 10), known("left", 5, false, 10)];
-    let found = merge(
-        &e(),
-        v(7),
-        vec![heard("n1", elsewhere), silent],
-        10_000,
-        9_000,
-    );
+    let found = merge(&e(), v(7), &[heard("n1", elsewhere), silent], 10_000, 9_000);
     let expected = [
         ("moved", "n1", 6, "connected", 9_000),
         ("cut", "n3", 0, "node-unreachable", 9_000),
@@ -222,13 +218,14 @@ fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
     let silent = Heard {
         at: Duration::ZERO,
         counted: None,
+        rest: None,
         relays: Vec::new(),
         name: "n3".into(),
         said: None,
         remembered: ClientList::default(),
         lost: Lost::default(),
     };
-    let found = merge(&e(), v(7), vec![silent], 10_000, 9_000);
+    let found = merge(&e(), v(7), &[silent], 10_000, 9_000);
     assert!(!found.is_delivered());
     assert_eq!(found.settled_ms, 9_000);
 }
