@@ -1,4 +1,4 @@
-"""A kill switch to many real clients behind five relays: `scripts/bench relays --help`."""
+"""A kill switch to many clients behind five relays: `scripts/bench relays --help`."""
 
 import argparse
 import contextlib
@@ -37,7 +37,7 @@ def memory_mib(servers: Iterable[Server]) -> int:
 
 
 def start_fleet(
-    c: Cluster, stack: contextlib.ExitStack, program: Path, clients: int
+    c: Cluster, stack: contextlib.ExitStack, program: list[str], clients: int
 ) -> tuple[list[Server], list[Server]]:
     """Returns the relays, and the processes that hold their clients."""
     environ = c.environ | {
@@ -53,14 +53,14 @@ def start_fleet(
         log = c.folder / f"clients-{n}.log"
         url = f"http{'s' * bool(c.tls)}://{address}"
         holder = Server(
-            log, program, str(clients // RELAYS), env=environ | {"PENNON_URL": url}
+            log, *program, str(clients // RELAYS), env=environ | {"PENNON_URL": url}
         )
         holders.append(stack.enter_context(holder))
         until(lambda: "connected" in log.read_text(), True)  # noqa: B023
     return relays, holders
 
 
-def measure(program: Path, clients: int, tls: bool) -> None:
+def measure(program: list[str], clients: int, tls: bool) -> None:
     with (
         tempfile.TemporaryDirectory() as folder,
         Cluster(Path(folder), 3, tls=tls) as c,
@@ -107,12 +107,17 @@ def measure(program: Path, clients: int, tls: bool) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(prog="scripts/bench relays", description=__doc__)
-    parser.add_argument("program", type=Path, help=argparse.SUPPRESS)
+    parser.add_argument("program", help=argparse.SUPPRESS)
     parser.add_argument("--clients", type=int, nargs="+", default=[5_000, 20_000])
-    parser.add_argument("--tls", action="store_true")
+    kind = parser.add_mutually_exclusive_group()
+    kind.add_argument("--tls", action="store_true")
+    kind.add_argument(
+        "--bare", action="store_true", help="bare streams in place of Rust clients"
+    )
     arguments = parser.parse_args()
+    program = [arguments.program, *["--bare"] * arguments.bare]
     for clients in arguments.clients:
-        measure(arguments.program, clients, arguments.tls)
+        measure(program, clients, arguments.tls)
 
 
 if __name__ == "__main__":
