@@ -27,6 +27,7 @@ use crate::clock::Clock;
 use crate::exposures::recorder::Recorder;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::net::Listen;
+use crate::offload;
 use crate::peer::upstream::Upstream;
 use crate::plane::DataPlane;
 use crate::server::store::Store;
@@ -148,14 +149,17 @@ impl Relay {
             journal: tokio::sync::Mutex::new(journal).into(),
         };
         let tasks = (reporter.clone(), plane.recorder.clone());
-        tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+        let upstream_tasks = stop.clone().run_until_cancelled_owned(async move {
             tokio::join!(
                 follower.follow(),
                 follower.confirm(),
                 tasks.0.run(),
                 tasks.1.run()
             )
-        }));
+        });
+        // Among its streams, a busy relay would report so late that the cluster takes it for lost.
+        offload::spawn_apart("pennon-upstream", async { _ = upstream_tasks.await })
+            .map_err(|why| NodeError(format!("cannot start a thread: {why}")))?;
         let stop_serving = CancellationToken::new();
         let serving = tokio::spawn(crate::http::serve::serve_api(
             api,
