@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
-use http::header::{AsHeaderName, IF_MATCH, IF_NONE_MATCH};
+use http::header::{IF_MATCH, IF_NONE_MATCH};
 use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, Version};
 use pennon_raft_store::command::Expected;
 
@@ -247,21 +247,27 @@ impl Call {
 
     /// A header that must be text and come once.
     pub(crate) fn header(&self, name: &str) -> Result<Option<&str>, Problem> {
-        match self.header_values(name)?.as_slice() {
-            [] => Ok(None),
-            [value] => Ok(Some(value)),
-            _ => Err(Problem::in_header(name, "must not be repeated")),
+        let mut values = self.each_header_value(name);
+        match (values.next().transpose()?, values.next().transpose()?) {
+            (_, Some(_)) => Err(Problem::in_header(name, "must not be repeated")),
+            (value, None) => Ok(value),
         }
     }
 
-    fn header_values(
-        &self,
-        name: impl AsHeaderName + Copy + std::fmt::Display,
-    ) -> Result<Vec<&str>, Problem> {
-        let values = self.headers.get_all(name).iter();
-        let read = values.map(|value| std::str::from_utf8(value.as_bytes()).map(str::trim));
-        read.collect::<Result<_, _>>()
-            .map_err(|_| Problem::in_header(&name.to_string(), "is not UTF-8 text"))
+    fn header_values(&self, name: &str) -> Result<Vec<&str>, Problem> {
+        self.each_header_value(name).collect()
+    }
+
+    /// A request has few headers, so comparing names is faster than normalizing and hashing this one.
+    fn each_header_value(&self, name: &str) -> impl Iterator<Item = Result<&str, Problem>> {
+        let all = self.headers.iter();
+        let named = all.filter(move |(other, _)| other.as_str().eq_ignore_ascii_case(name));
+        named.map(
+            move |(_, value)| match std::str::from_utf8(value.as_bytes()) {
+                Ok(text) => Ok(text.trim()),
+                Err(_) => Err(Problem::in_header(name, "is not UTF-8 text")),
+            },
+        )
     }
 
     /// The precondition of a write; `None` when there is none.

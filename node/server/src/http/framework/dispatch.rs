@@ -60,7 +60,7 @@ pub(crate) fn router(table: &'static [Route], app: Arc<App>) -> axum::Router {
             any(move |request| serve(app.clone(), rows.clone(), request)),
         );
     }
-    router.fallback(move |request: Request| {
+    let router = router.fallback(move |request: Request| {
         let app = app.clone();
         async move {
             let mut problem = Problem::unknown_path(request.uri().path());
@@ -72,7 +72,9 @@ pub(crate) fn router(table: &'static [Route], app: Arc<App>) -> axum::Router {
             }
             problem.into_answer().into_response(&app)
         }
-    })
+    });
+    // Without this call, axum builds a handler's service anew for each request.
+    router.with_state(())
 }
 
 /// The template with the same name at the same place of every path, as axum wants it.

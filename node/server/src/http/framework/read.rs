@@ -121,8 +121,7 @@ pub(crate) async fn environment(
     let left = || deadline.saturating_duration_since(Instant::now());
     let plane = call.plane()?;
     let (mut view, mut fresh_at) = fetch(plane, how, min_version, left()).await?;
-    if matches!(how, Consistency::Bounded | Consistency::LastGood)
-        && Core::environment(&view, &key).is_none()
+    if matches!(how, Consistency::Bounded | Consistency::LastGood) && view.compiled(&key).is_none()
     {
         (view, fresh_at) = fetch(plane, Consistency::Linearizable, min_version, left()).await?;
     }

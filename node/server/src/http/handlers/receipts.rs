@@ -100,7 +100,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         receipt(&json::parse(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
     let plane = call.plane()?;
     let view = plane.view();
-    if Core::environment(&view, &environment).is_none() {
+    if view.compiled(&environment).is_none() {
         let object = ObjectId::environment_object(environment.shared());
         return Err(Problem::missing(&object));
     }
