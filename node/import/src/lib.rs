@@ -259,6 +259,7 @@ impl Translation {
                     one.as_ref()
                         .map_err(Clone::clone)
                         .and_then(|one| self.compile_within_limits(key, one))
+                        .map(|state| (state.base.state_key(), state.base.uses()))
                 })
                 .collect::<Vec<_>>()
         };
@@ -273,7 +274,7 @@ impl Translation {
             .zip(compiled)
         {
             match compiled {
-                Ok(state) => drop(uses.insert(state.base.state_key(), state.base.uses())),
+                Ok((key, used)) => drop(uses.insert(key, used)),
                 Err(why) => *object = Err(why),
             }
         }

@@ -99,7 +99,8 @@ impl ImportCommand {
         let base = import.base().filter(|_| existing.level >= KILL_SWITCHES);
         self.why = self.why.with_base(base.and_then(Version::new));
         let mut plan = import.plan(&existing);
-        drop(existing);
+        let reasons = [import.switch_reason(), import.reason()];
+        drop((existing, import));
         if self.out.is_some() || self.why.is_scheduled() {
             plan.join();
         }
@@ -125,7 +126,7 @@ impl ImportCommand {
             _ if self.why.is_dry_run() => DRY_RUN.into(),
             Some(root) => save(root, &files, &plan)?,
             None => {
-                deferred = self.write(asking, &import, &mut plan, &mut report).await?;
+                deferred = self.write(asking, reasons, &mut plan, &mut report).await?;
                 format!("imported as version {}", report.version.unwrap_or_default())
             }
         };
@@ -179,7 +180,7 @@ impl ImportCommand {
     async fn write(
         &self,
         asking: &Asking,
-        import: &Import,
+        [switch_reason, reason]: [String; 2],
         plan: &mut Plan,
         report: &mut ImportReport,
     ) -> Result<Option<Value>, Failure> {
@@ -188,7 +189,7 @@ impl ImportCommand {
             agree("Import?", "nothing was changed; use --yes to import")?;
         }
         if !plan.switches.is_empty() {
-            let why = self.why.unapproved().beginning(&import.switch_reason());
+            let why = self.why.unapproved().beginning(&switch_reason);
             let why = if plan.writes.is_empty() {
                 why
             } else {
@@ -220,7 +221,7 @@ impl ImportCommand {
         if plan.writes.is_empty() {
             return Ok(None);
         }
-        let why = self.why.beginning(&import.reason());
+        let why = self.why.beginning(&reason);
         let posted = change_sets(&plan.writes).post(asking, &why, false).await;
         let posted = posted.map_err(|failure| {
             let failure = failure.with_places(|pointer| plan.place(pointer));

@@ -75,25 +75,22 @@ impl Planner<'_> {
             .iter()
             .map(|(key, one)| (import.segment(key), one));
         // First decide what cannot be written: it has a verdict from here on.
-        let (mut wanted, mut definitions) = (BTreeMap::new(), BTreeMap::new());
+        let mut wanted = BTreeMap::new();
         let has_other_project = self.has_unrecorded_project();
         for (object, one) in flags.chain(segments) {
             let checked = match one {
                 Ok(one) => self
                     .claim(&object, one, has_other_project)
                     .and_then(|()| self.check(&object, one))
-                    .map(|definition| (one, definition)),
+                    .map(|()| one),
                 Err(why) => Err(self.refused(&object, why)),
             };
             match checked {
-                Ok((one, definition)) => {
-                    definitions
-                        .extend(definition.map(|definition| (object.key().to_owned(), definition)));
-                    wanted.insert(object, one);
-                }
+                Ok(one) => drop(wanted.insert(object, one)),
                 Err(verdict) => drop(self.verdicts.insert(object, verdict)),
             }
         }
+        let checked = wanted.clone();
         self.block_users(&mut wanted);
         for (object, one) in wanted {
             let mut verdict = Verdict {
@@ -110,12 +107,9 @@ impl Planner<'_> {
                     .collect(),
                 differs: false,
             };
-            match definitions
-                .get(object.key())
-                .filter(|_| object.stored_kind() == Kind::Policy)
-            {
+            match self.definition_of(&object, one) {
                 Some(definition) => {
-                    self.merge_flag(&object, one, definition, &definitions, &mut verdict)
+                    self.merge_flag(&object, one, &definition, &checked, &mut verdict)
                 }
                 None => self.merge_segment(&object, &one.segment, &mut verdict),
             }
@@ -182,16 +176,21 @@ impl Planner<'_> {
         policy == one.policy && variants.all(|(name, value)| flag.variants.get(name) == Some(value))
     }
 
-    /// Whether an object can be written. For a flag, returns its merged definition.
-    fn check(&self, object: &ObjectId, one: &Translated) -> Result<Option<Definition>, Verdict> {
-        let Some(mut vendor) = one.flag.clone() else {
-            return Ok(None);
-        };
+    /// A flag's merged definition. It depends on nothing that is planned, and is large, so it is computed where it is needed.
+    fn definition_of(&self, object: &ObjectId, one: &Translated) -> Option<Definition> {
+        let mut vendor = one.flag.clone()?;
         // A flag's variants are as private as the flag.
         let parent = self.import.parent(object).map(ObjectId::flag);
         let parent = parent.and_then(|parent| self.existing.document::<Flag>(&parent));
         vendor.server_only |= parent.is_some_and(|parent| parent.server_only);
-        let definition = self.definition(object.key(), &vendor);
+        Some(self.definition(object.key(), &vendor))
+    }
+
+    /// Whether an object can be written.
+    fn check(&self, object: &ObjectId, one: &Translated) -> Result<(), Verdict> {
+        let Some(definition) = self.definition_of(object, one) else {
+            return Ok(());
+        };
         if let Err(why) = self.check_definition(object.key(), &definition) {
             return Err(self.refused(object, &why.to_string()));
         }
@@ -203,7 +202,7 @@ impl Planner<'_> {
             .filter(|_| !self.existing.can_record())
         {
             Some(why) => Err(Verdict::new(Status::Held, why)),
-            None => Ok(Some(definition)),
+            None => Ok(()),
         }
     }
 
@@ -320,7 +319,7 @@ impl Planner<'_> {
         object: &ObjectId,
         one: &Translated,
         definition: &Definition,
-        all: &BTreeMap<String, Definition>,
+        checked: &BTreeMap<ObjectId, &Translated>,
         verdict: &mut Verdict,
     ) {
         verdict.details.extend(definition.notes.iter().cloned());
@@ -332,7 +331,10 @@ impl Planner<'_> {
         let value = definition.flag.to_json_like(&self.value_or_null(&flag));
         self.put(flag, value, &definition.record);
 
-        let vendor = renamed(one.policy.clone(), definition, all);
+        let vendor = renamed(one.policy.clone(), definition, |key| {
+            let policy = self.import.policy(key);
+            self.definition_of(&policy, checked.get(&policy)?)
+        });
         let written = self.value_or_null(object);
         let current = Policy::from_json(&written).unwrap_or_else(|_| vendor.clone());
         if let Some(owner) = self.existing.owner(object).filter(|_| current != vendor) {
@@ -410,7 +412,7 @@ fn has_same_members(one: &Segment, other: &Segment) -> bool {
 fn renamed(
     mut policy: Policy,
     definition: &Definition,
-    all: &BTreeMap<String, Definition>,
+    definition_of: impl Fn(&str) -> Option<Definition>,
 ) -> Policy {
     let rename = |name: &mut String, definition: &Definition| {
         if let Some(placed) = definition.names.get(name) {
@@ -420,11 +422,11 @@ fn renamed(
     visit_variants(&mut policy, |name| rename(name, definition));
     policy.off_variant.clone_from(&definition.own_off_variant);
     for prerequisite in &mut policy.prerequisites {
-        if let Some(other) = all.get(prerequisite.flag.as_str()) {
+        if let Some(other) = definition_of(prerequisite.flag.as_str()) {
             prerequisite
                 .variants
                 .iter_mut()
-                .for_each(|name| rename(name, other));
+                .for_each(|name| rename(name, &other));
         }
     }
     policy
