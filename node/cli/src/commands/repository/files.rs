@@ -17,6 +17,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
 use pennon_editing::kinds::{KINDS, KindSpec};
@@ -332,19 +333,39 @@ pub(crate) fn write(
             remove(&root.join(&file.path))?;
         }
     }
-    for (object, step) in steps {
-        let there = before.objects.get(object);
+    let apply = |(object, step): &(&ObjectId, &Step)| {
+        let there = before.objects.get(*object);
         let there = there.filter(|_| names.is_alone(object));
         let path = root.join(there.map_or_else(|| names.path(object), |file| file.path.clone()));
         match step {
-            Step::Stay => {}
-            Step::Know(version) => renumber(&path, *version)?,
-            Step::Save(value, version) => save(&path, value.value(), *version)?,
-            Step::Remove => remove(&path)?,
+            Step::Stay => Ok(()),
+            Step::Know(version) => renumber(&path, *version),
+            Step::Save(value, version) => save(&path, value.value(), *version),
+            Step::Remove => remove(&path),
         }
-    }
+    };
+    // Removing a folder's last file removes the folder, so that cannot go on beside the writes.
+    let (removals, writes): (Vec<_>, Vec<_>) =
+        steps.iter().partition(|(_, step)| **step == Step::Remove);
+    removals.iter().try_for_each(apply)?;
+    in_parallel(&writes, apply)?;
     // The last: what breaks off before is taken for what it was.
     from.save(root)
+}
+
+/// Gives each thread a run of neighbors, because a file system creates one file at a time in a folder.
+fn in_parallel<T: Sync>(
+    items: &[T],
+    work: impl Fn(&T) -> Result<(), Failure> + Sync,
+) -> Result<(), Failure> {
+    const RUN_MIN: usize = 1_000;
+    let threads = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        let runs = items.chunks(items.len().div_ceil(threads).max(RUN_MIN));
+        let runs = Vec::from_iter(runs.map(|run| scope.spawn(|| run.iter().try_for_each(&work))));
+        runs.into_iter()
+            .try_for_each(|run| run.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 /// Writes objects that come from no cluster, as an edit of their files would. `None` removes a file.
