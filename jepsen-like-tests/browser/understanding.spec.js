@@ -30,7 +30,7 @@ test('the overview lists what needs a person, and empties when that is done', as
   await report(cluster, [{ flag: 'chekout', result: 'not_found', count: 3 }]);
   const items = page.locator('.attention li');
   await expect(items).toHaveText([
-    /^Approval.*serve 30% on \/ 70% off by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did you mean checkout/,
+    /^Turned offsearch.*<b>INC-7<\/b>/, /^Approval.*serve 30% on \/ 70% off by defaultRequested by ada/, /^Mistakeshop reads chekout.*Did you mean checkout/,
   ]);
   await expect(page.getByText('Nothing needs attention')).toBeHidden();
   await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);

@@ -46,7 +46,8 @@ export function change(plan) {
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const later = h('input', { type: 'datetime-local', value: earlier?.later, required: plan.needsTime, 'aria-label': 'Apply later' });
     const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
-    const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, 'Cancel');
+    const dismiss = plan.label.startsWith('Cancel') ? 'Back' : 'Cancel';
+    const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, dismiss);
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
     const dueAt = () => later.value && new Date(later.value).toISOString();
     const outcome = h('div', { class: 'outcome', role: 'status' });
@@ -68,7 +69,7 @@ export function change(plan) {
     const setBusy = (isBusy) => {
       fields.disabled = isBusy;
       allowSaving(!isBusy);
-      fill(cancel, isBusy ? 'Stop waiting' : 'Cancel');
+      fill(cancel, isBusy ? 'Stop waiting' : dismiss);
     };
     const reviewed = h('div');
     /** Counts reviews and saves, each of which outdates a review that is still loading. */

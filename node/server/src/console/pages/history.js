@@ -33,9 +33,15 @@ function sentence({ kind, environment, key, op, title }) {
 /** Whether a line is more than the record of a pending change, an experiment or a credential. @param {Json} line */
 export const affectsFlags = ({ kind }) => !['pending', 'experiment', 'token', 'webhook', 'autopilot'].includes(kind);
 
+/** @type {(kind: string, op: string) => boolean} */
+const isOwnChange = (kind, op) => kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind));
+
 /** The change that names a change set. Pending changes, experiments and kill switches mostly follow from another. @param {Json[]} lines */
 const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
-  ?? lines.find(({ kind, op }) => kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind)))
+  // The experiment that a guard creates follows from its rollout.
+  ?? lines.find(({ kind, op }) => (op === 'create' && kind === 'experiment' ? lines.every((one) => one.kind !== 'pending') : isOwnChange(kind, op)))
+  ?? lines.find(({ kind }) => kind === 'kill-switch')
+  ?? lines.find(({ kind, title }) => kind === 'pending' && !/^(suspended|lapsed):/.test(title))
   ?? lines[0];
 
 /** @param {Page} page @param {Json} line */

@@ -145,8 +145,8 @@ export async function overviewPage(page) {
   ]);
   const attention = h(
     'div', { class: 'attention' },
-    agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
     deliveryItems(switches),
+    agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
     polledItems(page, 'mistakes', MISTAKES_EVERY_MS, () => ask(path('environments', env, 'usage'), { period: '1h' }, signal), (found) => mistakeItems(page, found)),
     h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
   );

@@ -4,7 +4,7 @@
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { capitalized, clock, h, shortTime } from '../dom.js';
-import { badge, live, watch } from './layout.js';
+import { badge, hint, live, watch } from './layout.js';
 /** @import { Query } from '../api.js' */
 /** @import { PendingChange } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
@@ -34,7 +34,9 @@ const time = (ms) => shortTime(Number(ms));
 /** @param {PendingChange} value */
 export function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
   if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
-  if (['suspended', 'lapsed'].includes(state)) return [badge(state, TONES[state]), [...events].findLast(({ event }) => event === state)?.detail];
+  if (['suspended', 'lapsed'].includes(state)) {
+    return [badge(state, TONES[state]), at && !step && `for ${time(at)}: `, [...events].findLast(({ event }) => event === state)?.detail];
+  }
   const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
   if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
@@ -61,6 +63,7 @@ export const upcomingRow = (page, entry) => {
   const { state, step, held, blind, at_ms: at, reason, authors } = entry.value;
   const isPlain = state === 'active' && !step && !held && !blind && at;
   return h('div', { class: 'upcoming' }, at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'), h(
-    'div', null, entryLink(page, entry), h('p', { class: 'about' }, isPlain ? badge('scheduled') : status(entry.value), ` by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)),
+    'div', null, entryLink(page, entry), !isPlain && hint(status(entry.value)),
+    hint(isPlain ? [badge('scheduled'), ' by '] : 'Requested by ', authors.at(-1)?.actor, reason && h('q', null, reason)),
   ));
 };
