@@ -507,3 +507,19 @@ fn a_pending_creation_without_a_file_is_cancelled_only_by_pruning() {
     site.apply("--prune").exits(0).complains("cancelled");
     assert_eq!(site.pending().len(), 0);
 }
+
+#[test]
+fn a_lapsed_schedule_keeps_its_time_and_an_undo_names_it() {
+    let site = Site::new();
+    let before = site.version("flag rollout f -e prod on=10");
+    site.all(&[
+        "flag rollout f -e prod on=35 --at 2099-01-04T09:00:00Z",
+        "flag rollout f -e prod on=100",
+    ]);
+    site.run("pending list --flag f -e prod")
+        .exits(0)
+        .prints("lapsed, for 2099-01-04T09:00:00Z");
+    site.run(&format!("undo --since {before} -e prod --yes"))
+        .exits(0)
+        .complains("serve 35% on / 65% off by default) has lapsed, and stays so");
+}

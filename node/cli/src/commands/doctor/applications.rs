@@ -46,7 +46,7 @@ fn gone(env: &str, list: &ClientList) -> impl Iterator<Item = Finding> {
         ),
         (
             "rejected",
-            "rejected because a token expired or was revoked",
+            "rejected because a token is missing, expired or revoked",
             "If they still run, give them a new token.",
         ),
     ];

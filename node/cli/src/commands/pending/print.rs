@@ -27,6 +27,12 @@ fn time(ms: u64) -> String {
         .to_string()
 }
 
+/// The time for which a change was scheduled, while it has not begun and is still listed.
+fn planned_ms(change: &PendingChange) -> Option<u64> {
+    let is_listed = change.state.is_open() || change.state == PendingState::Lapsed;
+    change.at_ms.filter(|_| is_listed && change.step == 0)
+}
+
 /// Where it stands, and what comes next.
 fn status(change: &PendingChange) -> String {
     let reached = change
@@ -43,9 +49,7 @@ fn status(change: &PendingChange) -> String {
         }
         (PendingState::Active, _) if change.at_ms.is_none() => "due, but not applied yet".into(),
         (PendingState::Active, _) => format!("scheduled for {}", time(change.due_ms)),
-        (state @ (PendingState::AwaitingApproval | PendingState::Paused), _)
-            if let (Some(at_ms), 0) = (change.at_ms, change.step) =>
-        {
+        (state, _) if let Some(at_ms) = planned_ms(change) => {
             format!("{}, for {}", state.words(), time(at_ms))
         }
         (state, _) => format!("{}{reached}", state.words()),
@@ -112,7 +116,7 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
             .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
     }
     let mut found = Vec::from_iter(found);
-    found.sort_by_key(|(_, change)| title::time_ms(change));
+    found.sort_by_key(|(_, change)| planned_ms(change).unwrap_or_else(|| title::time_ms(change)));
     let rows = found.into_iter().map(|(object, change)| {
         let author = change
             .authors

@@ -1,5 +1,7 @@
 //! Reverses one version, or everything that changed in an environment after one.
 
+use std::collections::BTreeSet;
+
 use pennon_client::api;
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Policy, Rule};
@@ -7,7 +9,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Change, Kind, ObjectId, Refusal};
 use pennon_raft_store::machine::project_in;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::values::{KillSwitch, Ramp};
+use pennon_raft_store::values::{KillSwitch, PendingChange, PendingState, Ramp, StoredValue};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -16,6 +18,7 @@ use crate::earlier::Earlier;
 use crate::edits::targeting::refuse;
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::managed::{self, Owners};
+use crate::present::title;
 use crate::warnings::Naming;
 use crate::{bookkeeping, stored};
 
@@ -111,7 +114,7 @@ impl Editor {
         let settings = ObjectId::environment_object(earlier.environment.shared());
         if earlier.get(&self.view, &settings).is_none() {
             return Err(invalid(format!(
-                "the {settings} did not exist at that time"
+                "the {settings} did not exist yet at that time; choose a later time, or a version from its history"
             )));
         }
         let mut edited = Edited::default();
@@ -143,6 +146,8 @@ impl Editor {
         edited
             .values
             .retain(|(object, value)| *value != stored::value(&self.view, object));
+        let lapsed = self.lapsed_since(earlier, &edited.values);
+        edited.notes.extend(lapsed);
         edited
             .values
             .iter()
@@ -162,6 +167,28 @@ impl Editor {
         Err(invalid(
             "too many earlier values are no longer valid; undo a shorter period or one project",
         ))
+    }
+
+    /// Names the pending changes of these objects that lapsed in the period. An undo cannot revive them, since nobody has reviewed them since.
+    fn lapsed_since(&self, earlier: &Earlier, values: &[(ObjectId, Value)]) -> Vec<Warning> {
+        let undone = BTreeSet::from_iter(values.iter().map(|(object, _)| object));
+        let all = self.view.objects_of(Kind::Pending, None, None);
+        let recent = all.filter(|(id, stored)| {
+            stored.version > earlier.version && self.caller.may_see_value(id, Some(&stored.value))
+        });
+        let notes = recent.filter_map(|(id, stored)| {
+            // The leader validated it, so it parses.
+            let change = PendingChange::parse(&stored.value).ok()?;
+            let is_affected = change.objects().any(|object| undone.contains(&object));
+            (is_affected && change.state == PendingState::Lapsed).then(|| {
+                let title = title::of_pending(&change);
+                note(format!(
+                    "{} ({title}) has lapsed, and stays so; request it again if it is still wanted",
+                    id.key()
+                ))
+            })
+        });
+        notes.collect()
     }
 
     /// Whether the change of an object can matter for what the environment serves.

@@ -70,7 +70,9 @@ pub(super) async fn at(
         Point::Version(version) => version > view.version(),
     };
     if is_future {
-        return Err(invalid("that time or version is in the future"));
+        return Err(invalid(
+            "that time or version is in the future; the flag's pending changes show what is scheduled",
+        ));
     }
     let view = view.clone();
     let found = core.consult(move |changes| read(changes, &view, environment, point));
