@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::{Mutex, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::outbox::Outbox;
 use crate::peer::relays::{REPORT_PATH, Report, Wanted};
@@ -16,10 +16,8 @@ use crate::streams::delivery::summarize;
 use crate::streams::roster::RETENTION_DEFAULT;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// While receipts are missing, what there is of them is reported this often.
+/// While receipts are missing, what there is of them is reported after this long. The time then doubles, up to [`INTERVAL`].
 const PARTIAL_INTERVAL: Duration = Duration::from_millis(200);
-/// For so long after they were asked for.
-const PARTIAL_MAX: Duration = Duration::from_secs(3);
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// With sessions or counts, a report can be large.
 const LARGE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -72,40 +70,42 @@ impl Reporter {
         let (mut wants, mut views) = (self.wanted.subscribe(), self.plane.confirm.views());
         // The sender is the follower's, which ends together with this task.
         let _ = views.wait_for(|view| view.version() > Version::ZERO).await;
-        let mut hurries_until = None;
+        // While receipts are missing: how long to wait for them before the next report.
+        let mut patience = None;
         loop {
-            let has_more = self.report(false).await;
-            if hurries_until.is_none_or(|until| Instant::now() >= until) && !has_more {
-                let _ = timeout(INTERVAL, wants.changed())
-                    .await
-                    .map(|_| wants.mark_changed());
+            if self.report(false).await {
+                continue;
             }
-            if wants.has_changed().unwrap_or(false) {
-                hurries_until = Some(Instant::now() + PARTIAL_MAX);
-            }
-            let wanted = wants.borrow_and_update().clone();
-            if hurries_until.is_some_and(|until| Instant::now() < until) && !has_more {
-                let all = join_all(
-                    wanted
-                        .iter()
-                        .map(|(environment, version)| self.delivered(environment, *version)),
-                );
-                if timeout(PARTIAL_INTERVAL, all).await.is_ok() {
-                    hurries_until = None;
+            let wanted = wants.borrow().clone();
+            let complete = async {
+                match patience {
+                    Some(_) => self.delivered(&wanted).await,
+                    None => std::future::pending().await,
                 }
-            }
+            };
+            patience = tokio::select! {
+                biased;
+                _ = wants.changed() => {
+                    let wanted = wants.borrow_and_update().clone();
+                    let waited = timeout(PARTIAL_INTERVAL, self.delivered(&wanted)).await;
+                    waited.is_err().then_some(2 * PARTIAL_INTERVAL)
+                }
+                () = complete => None,
+                () = sleep(patience.unwrap_or(INTERVAL)) => patience.map(|time| INTERVAL.min(2 * time)),
+            };
         }
     }
 
-    async fn delivered(&self, environment: &EnvironmentKey, version: Version) {
-        if self.plane.at_least(version, PARTIAL_MAX).await.is_ok() {
-            self.plane.hub.want(environment, version);
-            self.plane
-                .hub
-                .receipts()
-                .delivered(environment, version)
-                .await;
-        }
+    /// Waits until every connected client has acknowledged what is wanted.
+    async fn delivered(&self, wanted: &Wanted) {
+        let all = wanted.iter().map(async |(environment, version)| {
+            if self.plane.at_least(*version, TIMEOUT).await.is_ok() {
+                let hub = &self.plane.hub;
+                hub.want(environment, *version);
+                hub.receipts().delivered(environment, *version).await;
+            }
+        });
+        join_all(all).await;
     }
 
     /// The last reports, after every stream has ended.
