@@ -347,7 +347,12 @@ fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
         node.run(line).exits(0);
     }
     for restore in ["restore --dry-run", "restore --yes"] {
-        node.run_with(restore, &backup).exits(0).complains(warning);
+        // The leader may still write what follows from those lines, and a restore is then refused.
+        let said = crate::support::eventually("a restore beside no other write", || {
+            Some(node.run_with(restore, &backup))
+                .filter(|said| !said.err.contains("changed concurrently"))
+        });
+        said.exits(0).complains(warning);
     }
 }
 

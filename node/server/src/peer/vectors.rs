@@ -61,7 +61,9 @@ fn frozen_call<C: Call + Clone + Debug>(name: &str, call: &C) {
         codec::encode(FORMAT, &request)
     );
     let later = codec::encode_with_tail(FORMAT, &request, &unknown_field()).unwrap();
-    let read = C::decode::<ClusterId>(&later).unwrap();
+    let mut read = C::decode::<ClusterId>(&later).unwrap();
+    // A call with tagged fields keeps those that it does not know.
+    read.1.tail().map(std::mem::take);
     assert_eq!(format!("{read:?}"), format!("{request:?}"), "{name}");
 }
 
