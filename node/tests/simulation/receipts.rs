@@ -366,7 +366,7 @@ async fn silent_fleet(cluster: &Cluster, ids: &[String]) -> Vec<hyper::body::Inc
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_large_fleet_is_counted_exactly_without_naming_every_laggard() {
+async fn a_large_fleet_is_counted_and_named_exactly() {
     const FLEET: usize = 3_000;
     let (cluster, _, core) = Cluster::written().await;
     let ids = Vec::from_iter((0..FLEET).map(|n| format!("shop-{n:04}")));
@@ -375,13 +375,8 @@ async fn a_large_fleet_is_counted_exactly_without_naming_every_laggard() {
     assert_eq!((lagging.connected, lagging.acknowledged), (FLEET, 0));
     let connected = Vec::from_iter(lagging.nodes.iter().map(|node| node.connected));
     assert_eq!(connected, [2_501, 499, 0]);
-    assert!((1_000..FLEET).contains(&lagging.laggards.len()));
+    assert!(lagging.laggards.iter().map(|one| &one.id).eq(&ids));
     assert!(!lagging.is_delivered());
-
-    // The list of clients needs all of them.
-    let everywhere = [environment()];
-    let listed = core.delivery(&everywhere, Version::MAX, Duration::ZERO);
-    assert!(listed.await.laggards.iter().map(|one| &one.id).eq(&ids));
 
     // Behind a load balancer, the receipts reach a member that has none of the streams.
     tokio::time::sleep(HEARTBEAT).await;
@@ -391,6 +386,13 @@ async fn a_large_fleet_is_counted_exactly_without_naming_every_laggard() {
         receipts.acknowledge(&environment(), id, version, third.now());
     };
     let (last, others) = ids.split_last().unwrap();
+    let everywhere = [environment()];
+    others.iter().step_by(2).for_each(|id| acknowledge(id));
+    let half = core.delivery(&everywhere, version, Duration::ZERO).await;
+    assert_eq!(
+        (half.acknowledged, half.laggards.len()),
+        (FLEET / 2, FLEET / 2)
+    );
     others.iter().for_each(|id| acknowledge(id));
     let nearly = core.delivery(&everywhere, version, Duration::ZERO).await;
     assert_eq!(laggards(&nearly), [(last.as_str(), Lag::Connected)]);

@@ -16,13 +16,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::RECEIPT_PAGES;
 use pennon_raft_store::machine::View;
-use pennon_raft_store::raft::{Change, MemberStatus};
+use pennon_raft_store::raft::Change;
 use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
+use self::inquiry::Inquiry;
 use crate::peer::compat::{ClientKey, ClientList};
 use crate::peer::messages::{Said, Tally, TallyQuery};
 use crate::peer::relays::{RELAY_PARTS, RelayPart};
@@ -31,6 +31,7 @@ use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
 
 mod evaluators;
+mod inquiry;
 mod pages;
 mod relays;
 mod rolls;
@@ -38,7 +39,6 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::pages::LAGGARDS_NAMED_MAX;
 pub(crate) use self::relays::{Relays, summarize};
 pub(crate) use self::rolls::{Rolls, call_rolls};
 
@@ -117,7 +117,7 @@ pub struct Delivery {
     pub acknowledged: usize,
     /// Streams without a name: nothing is known of them.
     pub unnamed: u64,
-    /// Who may lag behind, by name. Beyond the first thousand, connected ones may only be counted.
+    /// Who may lag behind, by name.
     pub laggards: Vec<Laggard>,
     /// After so many milliseconds nobody acts on an older state as if it were fresh.
     pub settled_ms: u64,
@@ -161,8 +161,8 @@ struct Heard {
     said: Option<Said>,
     /// If it left out entries: how many of them are connected, all with the version.
     counted: Option<u64>,
-    /// If its answer is a page that others follow.
-    rest: Option<pages::Rest>,
+    /// The first key of the next page, if its answer was cut.
+    next: Option<ClientKey>,
     /// When the answer arrived, on this node's clock.
     at: Duration,
     /// Who was connected to it, when it does not answer.
@@ -445,10 +445,11 @@ impl Tracker {
         within: Duration,
     ) -> Delivery {
         let deadline = Instant::now() + within;
+        let inquiry = || Inquiry::new(self, environment, version);
         let looks = async {
             loop {
                 tokio::time::sleep(LOOK).await;
-                let (found, _) = self.ask_all(environment, version, Instant::now()).await;
+                let (found, _) = inquiry().run(Instant::now()).await;
                 if found.is_delivered() && found.is_applied() {
                     return found;
                 }
@@ -462,7 +463,7 @@ impl Tracker {
         };
         let waits = async {
             loop {
-                let (found, awaits_relays) = self.ask_all(environment, version, deadline).await;
+                let (found, awaits_relays) = inquiry().run(deadline).await;
                 if !awaits_relays || Instant::now() + RELAY_PAUSE >= deadline {
                     return found;
                 }
@@ -474,207 +475,6 @@ impl Tracker {
             found = waits => found,
             found = looks => found,
         }
-    }
-
-    /// Asks every member, each of which waits for its own evaluators until the deadline. Also says whether a relay lacks receipts.
-    async fn ask_all(
-        &self,
-        environment: &EnvironmentKey,
-        version: Version,
-        deadline: Instant,
-    ) -> (Delivery, bool) {
-        let mut members = self.replica.raft.status().members;
-        members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
-        let mut from = pages::first();
-        let mut query = self.first_query();
-        let mut heard = self
-            .ask_members(&members, |_| true, environment, version, &query, deadline)
-            .await;
-        let view = self.replica.raft.view();
-        let is_withheld = view
-            .downgrade(environment)
-            .is_some_and(|older| !older.withheld(version).is_empty());
-        let ask_again = async |heard: &[Heard], query: &TallyQuery| {
-            let answered = |at: usize| heard[at].said.is_some();
-            let now = Instant::now();
-            self.ask_members(&members, answered, environment, version, query, now)
-                .await
-        };
-        // First for the lists that other members keep, then about the names in them.
-        for round in 0.. {
-            let is_cut = heard.iter().any(|member| member.rest.is_some());
-            let mut next = query.clone();
-            next.members = self.kept_elsewhere(&members, &heard);
-            if is_cut || heard.iter().any(|member| member.counted.is_some()) {
-                next.clients = tally::suspects(&heard, version);
-                next.all |= is_cut || is_withheld || next.clients.len() > tally::SUSPECTS_MAX;
-            }
-            if next.all {
-                next.clients.clear();
-            }
-            // A summary cannot be continued by pages, since its count includes their clients.
-            let needs_pages = is_cut && !query.all;
-            if next == query || round >= 2 && !needs_pages {
-                break;
-            }
-            query = next;
-            heard = ask_again(&heard, &query).await;
-        }
-        let mut delivery = Delivery::default();
-        let (relayed, times) = loop {
-            let next = pages::align(&mut heard, &from, version);
-            let relayed = relays::latest(heard.iter_mut().flat_map(|one| one.relays.drain(..)));
-            let bound = self.bound_ms(environment, &members, &heard, &relayed);
-            let since = self.replica.now().saturating_sub(self.hub.reached(version));
-            let left = left_of(bound, u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
-            let mut page = merge(environment, version, &heard, bound, left);
-            if is_withheld {
-                add_substituted(&mut page, environment, version, &heard, bound);
-            }
-            // Every page repeats that count.
-            page.unnamed = page.unnamed.saturating_sub(delivery.unnamed);
-            delivery.add(page);
-            let Some(next) = next else {
-                break (relayed, [bound, left]);
-            };
-            // The members' counts do not show substitutes, and the newest possible version asks for the list of all clients.
-            if !is_withheld && version < Version::MAX && pages::is_enough(&delivery) {
-                pages::add_unread(&mut delivery, &heard);
-                break (relayed, [bound, left]);
-            }
-            from = next;
-            query.tail.set(&pages::FROM, &from);
-            heard = ask_again(&heard, &query).await;
-        };
-        delivery
-            .laggards
-            .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
-        let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
-        for part in relayed {
-            relays::add(&mut delivery, part, environment, version, times);
-        }
-        (delivery, awaits_relays)
-    }
-
-    /// Asks for a summary, which is bounded once all members can do that.
-    fn first_query(&self) -> TallyQuery {
-        let mut query = TallyQuery::default();
-        if self.replica.raft.view().level() >= RECEIPT_PAGES {
-            query.tail.set(&pages::FROM, &pages::first());
-        }
-        query
-    }
-
-    /// The silent members whose client lists this node does not keep.
-    fn kept_elsewhere(&self, members: &[MemberStatus], heard: &[Heard]) -> Vec<u64> {
-        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
-        let silent = members.iter().zip(heard).filter(|(member, heard)| {
-            heard.said.is_none()
-                && !tally::keepers(&ids, member.id).any(|id| id == self.replica.node)
-        });
-        silent.map(|(member, _)| member.id).collect()
-    }
-
-    /// The greatest staleness bound that any client may go by.
-    fn bound_ms(
-        &self,
-        environment: &EnvironmentKey,
-        members: &[MemberStatus],
-        heard: &[Heard],
-        relayed: &[RelayPart],
-    ) -> u64 {
-        let ids = BTreeSet::from_iter(members.iter().map(|member| member.id));
-        let answers = |id| {
-            members
-                .iter()
-                .zip(heard)
-                .any(|(member, heard)| member.id == id && heard.said.is_some())
-        };
-        let is_unknown = |id: &u64| !answers(*id) && !tally::keepers(&ids, *id).any(answers);
-        // Without its keepers, nobody knows which bound a member told its clients. (I5)
-        let untold = if ids.iter().any(is_unknown) {
-            Environment::STALENESS_BOUND_MS_RANGE.1
-        } else {
-            0
-        };
-        let view = self.replica.raft.view();
-        let bound = replica::environment(&view, environment).unwrap_or_default();
-        // Who was cut off before it was lowered does not know. (I5)
-        let told = heard
-            .iter()
-            .map(Heard::bound_ms)
-            .chain(relayed.iter().map(|part| part.bound_ms))
-            .max()
-            .unwrap_or(0);
-        bound.staleness_bound_ms.max(told).max(untold)
-    }
-
-    /// One round of calls, to the members at the positions that `asks` selects.
-    async fn ask_members(
-        &self,
-        members: &[MemberStatus],
-        asks: impl Fn(usize) -> bool,
-        environment: &EnvironmentKey,
-        version: Version,
-        query: &TallyQuery,
-        deadline: Instant,
-    ) -> Vec<Heard> {
-        let calls = members.iter().enumerate().map(|(at, member)| {
-            let is_asked = asks(at);
-            async move {
-                let tally = match member.id == self.replica.node {
-                    _ if !is_asked => None,
-                    true => Some(self.tally(environment, version, query, deadline).await),
-                    false => {
-                        self.peers
-                            .tally(member, environment, version, query, deadline)
-                            .await
-                    }
-                };
-                (tally, self.replica.now())
-            }
-        });
-        let mut tallies = join_all(calls).await;
-        let (mut remembered, mut lost) = (BTreeMap::new(), BTreeMap::new());
-        for tally in tallies.iter_mut().filter_map(|(tally, _)| tally.as_mut()) {
-            remembered.extend(tally.remembered.drain(..));
-            lost.extend(tally.lost.drain(..).map(|(node, present, noticed_ms)| {
-                (
-                    node,
-                    Lost {
-                        present,
-                        noticed_ms,
-                    },
-                )
-            }));
-        }
-        let heard = members
-            .iter()
-            .zip(tallies)
-            .map(|(member, (tally, at))| Heard {
-                name: member.member.name.clone(),
-                remembered: match tally {
-                    Some(_) => ClientList::default(),
-                    None => remembered
-                        .remove(&member.id)
-                        .or_else(|| self.rolls.of(member.id, environment))
-                        .unwrap_or_default(),
-                },
-                lost: lost
-                    .remove(&member.id)
-                    .unwrap_or_else(|| self.rolls.lost(member.id, environment, self.replica.now())),
-                counted: tally.as_ref().and_then(|tally| tally.counted),
-                rest: tally
-                    .as_ref()
-                    .and_then(|tally| tally.tail.get(&pages::REST)),
-                relays: tally
-                    .as_ref()
-                    .and_then(|tally| tally.tail.get(&RELAY_PARTS))
-                    .unwrap_or_default(),
-                said: tally.map(|tally| tally.said),
-                at,
-            });
-        heard.collect()
     }
 
     /// As [`Self::say`], naming only what `query` needs, with the client lists that the caller may lack.
@@ -729,7 +529,7 @@ impl Tracker {
                 .collect(),
         };
         if let Some(from) = from {
-            pages::cut(&mut tally, &from, version);
+            pages::cut(&mut tally, &from);
         }
         tally
     }

@@ -28,7 +28,7 @@ use crate::streams::hub::receipts::Known;
 use pennon_evaluator::Fault;
 
 /// Laggards named in one answer at most.
-pub(super) const NAMED_MAX: usize = crate::streams::delivery::LAGGARDS_NAMED_MAX;
+pub(super) const NAMED_MAX: usize = 1_000;
 
 /// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.

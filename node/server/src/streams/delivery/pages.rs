@@ -3,61 +3,38 @@
 //! A report that would name too many clients is sent in pages, in the order of their keys. All members' pages are cut at
 //! the same key, so that everything known of one client is merged together, and each page gives an exact result for its clients.
 
-use pennon_evaluator::Version;
+use pennon_raft_store::level::RECEIPT_PAGES;
+use pennon_raft_store::machine::View;
 use pennon_raft_store::tail::Field;
-use serde::{Deserialize, Serialize};
 
-use super::{Delivery, Heard, Lag};
-use crate::peer::compat::{ClientKey, ClientList, Report};
-use crate::peer::messages::Tally;
+use super::Heard;
+use crate::peer::compat::{ClientKey, ClientList};
+use crate::peer::messages::{Tally, TallyQuery};
 
 /// In a query: the first key of the page. Without it the report is whole, as older members expect.
 pub(super) const FROM: Field<ClientKey> = Field::new("from");
-/// In a report that was cut.
-pub(super) const REST: Field<Rest> = Field::new("rest");
+/// In a report that was cut: the first key of the next page.
+pub(super) const NEXT: Field<ClientKey> = Field::new("next");
 
 /// The entries of one page.
 pub(super) const ENTRIES_MAX: usize = 2_000;
-/// A response names no more laggards than this.
-pub(crate) const LAGGARDS_NAMED_MAX: usize = 1_000;
-
-/// A member's streaming clients after its page.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Rest {
-    /// The first key of the next page.
-    from: ClientKey,
-    connected: usize,
-    /// Only those whose receipts reached this member.
-    acknowledged: usize,
-}
-
-impl Rest {
-    fn at(from: ClientKey) -> Self {
-        Self {
-            from,
-            connected: 0,
-            acknowledged: 0,
-        }
-    }
-
-    /// Takes the clients from its key on out of a report, and counts them.
-    fn absorb(&mut self, report: &mut Report, version: Version) {
-        report.evaluators.retain(|one| {
-            let is_counted = one.connected && one.key >= self.from;
-            self.connected += usize::from(is_counted);
-            self.acknowledged += usize::from(is_counted && one.version >= version);
-            one.key < self.from
-        });
-    }
-}
 
 /// The smallest key.
 pub(super) fn first() -> ClientKey {
     ClientKey::plain("")
 }
 
+/// Asks for a summary, which is bounded once all members can send pages.
+pub(super) fn first_query(view: &View) -> TallyQuery {
+    let mut query = TallyQuery::default();
+    if view.level() >= RECEIPT_PAGES {
+        query.tail.set(&FROM, &first());
+    }
+    query
+}
+
 /// Reduces a member's report to the page that begins at `from`.
-pub(super) fn cut(tally: &mut Tally, from: &ClientKey, version: Version) {
+pub(super) fn cut(tally: &mut Tally, from: &ClientKey) {
     let report = &mut tally.said.count;
     let remembered = tally.remembered.iter_mut().map(|(_, list)| list);
     let lost = tally.lost.iter_mut().map(|(_, list, _)| list);
@@ -74,58 +51,40 @@ pub(super) fn cut(tally: &mut Tally, from: &ClientKey, version: Version) {
     let (_, next, _) = keys.select_nth_unstable(ENTRIES_MAX);
     // A key is once in each list, and there are far fewer lists than entries in a page.
     debug_assert!(*next > from);
-    let mut rest = Rest::at((*next).clone());
-    rest.absorb(report, version);
+    let next = (*next).clone();
+    report.evaluators.retain(|one| one.key < next);
     for list in lists {
-        list.evaluators.retain(|key| *key < rest.from);
+        list.evaluators.retain(|key| *key < next);
     }
-    tally.tail.set(&REST, &rest);
+    tally.tail.set(&NEXT, &next);
 }
 
 /// Cuts all members' pages where the shortest ends. Returns the first key of the next page, if there is one.
-pub(super) fn align(heard: &mut [Heard], from: &ClientKey, version: Version) -> Option<ClientKey> {
-    let rests = heard.iter().filter_map(|member| member.rest.as_ref());
-    let next = rests.map(|rest| &rest.from).min().cloned();
+pub(super) fn align(heard: &mut [Heard], from: &ClientKey) -> Option<ClientKey> {
+    let ends = heard.iter().filter_map(|member| member.next.as_ref());
+    let next = ends.min().cloned();
     let is_in_page = |key: &ClientKey| key >= from && next.as_ref().is_none_or(|next| key < next);
     for member in heard {
         // These may be this node's own copies, which are whole.
         member.remembered.evaluators.retain(is_in_page);
         member.lost.present.evaluators.retain(is_in_page);
-        if let (Some(next), Some(said)) = (&next, &mut member.said) {
-            let rest = member.rest.get_or_insert_with(|| Rest::at(next.clone()));
-            rest.from = next.clone();
-            rest.absorb(&mut said.count, version);
+        if let Some(said) = &mut member.said {
+            said.count.evaluators.retain(|one| is_in_page(&one.key));
         }
     }
     next
-}
-
-/// Whether further pages could change neither the verdict nor the time until it is settled, and a response has no room
-/// for their names. The clients of a silent member are known only from the pages.
-pub(super) fn is_enough(delivery: &Delivery) -> bool {
-    let laggards = delivery.laggards.iter();
-    let connected = laggards.filter(|one| one.lag == Lag::Connected).count();
-    connected >= LAGGARDS_NAMED_MAX && delivery.nodes.iter().all(|node| node.answers)
-}
-
-/// Counts the clients after the last page that was read.
-pub(super) fn add_unread(delivery: &mut Delivery, heard: &[Heard]) {
-    for (node, member) in delivery.nodes.iter_mut().zip(heard) {
-        let Some(rest) = &member.rest else { continue };
-        node.connected += rest.connected;
-        delivery.connected += rest.connected;
-        delivery.acknowledged += rest.acknowledged;
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
 
-    use super::super::{Lost, merge};
+    use pennon_evaluator::Version;
+
+    use super::super::{Delivery, Lost, merge};
     use super::*;
     use crate::peer::calls::{Call, TallyCall};
-    use crate::peer::compat::ClientReport;
+    use crate::peer::compat::{ClientReport, Report};
     use crate::peer::messages::Said;
 
     const BOUND: u64 = 10_000;
@@ -174,7 +133,7 @@ mod tests {
     fn heard(name: &str, tally: Option<Tally>, remembered: ClientList) -> Heard {
         Heard {
             name: name.into(),
-            rest: tally.as_ref().and_then(|tally| tally.tail.get(&REST)),
+            next: tally.as_ref().and_then(|tally| tally.tail.get(&NEXT)),
             said: tally.map(|tally| tally.said),
             counted: None,
             at: Duration::ZERO,
@@ -190,9 +149,9 @@ mod tests {
             let mut tally = tally((0..clients).map(|n| (n, true, false)));
             tally.remembered.push((2, list(0..clients)));
             tally.lost.push((3, list(0..clients), 0));
-            cut(&mut tally, &first(), version());
-            let rest = tally.tail.get(&REST).unwrap();
-            assert_eq!(tally.said.count.evaluators.len() + rest.connected, clients);
+            cut(&mut tally, &first());
+            let named = tally.said.count.evaluators.len();
+            assert_eq!(tally.tail.get(&NEXT), Some(key(named)));
             let bytes = TallyCall::encode_response(tally).unwrap().len();
             assert!(bytes < ENTRIES_MAX * 70, "{bytes}");
         }
@@ -207,7 +166,7 @@ mod tests {
         let receipts = tally(receipts.chain(moved));
         let ask = |from: Option<&ClientKey>| {
             let page = |mut tally: Tally| {
-                from.inspect(|from| cut(&mut tally, from, version()));
+                from.inspect(|from| cut(&mut tally, from));
                 Some(tally)
             };
             [
@@ -221,13 +180,12 @@ mod tests {
         let mut next = Some(first());
         while let Some(from) = next {
             let mut heard = ask(Some(&from));
-            next = align(&mut heard, &from, version());
+            next = align(&mut heard, &from);
             paged.add(merged(&heard));
             pages += 1;
         }
         paged.laggards.sort_by_key(|one| one.lag);
         assert_eq!(pages, 4);
         assert_eq!(paged, merged(&ask(None)));
-        assert!(!is_enough(&paged), "a member is silent");
     }
 }

@@ -155,7 +155,7 @@ impl Tracker {
         member: &MemberStatus,
         environment: &EnvironmentKey,
     ) -> bool {
-        let mut query = self.first_query();
+        let mut query = super::pages::first_query(&self.replica.raft.view());
         // A member that does not state it must list all its clients.
         query.all = query.tail.is_empty();
         let now = Instant::now();

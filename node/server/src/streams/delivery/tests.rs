@@ -25,7 +25,7 @@ fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
     Heard {
         at: Duration::ZERO,
         counted: None,
-        rest: None,
+        next: None,
         relays: Vec::new(),
         name: name.into(),
         said: Some(Said {
@@ -171,7 +171,7 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
     let silent = Heard {
         at: Duration::ZERO,
         counted: None,
-        rest: None,
+        next: None,
         relays: Vec::new(),
         name: "n3".into(),
         said: None,
@@ -218,7 +218,7 @@ fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
     let silent = Heard {
         at: Duration::ZERO,
         counted: None,
-        rest: None,
+        next: None,
         relays: Vec::new(),
         name: "n3".into(),
         said: None,
