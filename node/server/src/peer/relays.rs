@@ -33,7 +33,7 @@ pub(crate) struct Follow {
     pub(crate) confirms: bool,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Update {
     pub(crate) excerpt: Excerpt,
     /// The excerpt has everything that was committed until so many milliseconds after the node got the request. It can be negative.

@@ -255,6 +255,36 @@ fn counts_and_rosters_are_frozen() {
     frozen("roster-reply", &Some((1_u64, changes)));
 }
 
+/// A relay also stores the excerpt.
+#[test]
+fn updates_for_relays_are_frozen() {
+    use pennon_evaluator::{StateKey, StateKind};
+    use pennon_raft_store::command::CompiledChange;
+
+    let change = CompiledChange {
+        environment: environment(),
+        key: StateKey::new(StateKind::Flag, "f").unwrap(),
+        state: Some("state".into()),
+        uses: vec![StateKey::new(StateKind::Segment, "s").unwrap()],
+    };
+    let excerpt = serde_json::json!({
+        "result": {"cluster": 7, "version": 9, "objects": 3},
+        "level": 12,
+        "time_ms": 1_000,
+        "objects": [[ObjectId::environment_object("prod"), 2, "{}"]],
+        "whole": [environment()],
+        "states": [change],
+        "flags": {"f": r#"{"tags":[],"server_only":false}"#},
+    });
+    let update = super::relays::Update {
+        excerpt: serde_json::from_value(excerpt).unwrap(),
+        fresh_ms: Some(-5),
+        wanted: [(environment(), v(8))].into(),
+        canaries: [(environment(), "f".into())].into(),
+    };
+    frozen("relay-update", &update);
+}
+
 #[test]
 fn calls_before_there_is_a_cluster_are_frozen() {
     frozen("hello", &());
