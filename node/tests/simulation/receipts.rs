@@ -129,6 +129,35 @@ async fn a_silent_member_does_not_delay_a_receipt_beyond_its_time() {
     cluster.stop().await;
 }
 
+/// The caller would take a late response for a write with an unknown outcome.
+#[tokio::test(start_paused = true)]
+async fn a_slow_member_does_not_delay_a_receipt_beyond_its_time() {
+    let (cluster, leader, core) = Cluster::written().await;
+    let streams = silent_fleet(&cluster, &["shop".to_owned()]).await;
+    let (own, slow) = (format!("n{leader}"), format!("n{}", (leader + 1) % 3));
+    let delays = async {
+        loop {
+            cluster.network.hole(&slow, &own, true);
+            tokio::time::sleep(Duration::from_millis(399)).await;
+            cluster.network.hole(&slow, &own, false);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    };
+    let (version, within) = (core.view().version(), Duration::from_millis(2_250));
+    let (began, environments) = (tokio::time::Instant::now(), [environment()]);
+    let delivery = tokio::select! {
+        biased;
+        () = delays => unreachable!(),
+        delivery = core.delivery(&environments, version, within) => delivery,
+    };
+    assert_eq!(began.elapsed(), within);
+    assert!(delivery.nodes.iter().all(|node| node.answers));
+    assert_eq!(laggards(&delivery), [("shop", Lag::Connected)]);
+    cluster.network.hole(&slow, &own, false);
+    drop(streams);
+    cluster.stop().await;
+}
+
 /// A node that was just taken in passes writes on before it knows of a single environment.
 #[tokio::test(start_paused = true)]
 async fn a_node_without_the_version_never_says_that_all_is_settled() {

@@ -46,6 +46,9 @@ pub(crate) use self::rolls::{Rolls, call_rolls};
 /// to it: behind a balancer a receipt comes to another one.
 const LOOK: Duration = Duration::from_millis(250);
 
+/// A look that takes longer is not repeated after the deadline.
+const SLOW_LOOK: Duration = Duration::from_millis(100);
+
 /// Between two rounds that wait for relays.
 const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -449,13 +452,17 @@ impl Tracker {
         let looks = async {
             loop {
                 tokio::time::sleep(LOOK).await;
-                let (found, _) = inquiry().run(Instant::now()).await;
+                let began = Instant::now();
+                let (found, _) = inquiry().run(began).await;
                 if found.is_delivered() && found.is_applied() {
                     return found;
                 }
-                // A silent member would delay the next look, and the wait below, beyond the caller's patience.
-                let is_last = Instant::now() + LOOK + ANSWER_MAX > deadline;
-                if is_last && found.nodes.iter().any(|node| !node.answers) {
+                // The wait below ends this long after the deadline, when the caller may have given up.
+                let delay = match found.nodes.iter().all(|node| node.answers) {
+                    true => began.elapsed(),
+                    false => ANSWER_MAX,
+                };
+                if delay > SLOW_LOOK && Instant::now() + LOOK + delay > deadline {
                     tokio::time::sleep_until(deadline).await;
                     return found;
                 }
@@ -472,8 +479,8 @@ impl Tracker {
         };
         tokio::select! {
             biased;
-            found = waits => found,
             found = looks => found,
+            found = waits => found,
         }
     }
 
