@@ -135,6 +135,7 @@ fn followed(status: &Status) -> Option<(Reign, MemberStatus)> {
 
 /// Watches whoever leads, until the node stops.
 pub(crate) async fn watch(failover: Weak<Failover>) {
+    let mut known = None;
     loop {
         let Some(here) = failover.upgrade() else {
             return;
@@ -147,6 +148,13 @@ pub(crate) async fn watch(failover: Weak<Failover>) {
         let Some((reign, leader)) = followed(&status) else {
             continue;
         };
+        if known.replace(reign).is_some_and(|known| known != reign) {
+            tracing::info!(
+                term = reign.term,
+                "{} is the new leader",
+                leader.member.name
+            );
+        }
         let over = |status: &Status| followed(status).is_none_or(|(now, _)| now != reign);
         let address = here.peers.address(&leader.member);
         let lost = tokio::select! {

@@ -118,6 +118,9 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 /// Pause after a failed accept (too many files), so that the loop does not spin.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// Connections accepted before other tasks run. In a burst, heartbeats would otherwise wait behind hundreds of handshakes.
+const ACCEPTS_PER_TURN: u64 = 8;
+
 /// Serves the API until `stop`, then until every open connection is done.
 pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: CancellationToken) {
     let most = app.connections_max.unwrap_or(API_CONNECTIONS_MAX.most);
@@ -385,7 +388,7 @@ async fn accept<F>(
         is_wanted: watch::Sender::new(false),
     });
     let (tasks, mut warned) = (TaskTracker::new(), None::<tokio::time::Instant>);
-    loop {
+    for count in 1_u64.. {
         let accepted = tokio::select! {
             () = stop.cancelled() => break,
             accepted = accept_one(&mut listener, &places) => accepted,
@@ -411,6 +414,9 @@ async fn accept<F>(
                 tracing::warn!(%why, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
+        }
+        if count.is_multiple_of(ACCEPTS_PER_TURN) {
+            tokio::task::yield_now().await;
         }
     }
     drop(listener);
@@ -547,6 +553,29 @@ mod tests {
         let io = network.connect("node:1").await.unwrap();
         tokio::time::sleep(RESERVED_HEAD_MAX / 2).await;
         assert!(is_served(io, "/").await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn other_tasks_run_during_a_burst_of_connections() {
+        let network = MemoryNetwork::new();
+        let listener = Box::new(network.listen("node:1"));
+        let mut burst = Vec::new();
+        for _ in 0..200 {
+            burst.push(network.connect("node:1").await.unwrap());
+        }
+        let (count, served) = watch::channel(0);
+        let serve = move |_, _, _| {
+            count.send_modify(|count| *count += 1);
+            async {}
+        };
+        tokio::spawn(accept(
+            listener,
+            [1_000, 0],
+            CancellationToken::new(),
+            serve,
+        ));
+        let other = tokio::spawn(async move { *served.borrow() });
+        assert_eq!(other.await.unwrap(), ACCEPTS_PER_TURN);
     }
 
     #[test]
