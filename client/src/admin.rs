@@ -396,7 +396,11 @@ impl Admin {
                 break;
             }
             match self.pool.send(outgoing, Repeat::Keyed, limits).await {
-                Ok(next) if next.status.is_success() => raw = next,
+                Ok(next) if next.status.is_success() => {
+                    let body = receipts::with_later_delivery(&raw.body, &next.body);
+                    raw.body = body.map_or(next.body, Bytes::from);
+                    raw.out_of_time = next.out_of_time;
+                }
                 // What was written stands all the same.
                 Ok(_) | Err(_) => break,
             }

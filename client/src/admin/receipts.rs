@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use pennon_evaluator::Version;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 use super::Admin;
 use crate::api::{self, Laggard, LaggardState, LastChange, NodePart, ops};
@@ -59,6 +60,14 @@ pub(super) fn is_incomplete(body: &[u8]) -> bool {
     }
     let answer: Result<Answer, _> = serde_json::from_slice(body);
     answer.is_ok_and(|answer| answer.delivery.is_some_and(|delivery| !delivery.complete))
+}
+
+/// The first response to a write, with the receipts of a later one. Only the first has the warnings about what the write changed.
+pub(super) fn with_later_delivery(first: &[u8], later: &[u8]) -> Option<String> {
+    let mut first: Map<String, Value> = serde_json::from_slice(first).ok()?;
+    let mut later: Map<String, Value> = serde_json::from_slice(later).ok()?;
+    first.insert("delivery".into(), later.remove("delivery")?);
+    Some(Value::Object(first).to_string())
 }
 
 /// Who has a version.
@@ -245,5 +254,15 @@ mod tests {
         assert_eq!((said.settled_in, said.laggards[0].fresh_for), (None, None));
         // Nothing said is nothing complete.
         assert!(!Delivery::deserialize(json!({})).unwrap().complete);
+    }
+
+    #[test]
+    fn a_later_response_adds_its_receipts_and_drops_no_warning() {
+        let first = br#"{"warnings":["w"],"delivery":{"complete":false}}"#;
+        let later = br#"{"delivery":{"complete":true}}"#;
+        assert_eq!(
+            with_later_delivery(first, later).unwrap(),
+            r#"{"warnings":["w"],"delivery":{"complete":true}}"#
+        );
     }
 }

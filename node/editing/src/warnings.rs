@@ -144,7 +144,10 @@ impl ChangeSet<'_> {
             .filter(|write| write.operation == Operation::Enable(false));
         let notes = disables.filter_map(|RequestedWrite { object, .. }| {
             let record = after.kill_switch(object)?;
-            let was_off = self.before.text(object).and_then(is_enabled) == Some(false);
+            // A repeated request finds its own write.
+            let is_repeated = self.before.version().get() >= record.version;
+            let was_off =
+                !is_repeated && self.before.text(object).and_then(is_enabled) == Some(false);
             let what = match record.hold {
                 true => "is held until it is enabled",
                 false if was_off => "was already off, and has a new kill switch",

@@ -578,6 +578,27 @@ async fn a_retry_gets_the_first_answer_and_another_request_is_a_mismatch() {
 }
 
 #[tokio::test]
+async fn a_repeated_kill_switch_does_not_say_that_the_flag_was_already_off() {
+    let (node, api) = Api::single().await;
+    api.create("/v1/environments/e", json!({})).await;
+    api.create("/v1/flags/f", flag()).await;
+    let path = "/v1/environments/e/flags/f";
+    api.send("POST", &format!("{path}:enable"), &[], None)
+        .await
+        .ok();
+    for (key, was_off) in [("a", false), ("a", false), ("b", true)] {
+        let headers = [("idempotency-key", key)];
+        let off = api
+            .send("POST", &format!("{path}:disable"), &headers, None)
+            .await
+            .ok();
+        let said = off.json.to_string();
+        assert_eq!(said.contains("was already off"), was_off, "{said}");
+    }
+    node.shutdown().await;
+}
+
+#[tokio::test]
 async fn the_kill_switch_is_idempotent_and_makes_a_policy() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/e", json!({})).await;
