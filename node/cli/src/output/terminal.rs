@@ -393,9 +393,15 @@ fn wrapped(text: &str, width: usize) -> String {
 
 /// The first names, and how many more there are: `a, b and 3 more`.
 pub(crate) fn some_of(names: &[String], most: usize) -> String {
-    match names.len().saturating_sub(most) {
-        0 => names.join(", "),
-        more => format!("{} and {more} more", names[..most].join(", ")),
+    some_of_total(names, most, names.len())
+}
+
+/// As [`some_of`], if `names` has only some of `total`.
+pub(crate) fn some_of_total(names: &[String], most: usize, total: usize) -> String {
+    let shown = &names[..most.min(names.len())];
+    match total.saturating_sub(shown.len()) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
     }
 }
 

@@ -8,7 +8,7 @@ use super::applications::applications;
 use super::finding::{Finding, State};
 use super::judge::unseen;
 use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
-use crate::output::terminal::{age, counted, cut, some_of};
+use crate::output::terminal::{age, counted, cut, some_of_total};
 
 /// So many of those who lack a version are named.
 const NAMED_MAX: usize = 5;
@@ -125,7 +125,9 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
         return (State::Good, text + &unnamed, None);
     }
     let named = Vec::from_iter(missing.iter().map(|one| named(one)));
-    let named = some_of(&named, NAMED_MAX);
+    // A response names only some of a large fleet.
+    let lagging = delivery.connected.saturating_sub(delivery.acknowledged) as usize;
+    let named = some_of_total(&named, NAMED_MAX, lagging.max(named.len()));
     // Who was connected to a node that is gone has perhaps found another one.
     let is_known = |one: &&Laggard| one.state != LaggardState::NodeUnreachable;
     let state = match missing.iter().any(is_known) {
@@ -133,7 +135,7 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
         false => State::Warning,
     };
     let text = format!("version {version} has not reached {named}");
-    let all = format!("Full list: pennon status --env {}", status.environment);
+    let all = format!("Details: pennon status --env {}", status.environment);
     let todo = format!("Check their logs or restart them. {all}");
     (state, text, Some(todo))
 }
@@ -146,4 +148,20 @@ fn named(laggard: &Laggard) -> String {
     });
     let (name, seen) = (cut(&laggard.id, NAME_CHARS_MAX), seen.unwrap_or_default());
     format!("{name} (at {}{seen})", laggard.version)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    #[test]
+    fn laggards_that_a_response_does_not_name_are_counted() {
+        let laggard = json!({"id": "shop", "environment": "e", "node": "n1", "version": 6, "state": "connected", "last_seen_ms": null});
+        let status = json!({
+            "environment": "e", "version": 7, "changed_at": 7, "digest": "", "here": {"node": "n1", "versions": []}, "nodes": [],
+            "connected": 4_000, "acknowledged": 0, "laggards": vec![laggard; 1_000], "laggards_total": 4_000,
+        });
+        let (_, text, _) = super::who_has_it(&serde_json::from_value(status).unwrap());
+        assert!(text.ends_with("shop (at 6) and 3995 more"), "{text}");
+    }
 }
