@@ -71,6 +71,7 @@ class TestValues:
             "StatefulSet",
         ]
         assert "--url=https://flags.example.com" in rendered
+        assert "sessionAffinity: ClientIP" in rendered
         assert "operator.token" not in rendered and "pennon-token" not in rendered
 
     def test_labels_cannot_change_what_is_selected(self):

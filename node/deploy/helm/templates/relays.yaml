@@ -12,6 +12,8 @@ metadata:
   labels: {{ toJson $labels }}
 spec:
   selector: {{ toJson $labels }}
+  # A receipt must reach the relay that has the client's stream.
+  sessionAffinity: ClientIP
   ports:
     - {name: api, port: 7400, targetPort: api, appProtocol: https}
 ---
