@@ -162,7 +162,7 @@ fn e() -> EnvironmentKey {
     "e".parse().unwrap()
 }
 
-fn put(object: ObjectId, json: &str) -> AskedWrite {
+pub(crate) fn put(object: ObjectId, json: &str) -> AskedWrite {
     AskedWrite {
         object,
         ask: Ask::Put(json.into()),
@@ -186,7 +186,10 @@ const POLICY: &str = r#"{"enabled":true,"rules":[{"when":[{"op":"in_segment","va
     "serve":{"variant":"on"}}],"default":{"variant":"off"}}"#;
 
 /// Plans change sets as one batch, and applies it.
-fn written(machine: &mut Machine, sets: Vec<(Vec<AskedWrite>, Option<&str>)>) -> Command {
+pub(crate) fn written(
+    machine: &mut Machine,
+    sets: Vec<(Vec<AskedWrite>, Option<&str>)>,
+) -> Command {
     let mut draft = Draft::on(machine);
     let mut items = Vec::new();
     for (writes, key) in sets {

@@ -19,6 +19,8 @@ mod files;
 mod large;
 mod log;
 mod peers;
+mod relays;
+mod values;
 
 use targets::{Form, Target};
 
@@ -116,6 +118,38 @@ const TARGETS: &[Target] = &[
         form: Form::Bytes(0),
         run: events::offer,
         seeds: events::offers,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "excerpt",
+        form: Form::Bytes(0),
+        run: relays::excerpt,
+        seeds: relays::excerpts,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "stored_value",
+        form: Form::Json,
+        run: values::stored_value,
+        seeds: values::stored_values,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "value_schema",
+        form: Form::Json,
+        run: values::value_schema,
+        seeds: values::value_schemas,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "tail",
+        form: Form::Bytes(0),
+        run: values::tail,
+        seeds: values::tails,
         answers: &[],
         cases: 0,
     },
