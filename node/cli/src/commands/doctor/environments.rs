@@ -158,7 +158,7 @@ mod tests {
     fn laggards_that_a_response_does_not_name_are_counted() {
         let laggard = json!({"id": "shop", "environment": "e", "node": "n1", "version": 6, "state": "connected", "last_seen_ms": null});
         let status = json!({
-            "environment": "e", "version": 7, "changed_at": 7, "digest": "", "here": {"node": "n1", "versions": []}, "nodes": [],
+            "environment": "e", "version": 7, "changed_at": 7, "digest": "", "staleness_bound_ms": 10_000,
             "connected": 4_000, "acknowledged": 0, "laggards": vec![laggard; 1_000], "laggards_total": 4_000,
         });
         let (_, text, _) = super::who_has_it(&serde_json::from_value(status).unwrap());
