@@ -287,7 +287,7 @@ async fn shown(
 ) -> api::Delivery {
     let absent = clients::add_absent(core, environments, &mut delivery, version).await;
     let named = delivery.laggards.iter().take(NAMED_MAX);
-    // Relays, and members with very many laggards, name only some.
+    // A relay names only some of its laggards.
     let connected = delivery
         .laggards
         .iter()
