@@ -165,6 +165,8 @@ api_types! {
         /// The number of those.
         #[serde(default)]
         others_total: usize,
+        /// True if some of those may be missing, because a node's list could not be read in time.
+        others_incomplete?: bool,
     }
 
     /// The relays that have not stopped.
@@ -197,6 +199,8 @@ api_types! {
         probably_exited: u64,
         /// Up to 1,000 of those that are out of contact or rejected.
         clients: Vec<ClientStatus>,
+        /// True if some may be missing, because a node's list could not be read in time.
+        incomplete?: bool,
     }
 
     /// A client.

@@ -6,6 +6,7 @@
 //! evaluators that were cut off, came back, restarted, or were never heard of.
 //!
 //! A receipt also accounts for every running client that lacks its version, stale or not: by name, or in a count.
+//! One that says that its list is incomplete is exempt from that.
 //!
 //! Left out: whether it names too many (`node/tests/simulation/{receipts,roster}.rs`).
 
@@ -56,7 +57,7 @@ pub fn check_accounted(receipts: &[&ReceiptSeen], evaluations: &[&Evaluation]) -
     }
     let mut complaints = Complaints::default();
     let mut accounted = 0;
-    for receipt in receipts {
+    for receipt in receipts.iter().filter(|one| !one.may_omit) {
         let mut counted = receipt.counted;
         for all in by_process.values() {
             let next = all.get(all.partition_point(|one| one.began <= receipt.at));
@@ -84,8 +85,9 @@ pub fn check_accounted(receipts: &[&ReceiptSeen], evaluations: &[&Evaluation]) -
         }
     }
     complaints.verdict(|| {
+        let exempt = receipts.iter().filter(|one| one.may_omit).count();
         Verdict::Valid(format!(
-            "{accounted} times a lagging client was accounted for"
+            "{accounted} times a lagging client was accounted for, {exempt} lists said to be incomplete"
         ))
     })
 }

@@ -556,6 +556,7 @@ fn evaluated() -> Vec<Event> {
             complete,
             laggards,
             counted: 0,
+            may_omit: false,
             settled_in_ms: if complete { 0 } else { 1_000 },
         }));
         let seen = |object: &str| ObjectSeen {

@@ -311,6 +311,9 @@ pub struct ReceiptSeen {
     /// How many more it counts without naming them.
     #[serde(default)]
     pub counted: u64,
+    /// Whether it says that clients that are gone may be missing from it.
+    #[serde(default)]
+    pub may_omit: bool,
     /// After how long nobody acts on an older state as if it were fresh, as it says; in milliseconds.
     pub settled_in_ms: u64,
 }

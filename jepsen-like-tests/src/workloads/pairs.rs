@@ -224,6 +224,7 @@ impl Worker {
             complete,
             laggards: laggards.collect(),
             counted: absent["probably_exited"].as_u64().unwrap_or(0),
+            may_omit: absent["incomplete"] == true,
             settled_in_ms,
         }));
     }

@@ -485,3 +485,20 @@ fn a_node_outlives_the_reader_of_its_log() {
     assert!(killed.unwrap().success());
     assert_eq!(node.wait().unwrap().code(), Some(0));
 }
+
+/// The list is in the event store, which opens in the background.
+#[test]
+fn the_first_list_after_a_restart_has_the_clients_that_are_gone() {
+    let node = Single::start();
+    node.run("env create a").exits(0);
+    let mut stream = TcpStream::connect(node.url.trim_start_matches("http://")).unwrap();
+    let request = "GET /v1/environments/a/stream?client=shop HTTP/1.1\r\nHost: localhost\r\n\r\n";
+    stream.write_all(request.as_bytes()).unwrap();
+    let list = |node: &Single| node.run("clients -e a -o json").exits(0).json();
+    eventually("the stream", || (list(&node)["total"] == 1).then_some(()));
+    let node = node.restart();
+    let list = eventually("a complete list", || {
+        Some(list(&node)).filter(|list| list["others_incomplete"] != true)
+    });
+    assert_eq!(list["others"][0]["id"], "shop", "{list}");
+}

@@ -188,6 +188,24 @@ async fn the_clients_of_a_relay_that_is_cut_off_turn_stale_and_are_out_of_contac
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_clients_of_a_relay_that_has_not_reported_since_a_restart_are_out_of_contact() {
+    let mut region = Region::new().await;
+    let _web = region.builder("web").connect().await.unwrap();
+    pause(3).await;
+    region.cut_off(true);
+    version_of(&region.core.write(flag_on(1), WITHIN).await.unwrap());
+    roster::restart_all(&mut region.cluster).await;
+    pause(2).await;
+    let receipt = region.at_node(&format!("{PRODUCTION}/receipts")).await;
+    assert_eq!(receipt["absent"]["out_of_contact"], 2, "{receipt}");
+    let listed = region.at_node(&format!("{PRODUCTION}/clients")).await;
+    assert_eq!(
+        json!([listed["total"], listed["others_total"]]),
+        json!([0, 2])
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn it_serves_known_tokens_across_a_restart_while_it_is_cut_off() {
     let mut region = Region::new().await;
     receipts::switch(&region.core, 1, WITHIN).await;

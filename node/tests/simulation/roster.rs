@@ -18,6 +18,10 @@ async fn absent(cluster: &Cluster, at: usize, n: u32) -> (Vec<String>, u64) {
             .unwrap(),
     );
     pause(1).await;
+    absent_now(cluster, at).await
+}
+
+async fn absent_now(cluster: &Cluster, at: usize) -> (Vec<String>, u64) {
     let receipt = cluster.get(at, &format!("{PRODUCTION}/receipts")).await;
     let absent = &receipt["absent"];
     let clients = absent["clients"].as_array().into_iter().flatten();
@@ -38,6 +42,14 @@ fn isolate(cluster: &Cluster, host: &str, is_isolated: bool) {
 async fn restart(cluster: &mut Cluster, at: usize) {
     cluster.nodes[at].take().unwrap().shutdown().await;
     cluster.start_node(at).await;
+}
+
+pub(crate) async fn restart_all(cluster: &mut Cluster) {
+    let nodes = cluster.nodes.iter_mut().map(|node| node.take().unwrap());
+    futures_util::future::join_all(nodes.map(|node| node.shutdown())).await;
+    for at in 0..3 {
+        cluster.start_node(at).await;
+    }
 }
 
 /// A client that was cut off while its node restarted.
@@ -73,14 +85,28 @@ async fn a_stale_client_is_named_until_it_returns() {
 async fn it_is_remembered_through_a_restart_of_the_whole_cluster() {
     let (mut cluster, ..) = Cluster::upgraded().await;
     let _web = stranded(&mut cluster).await;
-    for at in 0..3 {
-        cluster.nodes[at].take().unwrap().shutdown().await;
-    }
-    for at in 0..3 {
-        cluster.start_node(at).await;
-    }
-    pause(15).await;
     assert_eq!(absent(&cluster, 0, 1).await, out_of_contact());
+    restart_all(&mut cluster).await;
+    assert_eq!(absent_now(&cluster, 0).await, out_of_contact());
+    pause(15).await;
+    assert_eq!(absent(&cluster, 0, 2).await, out_of_contact());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receipt_says_when_it_could_not_read_the_list_of_a_member_that_answered() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let path = format!("{PRODUCTION}/receipts?wait=0s");
+    assert_eq!(cluster.get(0, &path).await.get("absent"), None);
+    // While the receipt waits for one member, the other one answers and is then lost.
+    cluster.network.hole("n2", "n0", true);
+    let loss = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        cluster.network.hole("n1", "n0", true);
+    };
+    let (receipt, ()) = tokio::join!(cluster.get(0, &path), loss);
+    assert_eq!(receipt["nodes"][1]["answers"], true, "{receipt}");
+    assert_eq!(receipt["absent"]["incomplete"], true, "{receipt}");
     cluster.stop().await;
 }
 

@@ -178,6 +178,8 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
     }
 }
 
+pub(super) const INCOMPLETE: &str = "the list of clients that are gone may be incomplete";
+
 fn summary(delivery: &Delivery) -> String {
     let connected = usize::try_from(delivery.connected.unwrap_or(0)).unwrap_or(usize::MAX);
     let who = counted(connected, "application");
@@ -202,6 +204,13 @@ fn summary(delivery: &Delivery) -> String {
     text.extend(missed.map(|missed| format!("; {missed} may serve the old value")));
     if let Some(exited @ 1..) = delivery.absent.as_ref().map(|all| all.probably_exited) {
         text += &format!("; {exited} probably exited");
+    }
+    if delivery
+        .absent
+        .as_ref()
+        .is_some_and(|all| all.incomplete == Some(true))
+    {
+        text += &format!("; {INCOMPLETE}");
     }
     format!("{text}; {}", nodes(delivery))
 }

@@ -159,6 +159,9 @@ fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
     if let more @ 1.. = list.others_total.saturating_sub(list.others.len()) {
         asking.terminal.line(format!("{more} more are gone"))?;
     }
+    if list.others_incomplete == Some(true) {
+        asking.terminal.line(super::delivery::INCOMPLETE)?;
+    }
     Ok(())
 }
 

@@ -16,6 +16,8 @@ const PAUSE_MS = 500;
 /** Environments that are asked about at the same time: a browser has few connections to a node. */
 const AT_ONCE = 3;
 
+export const INCOMPLETE = 'The list of clients that are gone may be incomplete.';
+
 /** The states of a client that is gone and may still serve its last snapshot. */
 export const ABSENT_STATES = new Map([['out-of-contact', 'out of contact'], ['rejected', 'rejected']]);
 
@@ -67,6 +69,7 @@ export function receipts(said) {
     warning && absentTable(absent, laggards),
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
     absent?.probably_exited > 0 && hint(`${counted(absent.probably_exited, 'client')} probably exited.`),
+    absent?.incomplete && hint(INCOMPLETE),
     (connected > 0 || settles > 0 || warning) && settling(settles, Boolean(warning)),
   );
 }

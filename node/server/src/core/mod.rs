@@ -425,7 +425,8 @@ impl Core {
         version: Version,
         within: Duration,
     ) -> Delivery {
-        self.tracker.delivery_of(written, version, within).await
+        let found = self.tracker.delivery_of(written, version, within);
+        found.await.delivery
     }
 
     /// Finds out how far a version has come in some environments. Waits at most for `within` until
@@ -436,7 +437,8 @@ impl Core {
         version: Version,
         within: Duration,
     ) -> Delivery {
-        self.tracker.delivery(environments, version, within).await
+        let found = self.tracker.delivery(environments, version, within);
+        found.await.delivery
     }
 
     /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds

@@ -248,7 +248,7 @@ async fn usage_counts(core: &Core, call: UsageCountsCall) -> Served<UsageCountsC
 }
 
 async fn roster(core: &Core, call: RosterCall) -> Served<RosterCall> {
-    Ok(Some(core.roster.serve(&call)))
+    Ok(Some(core.roster.serve(&call).await))
 }
 
 async fn host_reads(core: &Core, call: HostReadsCall) -> Served<HostReadsCall> {

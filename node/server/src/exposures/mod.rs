@@ -163,6 +163,12 @@ impl Collector {
         }
     }
 
+    /// Waits until the store is open, or has failed to open.
+    pub(crate) async fn opened(&self) {
+        // Fails only without a sender, and `self` is one.
+        let _ = self.store.subscribe().wait_for(Option::is_some).await;
+    }
+
     /// What is wrong with the store, in one sentence.
     pub(crate) fn complaint(&self) -> Option<String> {
         match self.store.borrow().as_ref()? {

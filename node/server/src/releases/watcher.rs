@@ -264,11 +264,14 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
         .last()
         .and_then(|event| Version::new(event.version))
         .unwrap_or(Version::ZERO);
-    let delivery = core
+    let found = core
+        .tracker
         .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
         .await;
+    let (reached, delivery) = (found.reached(), &found.delivery);
+    core.roster.refresh(&reached).await;
     let mut laggards = Vec::from_iter(delivery.laggards.iter().map(|one| one.id.clone()));
-    core.roster.list_unchecked(|client| {
+    core.roster.list(&reached, |client| {
         let is_affected = change
             .environments
             .iter()
@@ -284,7 +287,7 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
     });
     laggards.truncate(LAGGARDS_MAX);
     build!(RollbackReceipt {
-        complete: delivery.is_delivered() && delivery.is_applied(),
+        complete: found.is_complete(),
         connected: delivery.connected,
         acknowledged: delivery.acknowledged,
         laggards,

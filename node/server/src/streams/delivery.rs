@@ -29,6 +29,7 @@ use crate::peer::relays::{RELAY_PARTS, RelayPart};
 use crate::peer::{ANSWER_MAX, PeerClient};
 use crate::store::replica::{self, Replica};
 use crate::streams::hub::Hub;
+use crate::streams::roster::Reached;
 
 mod evaluators;
 mod inquiry;
@@ -155,6 +156,30 @@ impl Delivery {
         self.unnamed += other.unnamed;
         self.laggards.extend(other.laggards);
         self.settled_ms = self.settled_ms.max(other.settled_ms);
+    }
+}
+
+/// A delivery, and whose reports are in it.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub(crate) delivery: Delivery,
+    /// The runs of the relays that have just reported.
+    relays: BTreeSet<u64>,
+    /// Whether one of them lacks receipts.
+    awaits_relays: bool,
+}
+
+impl Findings {
+    pub(crate) fn is_complete(&self) -> bool {
+        self.delivery.is_delivered() && self.delivery.is_applied()
+    }
+
+    pub(crate) fn reached(&self) -> Reached {
+        let answering = self.delivery.nodes.iter().filter(|node| node.answers);
+        Reached {
+            members: answering.map(|node| node.name.clone()).collect(),
+            relays: self.relays.clone(),
+        }
     }
 }
 
@@ -404,7 +429,7 @@ impl Tracker {
         written: &[ObjectId],
         version: Version,
         within: Duration,
-    ) -> Delivery {
+    ) -> Findings {
         let deadline = Instant::now() + within;
         // Who only passed the write on may know nothing yet, not even where it can be seen. (I5)
         let there = self.replica.at_least(version, within).await;
@@ -415,7 +440,7 @@ impl Tracker {
         let mut found = self.delivery(&environments, version, left).await;
         if !knows {
             let (_, longest) = Environment::STALENESS_BOUND_MS_RANGE;
-            found.settled_ms = found.settled_ms.max(left_of(longest, 0));
+            found.delivery.settled_ms = found.delivery.settled_ms.max(left_of(longest, 0));
         }
         found
     }
@@ -427,16 +452,17 @@ impl Tracker {
         environments: &[EnvironmentKey],
         version: Version,
         within: Duration,
-    ) -> Delivery {
+    ) -> Findings {
         let found = environments
             .iter()
             .map(|environment| self.delivery_in(environment, version, within));
-        let mut all = Delivery::default();
+        let mut all = Findings::default();
         for found in join_all(found).await {
-            all.add(found);
+            all.delivery.add(found.delivery);
+            all.relays.extend(found.relays);
         }
         if environments.is_empty() {
-            all.nodes = self.applied_everywhere(version, within).await;
+            all.delivery.nodes = self.applied_everywhere(version, within).await;
         }
         all
     }
@@ -446,19 +472,19 @@ impl Tracker {
         environment: &EnvironmentKey,
         version: Version,
         within: Duration,
-    ) -> Delivery {
+    ) -> Findings {
         let deadline = Instant::now() + within;
         let inquiry = || Inquiry::new(self, environment, version);
         let looks = async {
             loop {
                 tokio::time::sleep(LOOK).await;
                 let began = Instant::now();
-                let (found, _) = inquiry().run(began).await;
-                if found.is_delivered() && found.is_applied() {
+                let found = inquiry().run(began).await;
+                if found.is_complete() {
                     return found;
                 }
                 // The wait below ends this long after the deadline, when the caller may have given up.
-                let delay = match found.nodes.iter().all(|node| node.answers) {
+                let delay = match found.delivery.nodes.iter().all(|node| node.answers) {
                     true => began.elapsed(),
                     false => ANSWER_MAX,
                 };
@@ -470,8 +496,8 @@ impl Tracker {
         };
         let waits = async {
             loop {
-                let (found, awaits_relays) = inquiry().run(deadline).await;
-                if !awaits_relays || Instant::now() + RELAY_PAUSE >= deadline {
+                let found = inquiry().run(deadline).await;
+                if !found.awaits_relays || Instant::now() + RELAY_PAUSE >= deadline {
                     return found;
                 }
                 tokio::time::sleep(RELAY_PAUSE).await;

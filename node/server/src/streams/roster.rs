@@ -82,6 +82,13 @@ pub(crate) struct Listed<'a> {
     pub(crate) profile: &'a Profile,
 }
 
+/// Who was heard from just now. The streams of other members and relays count as lost.
+pub(crate) struct Reached {
+    pub(crate) members: BTreeSet<String>,
+    /// By run.
+    pub(crate) relays: BTreeSet<u64>,
+}
+
 pub(crate) struct Roster {
     sharing: Arc<Sharing>,
     node_name: String,
@@ -89,8 +96,10 @@ pub(crate) struct Roster {
     pub(crate) local: Arc<Sessions>,
     /// By member: the run and the revision up to which its table was copied.
     copied: Mutex<BTreeMap<u64, (u64, u64)>>,
-    /// The revision on disk, once that was read.
-    saved: tokio::sync::Mutex<Option<u64>>,
+    /// Set once the stored roster is in the table.
+    loaded: tokio::sync::OnceCell<()>,
+    /// The revision on disk; 0 until this run has saved one.
+    saved: tokio::sync::Mutex<u64>,
 }
 
 impl Roster {
@@ -107,6 +116,7 @@ impl Roster {
             node_name,
             retention_ms: retention.as_millis() as u64,
             copied: Mutex::default(),
+            loaded: tokio::sync::OnceCell::new(),
             saved: tokio::sync::Mutex::default(),
         }
     }
@@ -140,7 +150,8 @@ impl Roster {
 
     /// The latest run of each relay that has not stopped, whether it is in contact, and the number of its streams.
     pub(crate) fn relays(&self) -> Vec<(Run, bool, usize)> {
-        let (table, now_ms) = (self.table(), self.sharing.time_ms());
+        let running = self.relays_in_contact();
+        let table = self.table();
         let mut streams = BTreeMap::<u64, usize>::new();
         for (_, session) in table
             .sessions()
@@ -148,13 +159,24 @@ impl Roster {
         {
             *streams.entry(session.run).or_default() += 1;
         }
-        Vec::from_iter(current_relays(&table, now_ms).into_iter().map(|(id, run)| {
-            (
-                run.clone(),
-                is_in_contact(run, now_ms),
-                streams.get(id).copied().unwrap_or(0),
-            )
-        }))
+        Vec::from_iter(
+            current_relays(&table, &running)
+                .into_iter()
+                .map(|(id, run)| {
+                    (
+                        run.clone(),
+                        running.contains(id),
+                        streams.get(id).copied().unwrap_or(0),
+                    )
+                }),
+        )
+    }
+
+    fn relays_in_contact(&self) -> BTreeSet<u64> {
+        let (table, now_ms) = (self.table(), self.sharing.time_ms());
+        let runs = table.runs.iter();
+        let in_contact = runs.filter(|(_, run)| is_in_contact(run, now_ms));
+        in_contact.map(|(id, _)| *id).collect()
     }
 
     /// The table, in which this run is alive now.
@@ -182,8 +204,8 @@ impl Roster {
         }
     }
 
-    /// Visits the clients as this node knows them. The streams of nodes that are not `answering` count as lost.
-    pub(crate) fn list(&self, answering: &BTreeSet<&str>, mut visit: impl FnMut(Listed<'_>)) {
+    /// Visits the clients as this node knows them.
+    pub(crate) fn list(&self, reached: &Reached, mut visit: impl FnMut(Listed<'_>)) {
         let view = self.sharing.raft.view();
         let now_ms = self.sharing.time_ms();
         if !self.is_kept() {
@@ -194,14 +216,8 @@ impl Roster {
                 Some((key, replica::environment(&view, key)?.staleness_bound_ms))
             }));
         let table = self.current_table();
-        let mut running = table.current_runs(answering);
-        running.extend(
-            table
-                .runs
-                .iter()
-                .filter(|(_, run)| is_in_contact(run, now_ms))
-                .map(|(id, _)| *id),
-        );
+        let mut running = table.current_runs(&reached.members);
+        running.extend(&reached.relays);
         for (key, session) in table.sessions() {
             let (environment, client) = key;
             let Some(bound_ms) = bounds.get(environment) else {
@@ -252,7 +268,7 @@ impl Roster {
             });
         }
         // A relay is a client too: it holds flags, and evaluates them for callers that are in no receipt.
-        for (_, run) in current_relays(&table, now_ms) {
+        for (id, run) in current_relays(&table, &running) {
             let age_ms = now_ms.saturating_sub(run.alive_ms);
             let Some(relay) = run
                 .relay
@@ -261,7 +277,7 @@ impl Roster {
             else {
                 continue;
             };
-            let contact = match is_in_contact(run, now_ms) {
+            let contact = match running.contains(id) {
                 _ if !is_accepted(&relay.profile.credential, &view, now_ms) => {
                     ClientState::Rejected
                 }
@@ -287,11 +303,14 @@ impl Roster {
         }
     }
 
-    /// As [`Self::list`], taking every member for running.
+    /// As [`Self::list`], taking every member for running, and every relay that has reported lately.
     pub(crate) fn list_unchecked(&self, visit: impl FnMut(Listed<'_>)) {
         let members = self.sharing.raft.status().members;
-        let names = members.iter().map(|one| one.member.name.as_str());
-        self.list(&names.collect(), visit);
+        let reached = Reached {
+            members: members.into_iter().map(|one| one.member.name).collect(),
+            relays: self.relays_in_contact(),
+        };
+        self.list(&reached, visit);
     }
 
     /// How many tokens that clients use expire soon.
@@ -319,13 +338,11 @@ pub(crate) fn relay_label(name: &str) -> String {
 }
 
 /// The latest run of each relay, unless that has stopped.
-fn current_relays(table: &Table, now_ms: u64) -> Vec<(&u64, &Run)> {
+fn current_relays<'a>(table: &'a Table, running: &BTreeSet<u64>) -> Vec<(&'a u64, &'a Run)> {
     let mut all = Vec::from_iter(table.runs.iter().filter(|(_, run)| run.relay.is_some()));
     all.sort_by_key(|(_, run)| (&run.node, std::cmp::Reverse(run.alive_ms)));
     // Relays that run at the same time can share a name.
-    all.dedup_by(|(_, earlier), (_, later)| {
-        earlier.node == later.node && !is_in_contact(earlier, now_ms)
-    });
+    all.dedup_by(|(id, earlier), (_, later)| earlier.node == later.node && !running.contains(id));
     all.retain(|(_, run)| run.relay.as_ref().is_some_and(|relay| !relay.has_stopped));
     all
 }

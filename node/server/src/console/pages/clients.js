@@ -3,7 +3,7 @@
 
 import { path } from '../api.js';
 import { counted, h, moment, zonedTime } from '../dom.js';
-import { ABSENT_STATES, absentText } from '../receipts.js';
+import { ABSENT_STATES, INCOMPLETE, absentText } from '../receipts.js';
 import { badge, card, heading, hint, pagedTable, polled } from '../ui/layout.js';
 import { snippet } from '../ui/snippet.js';
 import { mistakeList } from './usage.js';
@@ -74,6 +74,7 @@ export async function clientsPage(page) {
       listed.length > 0 && [h('h2', null, 'Other clients'), clientTable(listed, positions.others)],
       othersTotal > others.length && hint(`… and ${othersTotal - others.length} more`),
       exited > 0 && hint(`${counted(exited, 'client')} probably exited in the last 10 minutes.`),
+      found.others_incomplete && hint(INCOMPLETE),
       total === 0 && listed.length === 0 && snippet(page),
     ];
   }

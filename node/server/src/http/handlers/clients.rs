@@ -22,7 +22,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::peer::compat::ClientKey;
-use crate::streams::delivery::{Delivery, Lag};
+use crate::streams::delivery::{Delivery, Findings, Lag};
 use crate::streams::roster::{ClientState, Credential, Listed, Profile};
 use crate::usage::shortened;
 
@@ -110,45 +110,23 @@ pub(super) fn described(client: Option<&ClientKey>, profile: &Profile) -> String
     format!("client {id} ({})", service(profile))
 }
 
-/// The nodes that answered, after this one has copied their rosters.
-async fn refreshed<'a>(core: &Core, delivery: &'a Delivery) -> BTreeSet<&'a str> {
-    let answering = delivery.nodes.iter().filter(|node| node.answers);
-    let answering = answering.map(|node| node.name.as_str()).collect();
-    core.roster.refresh(&answering).await;
-    answering
-}
-
-/// Tells a silent relay from one that has restarted under the same name.
-const RELAY_REPORTS_MISSED_MS: u64 = 2_000;
-
 /// Adds the clients that are gone and lack the version to a receipt, and takes out those that said goodbye.
 pub(super) async fn add_absent(
     core: &Core,
     environments: &[EnvironmentKey],
-    delivery: &mut Delivery,
+    found: &mut Findings,
     version: Version,
 ) -> api::AbsentClients {
-    let answering = refreshed(core, delivery).await;
+    let (reached, delivery) = (found.reached(), &mut found.delivery);
+    let mut absent = api::AbsentClients::default();
+    absent.incomplete = (!core.roster.refresh(&reached).await).then_some(true);
     let lagging = delivery.laggards.iter();
     let lagging = BTreeSet::from_iter(lagging.map(|one| (&one.environment, one.id.as_str())));
-    let detached = delivery
-        .laggards
-        .iter()
-        .filter(|one| one.lag == Lag::Disconnected);
-    let detached = BTreeSet::from_iter(detached.map(|one| one.id.as_str()));
-    let (view, now_ms) = (core.view(), core.sharing.time_ms());
-    let mut absent = api::AbsentClients::default();
+    let view = core.view();
     let mut goodbyes = Goodbyes::default();
-    core.roster.list(&answering, |mut client| {
+    core.roster.list(&reached, |client| {
         if !environments.contains(client.environment) {
             return;
-        }
-        // A receipt stops counting a relay's clients before the roster does, which allows for the time that copies take.
-        if client.contact == ClientState::Streaming
-            && detached.contains(client.node)
-            && now_ms > client.seen_ms + RELAY_REPORTS_MISSED_MS
-        {
-            client.contact = ClientState::OutOfContact;
         }
         let is_named = lagging.contains(&(client.environment, client.id));
         if is_named {
@@ -241,8 +219,12 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let changed_at = compiled.map_or(Version::ZERO, |here| here.changed_at());
     // The first call asks for current receipts. The second names every client, since all lag behind that version.
     core.delivery(scope, changed_at, LOOK_TIME).await;
-    let mut delivery = core.delivery(scope, Version::MAX, Duration::ZERO).await;
-    let answering = refreshed(core, &delivery).await;
+    let found = core
+        .tracker
+        .delivery(scope, Version::MAX, Duration::ZERO)
+        .await;
+    let (reached, mut delivery) = (found.reached(), found.delivery);
+    let is_complete = core.roster.refresh(&reached).await;
     let present = BTreeSet::from_iter(delivery.laggards.iter().map(|one| one.id.as_str()));
     let mut details = BTreeMap::new();
     let (mut others, mut relayed, mut floors) = (Vec::new(), Vec::new(), BTreeMap::new());
@@ -255,14 +237,14 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         *floor = one.version.max(*floor);
     }
     let mut goodbyes = Goodbyes::default();
-    core.roster.list(&answering, |client| {
+    core.roster.list(&reached, |client| {
         if *client.environment != read.key {
             return;
         }
         goodbyes.note(&client);
         let status = || shown(&read.view, &client, changed_at);
         let is_present = present.contains(client.id)
-            && (client.may_be_fresh || !answering.contains(client.node));
+            && (client.may_be_fresh || !reached.members.contains(client.node));
         match client.contact {
             ClientState::Left => {}
             ClientState::Rejected | ClientState::Remote => others.push((client.contact, status())),
@@ -302,6 +284,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         total,
         changed_at: changed_at.get(),
         others_total: others.len(),
+        others_incomplete: (!is_complete).then_some(true),
         others: Vec::from_iter(others.into_iter().take(LIMIT_MAX).map(|(_, one)| one))
     });
     Ok(Answer::json(read.decided, json::text(&body)))

@@ -23,7 +23,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::route::WAIT_MAX;
-use crate::streams::delivery::{Delivery, Lag, Laggard, NodePart, environments_of};
+use crate::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
 use crate::streams::hub::receipts::Known;
 use pennon_evaluator::Fault;
 
@@ -82,12 +82,12 @@ pub(crate) async fn waited(
             }))
         }
         Ack::Delivered => {
-            let delivery = core.delivery_of(written, version, within).await;
+            let found = core.tracker.delivery_of(written, version, within).await;
             let environments = environments_of(&core.view(), written);
             Some(build!(api::WriteDelivery {
                 r#for: "delivered".into(),
-                complete: delivery.is_delivered() && delivery.is_applied(),
-                delivery: shown(core, &environments, delivery, version).await
+                complete: found.is_complete(),
+                delivery: shown(core, &environments, found, version).await
             }))
         }
     }
@@ -165,12 +165,12 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
     let version = asked.unwrap_or(newest);
     let core = call.core()?;
     let scope = std::slice::from_ref(&read.key);
-    let delivery = core.delivery(scope, version, wait).await;
+    let found = core.tracker.delivery(scope, version, wait).await;
     let body = build!(api::Receipts {
         environment: read.key.to_string(),
         version,
-        complete: delivery.is_delivered() && delivery.is_applied(),
-        delivery: shown(core, scope, delivery, version).await
+        complete: found.is_complete(),
+        delivery: shown(core, scope, found, version).await
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }
@@ -274,18 +274,19 @@ fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
 
 async fn look(core: &Core, environment: &EnvironmentKey, version: Version) -> api::Delivery {
     let scope = std::slice::from_ref(environment);
-    let delivery = core.delivery(scope, version, LOOK_TIME).await;
-    shown(core, scope, delivery, version).await
+    let found = core.tracker.delivery(scope, version, LOOK_TIME).await;
+    shown(core, scope, found, version).await
 }
 
 /// A delivery as it is shown.
 async fn shown(
     core: &Core,
     environments: &[EnvironmentKey],
-    mut delivery: Delivery,
+    mut found: Findings,
     version: Version,
 ) -> api::Delivery {
-    let absent = clients::add_absent(core, environments, &mut delivery, version).await;
+    let absent = clients::add_absent(core, environments, &mut found, version).await;
+    let delivery = found.delivery;
     let named = delivery.laggards.iter().take(NAMED_MAX);
     // A relay names only some of its laggards.
     let connected = delivery

@@ -8,7 +8,7 @@ use pennon_raft_store::raft::MemberStatus;
 use tokio::time::Instant;
 
 use super::{
-    Delivery, Heard, Lost, Tracker, add_substituted, left_of, merge, pages, relays, tally,
+    Delivery, Findings, Heard, Lost, Tracker, add_substituted, left_of, merge, pages, relays, tally,
 };
 use crate::peer::compat::ClientList;
 use crate::peer::messages::TallyQuery;
@@ -42,8 +42,8 @@ impl<'a> Inquiry<'a> {
         }
     }
 
-    /// Asks every member, each of which waits for its own clients until the deadline. Also says whether a relay lacks receipts.
-    pub(super) async fn run(mut self, deadline: Instant) -> (Delivery, bool) {
+    /// Asks every member, each of which waits for its own clients until the deadline.
+    pub(super) async fn run(mut self, deadline: Instant) -> Findings {
         let heard = self.ask_members(|_| true, deadline).await;
         let is_withheld = self.is_withheld();
         let heard = self.refine(heard, is_withheld).await;
@@ -82,7 +82,7 @@ impl<'a> Inquiry<'a> {
     }
 
     /// Merges the first page, which is in `heard`, all further ones, and the relays' reports.
-    async fn merge_pages(&mut self, mut heard: Vec<Heard>, is_withheld: bool) -> (Delivery, bool) {
+    async fn merge_pages(&mut self, mut heard: Vec<Heard>, is_withheld: bool) -> Findings {
         let Self {
             tracker,
             environment,
@@ -118,10 +118,16 @@ impl<'a> Inquiry<'a> {
             .laggards
             .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
         let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
+        let attached = relayed.iter().filter(|part| relays::is_attached(part));
+        let relays = attached.map(|part| part.run).collect();
         for part in relayed {
             relays::add(&mut delivery, part, environment, version, times);
         }
-        (delivery, awaits_relays)
+        Findings {
+            delivery,
+            relays,
+            awaits_relays,
+        }
     }
 
     /// Another round, without waiting, to the members that answered.

@@ -210,7 +210,7 @@ impl Relays {
     }
 }
 
-fn is_attached(part: &RelayPart) -> bool {
+pub(super) fn is_attached(part: &RelayPart) -> bool {
     !part.has_stopped && part.reported_ms <= SILENCE_MAX_MS
 }
 

@@ -1,16 +1,15 @@
 //! Copies the roster from other members, and keeps it on disk for a restart of the whole cluster.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use pennon_raft_store::exposures::UsagePart;
 use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{sleep, timeout};
 
-use super::{Changes, Roster};
+use super::{Changes, Reached, Roster};
 use crate::clock::Clock;
 use crate::peer::calls::RosterCall;
 
@@ -30,7 +29,8 @@ impl Roster {
     }
 
     /// This run, and what the caller has not copied of its table.
-    pub(crate) fn serve(&self, call: &RosterCall) -> (u64, Changes) {
+    pub(crate) async fn serve(&self, call: &RosterCall) -> (u64, Changes) {
+        self.load_when_open().await;
         let revision = if call.run == self.local.run {
             call.revision
         } else {
@@ -39,21 +39,29 @@ impl Roster {
         (self.local.run, self.current_table().changes_after(revision))
     }
 
-    /// Catches up with these members.
-    pub(crate) async fn refresh(&self, names: &BTreeSet<&str>) {
-        let is_named = |one: &MemberStatus| names.contains(one.member.name.as_str());
-        let _ = timeout(REFRESH_MAX, self.copy_from_members(is_named)).await;
+    /// Catches up with the disk and with the members that were reached. Returns whether that succeeded in time.
+    pub(crate) async fn refresh(&self, reached: &Reached) -> bool {
+        self.catch_up(|one| reached.members.contains(&one.member.name))
+            .await
     }
 
     pub(crate) async fn refresh_all(&self) {
-        let _ = timeout(REFRESH_MAX, self.copy_from_members(|_| true)).await;
+        self.catch_up(|_| true).await;
     }
 
-    async fn copy_from_members(&self, is_wanted: impl Fn(&MemberStatus) -> bool) {
+    async fn catch_up(&self, is_wanted: impl Fn(&MemberStatus) -> bool) -> bool {
+        let both = join(self.load_when_open(), self.copy_from_members(is_wanted));
+        timeout(REFRESH_MAX, both)
+            .await
+            .is_ok_and(|((), has_all)| has_all)
+    }
+
+    async fn copy_from_members(&self, is_wanted: impl Fn(&MemberStatus) -> bool) -> bool {
         let members = self.sharing.raft.status().members;
         let others = members.iter().filter(|one| one.id != self.sharing.node);
         let others = others.filter(|one| self.is_kept() && is_wanted(one));
-        join_all(others.map(|one| self.copy_from(one))).await;
+        let copies = join_all(others.map(|one| self.copy_from(one))).await;
+        copies.iter().all(Option::is_some)
     }
 
     async fn copy_from(&self, member: &MemberStatus) -> Option<()> {
@@ -76,30 +84,37 @@ impl Roster {
     }
 
     /// Reads the stored roster, once. `None` while the store is unusable.
-    async fn load(&self) -> Option<u64> {
-        let mut saved = self.saved.lock().await;
-        if saved.is_none() {
+    async fn load(&self) -> Option<()> {
+        let read = async || {
             let stored = self.sharing.with_store(|store| {
                 let mut found = Changes::default();
                 let keys = STORED_KEY.to_vec()..=STORED_KEY.to_vec();
                 store.usage_parts(keys, |_, all| found = all).ok()?;
                 Some(found)
             });
-            let stored = stored.await?;
+            let stored = stored.await.ok_or(())?;
             self.table().merge(stored);
-            *saved = Some(0);
+            Ok::<_, ()>(())
+        };
+        self.loaded.get_or_try_init(read).await.ok().copied()
+    }
+
+    /// A node serves requests while its store is still opening. One whose store has failed goes by the other members.
+    async fn load_when_open(&self) {
+        if !self.loaded.initialized() {
+            self.sharing.exposures.opened().await;
+            self.load().await;
         }
-        *saved
     }
 
     pub(crate) async fn save(&self) -> Option<()> {
-        let was_empty = self.load().await? == 0;
+        self.load().await?;
         let mut saved = self.saved.lock().await;
         let (all, revision) = {
             let table = self.current_table();
             (table.everything(), table.revision)
         };
-        if !self.is_kept() || (was_empty && all.sessions.is_empty()) {
+        if !self.is_kept() || (*saved == 0 && all.sessions.is_empty()) {
             return None;
         }
         let now = self.sharing.clock.monotonic();
@@ -108,7 +123,7 @@ impl Roster {
             store.save_usage_parts(vec![part], now).ok()
         });
         stored.await?;
-        *saved = Some(revision);
+        *saved = revision;
         Some(())
     }
 
@@ -130,7 +145,8 @@ impl Roster {
     pub(crate) async fn run(self: Arc<Self>) {
         let mut credit = 0;
         for round in 1_usize.. {
-            let saved = self.load().await;
+            self.load().await;
+            let saved = *self.saved.lock().await;
             if self.sharing.voters().contains(&self.sharing.node) {
                 self.copy_from_members(|_| true).await;
             }
@@ -143,7 +159,7 @@ impl Roster {
                 let table = self.table();
                 (table.revision, table.len())
             };
-            if sweeps || (saved != Some(revision) && credit >= len) {
+            if sweeps || (saved != revision && credit >= len) {
                 credit = 0;
                 self.save().await;
             }

@@ -122,7 +122,7 @@ impl Table {
     }
 
     /// The latest run of each of these nodes.
-    pub(crate) fn current_runs(&self, nodes: &BTreeSet<&str>) -> BTreeSet<u64> {
+    pub(crate) fn current_runs(&self, nodes: &BTreeSet<String>) -> BTreeSet<u64> {
         let latest = nodes.iter().filter_map(|node| {
             let runs = self.runs.iter().filter(|(_, run)| run.node == *node);
             runs.max_by_key(|(_, run)| run.alive_ms)
