@@ -502,3 +502,48 @@ fn the_first_list_after_a_restart_has_the_clients_that_are_gone() {
     });
     assert_eq!(list["others"][0]["id"], "shop", "{list}");
 }
+
+/// The history needs a new file for each value of this size.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_node_that_ran_out_of_file_descriptors_goes_on_with_its_whole_history() {
+    use pennon_client::{TcpConnector, admin::Admin};
+    use serde_json::json;
+    use std::hash::{BuildHasher as _, RandomState};
+
+    let mut node = Single::start_with(&[("PENNON_SNAPSHOT_EVERY", "20")]);
+    let admin = Admin::new([&node.url], None, std::sync::Arc::new(TcpConnector)).unwrap();
+    let write = async || {
+        let random = RandomState::new();
+        let text =
+            |at| String::from_iter((0..1_800).map(|n| format!("{:x}", random.hash_one((at, n)))));
+        let variants =
+            serde_json::Map::from_iter((0..12).map(|at| (format!("v{at}"), text(at).into())));
+        let value = json!({"type": "string", "variants": variants, "off_variant": "v0"});
+        let body = json!([{"op": "put", "kind": "flag", "key": "large", "value": value}]);
+        let sent = admin.request(
+            http::Method::POST,
+            "/v1/changes",
+            Default::default(),
+            Some(&body),
+        );
+        sent.await.unwrap();
+    };
+    write().await;
+    let limit = node.process.limit_files(Some(0));
+    for _ in 0..4 {
+        write().await;
+    }
+    node.process
+        .says("history: waiting until files can be opened");
+    node.process.limit_files(limit);
+    for _ in 0..20 {
+        write().await;
+    }
+    let history = node
+        .run("flag history large --limit 100 -o json")
+        .exits(0)
+        .json();
+    assert_eq!(history["items"].as_array().unwrap().len(), 25);
+    assert!(node.process.is_running(), "{}", node.process.err());
+}

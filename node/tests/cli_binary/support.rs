@@ -101,6 +101,18 @@ impl Process {
         });
     }
 
+    /// Sets the soft limit of open files, and returns the previous one.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn limit_files(&self, current: Option<u64>) -> Option<u64> {
+        use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+        let limit = Rlimit {
+            current,
+            ..getrlimit(Resource::Nofile)
+        };
+        let pid = Pid::from_child(&self.child);
+        prlimit(Some(pid), Resource::Nofile, limit).unwrap().current
+    }
+
     pub(crate) fn signal(&self, name: &str) {
         let pid = self.child.id().to_string();
         let sent = Command::new("kill")

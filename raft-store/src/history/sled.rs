@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::thread::JoinHandle;
@@ -103,6 +103,7 @@ impl SledHistory {
         let shared = Arc::new(Shared {
             applied: AtomicU64::new(writer.totals.applied),
             store: RwLock::new(Some(Arc::clone(&writer.store))),
+            dir: writer.dir.clone(),
             options: writer.options.clone(),
             queue: Mutex::new(Queue {
                 keep: writer.keep,
@@ -307,6 +308,7 @@ impl Drop for SledHistory {
 /// What callers and the writer thread share. Locks are taken in the order writer, store, queue.
 #[derive(Debug)]
 struct Shared {
+    dir: PathBuf,
     options: HistoryOptions,
     applied: AtomicU64,
     store: RwLock<Option<Arc<Store>>>,
@@ -333,9 +335,29 @@ struct Queue {
     /// Somebody waits until so many are dealt with.
     wanted: u64,
     failed: Option<String>,
-    /// The writer thread waits for space; the next entry is still queued.
-    waits_for_space: bool,
+    /// What the writer thread waits for; the next entry is still queued.
+    shortage: Option<Shortage>,
     closed: bool,
+}
+
+/// sled never recovers from a failed write, so none is begun without these.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Shortage {
+    Space,
+    /// A large page gets a file of its own.
+    Files,
+}
+
+impl Shortage {
+    fn error(self) -> io::Error {
+        match self {
+            Self::Space => io::Error::new(
+                io::ErrorKind::StorageFull,
+                "the disk is nearly full: the newest history records are not written yet",
+            ),
+            Self::Files => rustix::io::Errno::MFILE.into(),
+        }
+    }
 }
 
 impl Queue {
@@ -345,7 +367,7 @@ impl Queue {
         // disk applies what its log holds and then serves.
         self.failed.is_none()
             && !self.closed
-            && !self.waits_for_space
+            && self.shortage.is_none()
             && (self.put - self.done >= options.queue_len_max.max(1) as u64
                 || (!self.entries.is_empty() && self.bytes > options.queue_bytes_max))
     }
@@ -412,10 +434,8 @@ impl Shared {
         queue.wanted = target;
         self.work.notify_one();
         while queue.done < target {
-            if queue.waits_for_space {
-                let text =
-                    "the disk is nearly full: the newest history records are not written yet";
-                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+            if let Some(shortage) = queue.shortage {
+                return Err(shortage.error());
             }
             queue = self
                 .moved
@@ -471,18 +491,32 @@ impl Shared {
         })
     }
 
-    /// Waits until there is space, or the end, or a failure, after which nothing is written.
+    fn shortage(&self) -> Option<Shortage> {
+        if self.options.space.is_at_floor() {
+            return Some(Shortage::Space);
+        }
+        let lacks_files = fs::File::open(&self.dir).is_err_and(|why| is_out_of_files(&why));
+        lacks_files.then_some(Shortage::Files)
+    }
+
+    /// Waits until nothing is short, or the end, or a failure, after which nothing is written.
     fn wait_for_space(&self) {
         let mut queue = lock(&self.queue);
-        while !queue.closed && queue.failed.is_none() && self.options.space.is_at_floor() {
-            if !std::mem::replace(&mut queue.waits_for_space, true) {
-                tracing::warn!("history: waiting until the disk has space");
+        while !queue.closed
+            && queue.failed.is_none()
+            && let Some(shortage) = self.shortage()
+        {
+            if queue.shortage.replace(shortage) != Some(shortage) {
+                match shortage {
+                    Shortage::Space => tracing::warn!("history: waiting until the disk has space"),
+                    Shortage::Files => tracing::warn!("history: waiting until files can be opened"),
+                }
                 self.moved.notify_all();
             }
             let waited = self.work.wait_timeout(queue, SPACE_PAUSE);
             queue = waited.unwrap_or_else(PoisonError::into_inner).0;
         }
-        queue.waits_for_space = false;
+        queue.shortage = None;
     }
 
     /// The lines that are queued before the call and cannot be written for want of space, as far as they
