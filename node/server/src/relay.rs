@@ -1,6 +1,6 @@
 //! A relay: a node's data plane over a copy of some environments. It is no member, and only dials out.
 //!
-//! One task [follows](follower) the cluster and stores each update before it serves it. Another [reports](reporter) for the clients.
+//! One task follows the cluster and stores each update before it serves it. Another reports for the clients.
 
 mod follower;
 mod journal;
