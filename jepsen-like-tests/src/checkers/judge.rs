@@ -363,6 +363,11 @@ impl<'a> Parts<'a> {
         });
         let all: Vec<_> = all.collect();
         let environments: BTreeSet<&Arc<str>> = all.iter().map(|one| &one.environment).collect();
+        let wrong_clocks =
+            receipts::wrong_clocks(self.events.iter().filter_map(|event| match event {
+                Event::Fault(one) => Some(one),
+                _ => None,
+            }));
         let (mut shows, mut settled) = (Vec::new(), 0);
         for environment in environments {
             let of = all.iter().filter(|one| one.environment == *environment);
@@ -371,7 +376,7 @@ impl<'a> Parts<'a> {
                 _ => None,
             });
             let seen = Vec::from_iter(of.clone().copied());
-            match receipts::check_accounted(&seen, &Vec::from_iter(evaluations)) {
+            match receipts::check_accounted(&seen, &Vec::from_iter(evaluations), &wrong_clocks) {
                 Verdict::Valid(what) => shows.push(format!("{environment}: {what}")),
                 invalid => return (settled, invalid),
             }

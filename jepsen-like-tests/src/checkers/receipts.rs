@@ -6,14 +6,16 @@
 //! evaluators that were cut off, came back, restarted, or were never heard of.
 //!
 //! A receipt also accounts for every running client that lacks its version, stale or not: by name, or in a count.
-//! One that says that its list is incomplete is exempt from that.
+//! Exempt from that are one that says that its list is incomplete, and a client that lived through a time when most clocks
+//! were wrong, since its entry can have expired.
 //!
 //! Left out: whether it names too many (`node/tests/simulation/{receipts,roster}.rs`).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use super::{Complaints, Place, Verdict};
-use crate::history::{Evaluation, ReceiptSeen};
+use crate::history::{Evaluation, Fault, FaultStage, ReceiptSeen};
 
 /// A receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,8 +48,31 @@ pub enum Rule {
     Forgotten,
 }
 
+/// The times at which the clocks of two or more nodes were far off.
+pub fn wrong_clocks<'a>(faults: impl Iterator<Item = &'a Fault>) -> Vec<Range<u64>> {
+    let (mut active, mut times) = (BTreeMap::new(), Vec::<Range<u64>>::new());
+    for step in faults.filter(|step| matches!(&*step.kind, "clock-jump" | "clock-far")) {
+        match step.stage {
+            FaultStage::Asked => drop(active.insert(step.fault, step.targets.len())),
+            FaultStage::Acted { .. } => {}
+            FaultStage::Ended => drop(active.remove(&step.fault)),
+        }
+        if let Some(last) = times.last_mut() {
+            last.end = last.end.min(step.at);
+        }
+        if active.values().sum::<usize>() >= 2 {
+            times.push(step.at..u64::MAX);
+        }
+    }
+    times
+}
+
 /// Judges the receipts of one environment against the next evaluation of each process.
-pub fn check_accounted(receipts: &[&ReceiptSeen], evaluations: &[&Evaluation]) -> Verdict<Rule> {
+pub fn check_accounted(
+    receipts: &[&ReceiptSeen],
+    evaluations: &[&Evaluation],
+    wrong_clocks: &[Range<u64>],
+) -> Verdict<Rule> {
     let mut by_process = BTreeMap::<u32, Vec<&Evaluation>>::new();
     for one in evaluations {
         by_process.entry(one.client).or_default().push(one);
@@ -64,9 +89,16 @@ pub fn check_accounted(receipts: &[&ReceiptSeen], evaluations: &[&Evaluation]) -
             let Some(next) = next.filter(|one| one.snapshot_version < receipt.version) else {
                 continue;
             };
-            let Some((id, _)) = next.known.as_ref().filter(|(_, since)| *since < receipt.at) else {
+            let Some((id, since)) = next.known.as_ref().filter(|(_, since)| *since < receipt.at)
+            else {
                 continue;
             };
+            if wrong_clocks
+                .iter()
+                .any(|time| time.start < receipt.at && *since < time.end)
+            {
+                continue;
+            }
             accounted += 1;
             if receipt.laggards.contains(id) {
                 continue;
@@ -214,6 +246,25 @@ mod tests {
                 "{late:?}: {verdict:?}"
             );
         }
+    }
+
+    #[test]
+    fn clocks_count_as_wrong_only_while_two_are() {
+        let step = |at, fault, targets: &[&str], stage| Fault {
+            at,
+            fault,
+            kind: "clock-jump".into(),
+            targets: targets.iter().map(|name| (*name).into()).collect(),
+            stage,
+        };
+        let steps = [
+            step(1, 1, &["n1"], FaultStage::Asked),
+            step(2, 2, &["n2"], FaultStage::Asked),
+            step(3, 1, &[], FaultStage::Ended),
+            step(4, 2, &[], FaultStage::Ended),
+            step(5, 3, &["n1", "n3"], FaultStage::Asked),
+        ];
+        assert_eq!(wrong_clocks(steps.iter()), [2..3, 5..u64::MAX]);
     }
 
     #[test]
