@@ -111,6 +111,31 @@ async fn a_receipt_says_when_it_could_not_read_the_list_of_a_member_that_answere
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_is_cut_off_says_that_its_list_is_incomplete() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let path = format!("{PRODUCTION}/receipts");
+    cluster.network.hole("n1", "n0", true);
+    assert_eq!(cluster.get(0, &path).await.get("absent"), None);
+    cluster.network.hole("n2", "n0", true);
+    assert_eq!(cluster.get(0, &path).await["absent"]["incomplete"], true);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connected_client_is_not_missed_after_the_clocks_were_ahead() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    cluster.set_clocks(48).await;
+    pause(5).await;
+    cluster.set_clocks(0).await;
+    restart(&mut cluster, 1).await;
+    pause(5).await;
+    let _web = client(&cluster, "web", 1, 1).await;
+    pause(5).await;
+    assert_eq!(absent(&cluster, 0, 1).await, (vec![], 0));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_clients_of_a_removed_member_are_out_of_contact() {
     let (cluster, leader, core) = Cluster::upgraded().await;
     let lost = (leader + 1) % 3;

@@ -215,9 +215,9 @@ impl Roster {
             BTreeMap::from_iter(view.environments().filter_map(|key| {
                 Some((key, replica::environment(&view, key)?.staleness_bound_ms))
             }));
-        let table = self.current_table();
-        let mut running = table.current_runs(&reached.members);
+        let mut running = self.current_runs(&reached.members);
         running.extend(&reached.relays);
+        let table = self.current_table();
         for (key, session) in table.sessions() {
             let (environment, client) = key;
             let Some(bound_ms) = bounds.get(environment) else {

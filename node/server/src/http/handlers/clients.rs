@@ -118,8 +118,11 @@ pub(super) async fn add_absent(
     version: Version,
 ) -> api::AbsentClients {
     let (reached, delivery) = (found.reached(), &mut found.delivery);
+    // A node that passed the write on may not even know the environments yet.
+    let has_version = core.view().version() >= version;
+    let is_complete = core.roster.refresh(&reached).await && has_version;
     let mut absent = api::AbsentClients::default();
-    absent.incomplete = (!core.roster.refresh(&reached).await).then_some(true);
+    absent.incomplete = (!is_complete).then_some(true);
     let lagging = delivery.laggards.iter();
     let lagging = BTreeSet::from_iter(lagging.map(|one| (&one.environment, one.id.as_str())));
     let view = core.view();

@@ -1,5 +1,6 @@
 //! Copies the roster from other members, and keeps it on disk for a restart of the whole cluster.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -39,10 +40,25 @@ impl Roster {
         (self.local.run, self.current_table().changes_after(revision))
     }
 
-    /// Catches up with the disk and with the members that were reached. Returns whether that succeeded in time.
+    /// This node's run, and the ones that these members last said they have. Times cannot tell, since clocks can have been wrong.
+    pub(super) fn current_runs(&self, names: &BTreeSet<String>) -> BTreeSet<u64> {
+        let members = self.sharing.raft.status().members;
+        let copied = self.copied.lock().unwrap_or_else(PoisonError::into_inner);
+        let named = members
+            .iter()
+            .filter(|one| names.contains(&one.member.name));
+        let runs = named.filter_map(|one| Some(copied.get(&one.id)?.0));
+        runs.chain([self.local.run]).collect()
+    }
+
+    /// Catches up with the disk and with the members that were reached. Returns whether the list is complete: that succeeded
+    /// in time, and most voters were among them.
     pub(crate) async fn refresh(&self, reached: &Reached) -> bool {
-        self.catch_up(|one| reached.members.contains(&one.member.name))
-            .await
+        let is_reached = |one: &MemberStatus| reached.members.contains(&one.member.name);
+        let mut voters = self.sharing.raft.status().members;
+        voters.retain(|one| one.vote.counts());
+        let has_majority = 2 * voters.iter().filter(|one| is_reached(one)).count() > voters.len();
+        self.catch_up(is_reached).await && has_majority
     }
 
     pub(crate) async fn refresh_all(&self) {

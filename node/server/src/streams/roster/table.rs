@@ -121,15 +121,6 @@ impl Table {
         }
     }
 
-    /// The latest run of each of these nodes.
-    pub(crate) fn current_runs(&self, nodes: &BTreeSet<String>) -> BTreeSet<u64> {
-        let latest = nodes.iter().filter_map(|node| {
-            let runs = self.runs.iter().filter(|(_, run)| run.node == *node);
-            runs.max_by_key(|(_, run)| run.alive_ms)
-        });
-        latest.map(|(id, _)| *id).collect()
-    }
-
     /// When the client was last known to be there. A stream lasted as long as its node.
     pub(crate) fn seen_ms(&self, session: &Session) -> u64 {
         let run = self.runs.get(&session.run);
