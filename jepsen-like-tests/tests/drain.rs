@@ -258,6 +258,9 @@ async fn readers_that_never_read_cost_nothing_that_grows_and_do_not_hold_up_the_
         "from {before} to {after} bytes"
     );
 
+    // On a slow machine, the others have timed out by now.
+    let late = stalled(&address, STALLED).await;
+    late.peek(&mut [0]).await.unwrap();
     let asked = Instant::now();
     cluster.process(0).terminate().unwrap();
     let status = cluster.process(0).ended(DRAIN + END).await.unwrap();
