@@ -83,10 +83,10 @@ class TestAlerts:
         self.cluster.cli("webhook create w https://hooks.invalid/ --events rollout")
         documents = [ROOT / "docs/monitoring.md", ROOT / "docs/runbook.md"]
         texts = [rule["expr"] for rule in RULES] + [d.read_text() for d in documents]
+        # No relay runs here; test_relay.py checks its metric.
+        names = metrics_in(" ".join(texts)) - {"pennon_relay_info"}
         # The documents name a histogram without the suffixes of its series.
-        queries = {
-            f"{name} or {name}_bucket" for name in metrics_in(" ".join(texts))
-        } | {
+        queries = {f"{name} or {name}_bucket" for name in names} | {
             expression.replace("$job", "pennon").replace("$__rate_interval", "1m")
             for queries in PANELS.values()
             for expression in queries

@@ -1,5 +1,6 @@
 """A language without a client evaluates through a sidecar while every node is down."""
 
+import http.client
 import os
 from pathlib import Path
 
@@ -28,6 +29,11 @@ def test_php_evaluates_through_a_sidecar_during_a_full_outage(tmp_path):
             cluster.cli("flag disable checkout -e production --ack delivered")
             assert evaluate()[0] == "false"
             assert "sidecar" in cluster.cli("cluster status")
+            scraper = http.client.HTTPConnection(address, timeout=15)
+            bearer = {"Authorization": f"Bearer {token}"}
+            scraper.request("GET", "/metrics", headers=bearer)
+            assert b"\npennon_relay_info{" in scraper.getresponse().read()
+            scraper.close()
             cluster.kill(*cluster.seeds)
             misplaced = cluster.run("relay --data n1 --listen 127.0.0.1:0", codes=[1])
             assert "data directory of a node" in misplaced.stderr
