@@ -165,7 +165,7 @@ api_types! {
         /// The number of those.
         #[serde(default)]
         others_total: usize,
-        /// True if some of those may be missing, because the responding node is behind, or could not read the lists of most voters in time.
+        /// True if some of those may be missing, because most voters are unreachable or a node's list did not arrive in time.
         others_incomplete?: bool,
     }
 
@@ -199,7 +199,7 @@ api_types! {
         probably_exited: u64,
         /// Up to 1,000 of those that are out of contact or rejected.
         clients: Vec<ClientStatus>,
-        /// True if some may be missing, because the responding node is behind, or could not read the lists of most voters in time.
+        /// True if some may be missing, because the responding node is behind, most voters are unreachable or a node's list did not arrive in time.
         incomplete?: bool,
     }
 
