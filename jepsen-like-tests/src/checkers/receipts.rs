@@ -119,7 +119,8 @@ pub fn check_accounted(
     complaints.verdict(|| {
         let exempt = receipts.iter().filter(|one| one.may_omit).count();
         Verdict::Valid(format!(
-            "{accounted} times a lagging client was accounted for, {exempt} lists said to be incomplete"
+            "{accounted} times a lagging client was accounted for, \
+             {exempt} lists said to be incomplete"
         ))
     })
 }
