@@ -203,6 +203,9 @@ def fleet(count: int) -> None:
         time.sleep(3)
         print("  report with", report())
         began = cpu()
+        time.sleep(5)
+        idle_per_second = (cpu() - began) / 5
+        began, started = cpu(), time.perf_counter()
         for n in range(10, count):
             body = json.dumps({"client": f"checkout-{n:011}", "version": version})
             receipts.request(
@@ -212,7 +215,8 @@ def fleet(count: int) -> None:
                 {"Pennon-Client-Instance": f"{n:032}"},
             )
             receipts.getresponse().read()
-        print(f"  {cpu() - began:.0f} us of CPU per POSTed receipt")
+        used, idle = cpu() - began, idle_per_second * (time.perf_counter() - started)
+        print(f"  {used:.0f} us of CPU per POSTed receipt, {idle:.0f} for heartbeats")
         print("  report with", report())
         before = sent()
         connect(count)
