@@ -122,6 +122,70 @@ async fn a_member_that_is_cut_off_says_that_its_list_is_incomplete() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_member_that_is_behind_says_that_its_list_is_incomplete() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let behind = (leader + 1) % 3;
+    let (from, to) = (format!("n{leader}"), format!("n{behind}"));
+    let core = cluster.core(behind).await;
+    let version = core.view().version().get();
+    cluster.network.hole(&from, &to, true);
+    let path = format!("{PRODUCTION}/receipts?version={}&wait=0s", version + 1);
+    let receipt = cluster.get(behind, &path).await;
+    assert_eq!(receipt["absent"]["incomplete"], true, "{receipt}");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn usage_is_uncertain_if_the_counts_of_a_member_arrive_but_its_list_is_late() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let (late, here) = (format!("n{}", (leader + 1) % 3), format!("n{leader}"));
+    for (path, field) in [
+        ("usage", "unknown_because"),
+        ("flags/checkout/usage", "gaps"),
+    ] {
+        let path = format!("{PRODUCTION}/{path}");
+        let doubts = async || cluster.get(leader, &path).await[field].to_string();
+        assert!(!doubts().await.contains("unreachable"));
+        cluster.network.hole(&late, &here, true);
+        let delay = async {
+            tokio::time::sleep(Duration::from_millis(1_200)).await;
+            cluster.network.hole(&late, &here, false);
+        };
+        let (found, ()) = tokio::join!(doubts(), delay);
+        assert!(found.contains(&format!("{late} is unreachable")), "{found}");
+        pause(5).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_receipt_of_a_rollback_names_a_member_whose_list_is_late() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let (late, here) = (format!("n{}", (leader + 1) % 3), format!("n{leader}"));
+    let flag =
+        json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+    let changes = json!([{"op": "put", "kind": "flag", "key": "risky", "value": flag}]);
+    cluster.post(leader, "/v1/changes", changes).await;
+    let path = format!("{PRODUCTION}/flags/risky:rollout");
+    let ramp = json!({"steps": [10, 100], "every_seconds": 600});
+    let started = cluster.post(leader, &path, ramp).await;
+    let key = started["pending"].as_str().unwrap();
+    let path = format!("/v1/pending-changes/{key}");
+    let _frozen = client(&cluster, "frozen", leader, 1).await;
+    pause(3).await;
+    isolate(&cluster, "frozen", true);
+    let cancel = format!("{path}:cancel");
+    cluster.post(leader, &cancel, json!({})).await;
+    // The receipt waits ten seconds for that client. The member answers, and is lost just before the end.
+    tokio::time::sleep(Duration::from_millis(9_950)).await;
+    cluster.network.hole(&late, &here, true);
+    pause(5).await;
+    let receipt = cluster.get(leader, &path).await["value"]["receipt"].take();
+    assert_eq!(receipt["unreachable_nodes"], json!([late]), "{receipt}");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_connected_client_is_not_missed_after_the_clocks_were_ahead() {
     let (mut cluster, ..) = Cluster::upgraded().await;
     cluster.set_clocks(48).await;

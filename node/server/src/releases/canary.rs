@@ -38,7 +38,11 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
     if !is_enabled || unreached(&view, &policy).is_some() {
         return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
     }
-    let (readers, ()) = tokio::join!(core.usage.readers(key, ROUND), core.roster.refresh_all());
+    // The sessions of a node whose roster is late grow old, which makes the fleet unsure of their hosts.
+    let (readers, _late) = tokio::join!(
+        core.usage.readers(key, ROUND),
+        core.roster.catch_up(|_| true)
+    );
     let mut fleet = Fleet::new(core.sharing.time_ms(), readers);
     core.roster
         .sessions(policy.environment()?, |session, seen_ms| {

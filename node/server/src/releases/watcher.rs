@@ -269,7 +269,9 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
         .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
         .await;
     let (reached, delivery) = (found.reached(), &found.delivery);
-    core.roster.refresh(&reached).await;
+    let is_reached = |name: &str| reached.members.contains(name);
+    // A node whose roster is late may know more laggards, so it counts as one that did not answer.
+    let late = core.roster.catch_up(is_reached).await;
     let mut laggards = Vec::from_iter(delivery.laggards.iter().map(|one| one.id.clone()));
     core.roster.list(&reached, |client| {
         let is_affected = change
@@ -287,7 +289,7 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
     });
     laggards.truncate(LAGGARDS_MAX);
     build!(RollbackReceipt {
-        complete: found.is_complete(),
+        complete: found.is_complete() && late.is_empty(),
         connected: delivery.connected,
         acknowledged: delivery.acknowledged,
         laggards,
@@ -296,6 +298,7 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
             .iter()
             .filter(|node| !node.answers)
             .map(|node| node.name.clone())
+            .chain(late)
             .collect(),
         settled_in_ms: delivery.settled_ms
     })

@@ -1,6 +1,6 @@
 //! What the members together know about an environment's usage, and in words what they may have missed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::{EnvironmentKey, StateKey};
 use pennon_raft_store::exposures::LastUsed;
@@ -18,7 +18,7 @@ pub(crate) struct Gathered {
     pub(crate) used: LastUsed,
     pub(crate) summary: Summary,
     /// The members that gave nothing.
-    pub(super) missing: Vec<String>,
+    pub(crate) missing: BTreeSet<String>,
 }
 
 impl Gathered {

@@ -288,7 +288,7 @@ impl Usage {
         for (member, copied) in members.iter().zip(join_all(copies).await) {
             match copied {
                 Ok(Some(ledger)) => open.extend(ledger),
-                Ok(None) | Err(_) => gathered.missing.push(member.name.clone()),
+                Ok(None) | Err(_) => drop(gathered.missing.insert(member.name.clone())),
             }
         }
         let name = environment.as_str();
@@ -300,7 +300,7 @@ impl Usage {
             .with_archive(name, move |archive| Summary::read(archive, &selection));
         let summary = summary.await;
         if !(is_recorded && is_saved && summary.is_some()) {
-            gathered.missing.push(self.counts.node_name.clone());
+            gathered.missing.insert(self.counts.node_name.clone());
         }
         gathered.summary = summary.unwrap_or_default();
         gathered

@@ -108,10 +108,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         flags: Some([flag.to_string()].into()),
         step: Some(step),
     };
-    let (gathered, ()) = tokio::join!(
-        core.usage.gather(&read.key, selection, GATHER_MAX),
-        core.roster.refresh_all()
-    );
+    let gathered = super::usage::gather_with_roster(core, &read.key, selection).await;
     let Summary {
         totals, buckets, ..
     } = &gathered.summary;

@@ -209,7 +209,7 @@ pub(crate) async fn record(call: Call) -> Result<Answer, Problem> {
 
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let core = call.core()?;
-    core.roster.refresh_all().await;
+    core.roster.catch_up(|_| true).await;
     let items = core
         .roster
         .relays()

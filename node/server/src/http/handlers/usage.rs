@@ -104,12 +104,23 @@ fn start_of(core: &Core, period: Duration) -> u64 {
     now_ms.saturating_sub(period.as_millis() as u64)
 }
 
+/// Also refreshes the roster. A node whose roster is late counts as unreachable, since it may know a client that cannot report.
+pub(super) async fn gather_with_roster(
+    core: &Core,
+    environment: &EnvironmentKey,
+    selection: Selection,
+) -> Gathered {
+    let (mut gathered, late) = tokio::join!(
+        core.usage.gather(environment, selection, GATHER_MAX),
+        core.roster.catch_up(|_| true)
+    );
+    gathered.missing.extend(late);
+    gathered
+}
+
 /// The last use of each flag, and why a flag without one may still have been used since `from`.
 async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gathered, Vec<String>) {
-    let gathered = core
-        .usage
-        .gather(environment, Selection::since(from), GATHER_MAX);
-    let (gathered, ()) = tokio::join!(gathered, core.roster.refresh_all());
+    let gathered = gather_with_roster(core, environment, Selection::since(from)).await;
     let mut unknown_because = Vec::from_iter(gathered.unreachable());
     let since = gathered.used.since_ms.filter(|since| *since > from);
     unknown_because

@@ -51,33 +51,35 @@ impl Roster {
         runs.chain([self.local.run]).collect()
     }
 
-    /// Catches up with the disk and with the members that were reached. Returns whether the list is complete: that succeeded
-    /// in time, and most voters were among them.
+    /// Catches up with the members that were reached. Returns whether the list is complete: none was late, and most voters
+    /// were among them.
     pub(crate) async fn refresh(&self, reached: &Reached) -> bool {
-        let is_reached = |one: &MemberStatus| reached.members.contains(&one.member.name);
+        let is_reached = |name: &str| reached.members.contains(name);
         let mut voters = self.sharing.raft.status().members;
         voters.retain(|one| one.vote.counts());
-        let has_majority = 2 * voters.iter().filter(|one| is_reached(one)).count() > voters.len();
-        self.catch_up(is_reached).await && has_majority
+        let answering = voters.iter().filter(|one| is_reached(&one.member.name));
+        let has_majority = 2 * answering.count() > voters.len();
+        self.catch_up(is_reached).await.is_empty() && has_majority
     }
 
-    pub(crate) async fn refresh_all(&self) {
-        self.catch_up(|_| true).await;
+    /// Reads the stored roster and those of the wanted members. Returns the nodes whose rosters did not arrive in time.
+    pub(crate) async fn catch_up(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+        let others = self.other_members(is_wanted);
+        let copies = others.iter().map(|one| async {
+            let copied = timeout(REFRESH_MAX, self.copy_from(one)).await;
+            (copied != Ok(Some(()))).then(|| one.member.name.clone())
+        });
+        let own = timeout(REFRESH_MAX, self.load_when_open());
+        let (own, late) = join(own, join_all(copies)).await;
+        let own = own.is_err().then(|| self.node_name.clone());
+        late.into_iter().flatten().chain(own).collect()
     }
 
-    async fn catch_up(&self, is_wanted: impl Fn(&MemberStatus) -> bool) -> bool {
-        let both = join(self.load_when_open(), self.copy_from_members(is_wanted));
-        timeout(REFRESH_MAX, both)
-            .await
-            .is_ok_and(|((), has_all)| has_all)
-    }
-
-    async fn copy_from_members(&self, is_wanted: impl Fn(&MemberStatus) -> bool) -> bool {
-        let members = self.sharing.raft.status().members;
-        let others = members.iter().filter(|one| one.id != self.sharing.node);
-        let others = others.filter(|one| self.is_kept() && is_wanted(one));
-        let copies = join_all(others.map(|one| self.copy_from(one))).await;
-        copies.iter().all(Option::is_some)
+    fn other_members(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<MemberStatus> {
+        let mut members = self.sharing.raft.status().members;
+        members.retain(|one| one.id != self.sharing.node);
+        members.retain(|one| self.is_kept() && is_wanted(&one.member.name));
+        members
     }
 
     async fn copy_from(&self, member: &MemberStatus) -> Option<()> {
@@ -164,7 +166,8 @@ impl Roster {
             self.load().await;
             let saved = *self.saved.lock().await;
             if self.sharing.voters().contains(&self.sharing.node) {
-                self.copy_from_members(|_| true).await;
+                let others = self.other_members(|_| true);
+                join_all(others.iter().map(|one| self.copy_from(one))).await;
             }
             let sweeps = round.is_multiple_of(ROUNDS_PER_SWEEP);
             if sweeps {
