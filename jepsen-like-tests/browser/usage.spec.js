@@ -167,6 +167,21 @@ test('a receipt names a rejected client once while it also lags', async ({ page,
   await expect(rowOf(page, 'leaky-1')).toHaveText([/rejected, was on n0.*may report FRESH/]);
 });
 
+test('a node that is cut off says on every page that it may not know every client', async ({ page, ui, cluster }) => {
+  const incomplete = 'The list of clients that are gone may be incomplete.';
+  await ui.open('flags/checkout/delivery');
+  await expect(page.getByText('Nodes:')).toBeVisible();
+  await expect(page.getByText(incomplete)).toHaveCount(0);
+  await cluster.kill(1, 2);
+  await ui.sees(incomplete);
+  await ui.inspect('incomplete-receipt');
+  await ui.open('clients');
+  await ui.sees(incomplete);
+  await ui.open('');
+  await expect(page.locator('.attention')).toContainText(incomplete);
+  await ui.inspect('incomplete-overview');
+});
+
 test('the clean-up page names the services to change', async ({ page, ui, cluster }) => {
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, remove_by: '2020-01-31' }));
   for (const service of ['shop', MARKUP]) await report(cluster, service, [read('variant', 'off', 1)]);

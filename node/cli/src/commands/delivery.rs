@@ -187,11 +187,13 @@ fn summary(delivery: &Delivery) -> String {
     let mut laggards = delivery.laggards.iter().flatten();
     let has_laggards = laggards.any(|one| one.fresh_for.is_some_and(|time| !time.is_zero()));
     let missed = delivery.absent.as_ref().and_then(missed);
+    let is_incomplete = delivery.absent.as_ref().and_then(|all| all.incomplete) == Some(true);
+    let may_miss = missed.is_some() || is_incomplete;
     let mut text = match (connected, delivery.acknowledged.unwrap_or(0)) {
         (0, _) if is_whole => "no application is connected".to_owned(),
         (0, _) => "no application is connected to the reachable nodes".to_owned(),
         (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
-        _ if is_whole && missed.is_some() && !has_laggards => format!("delivered to {who}"),
+        _ if is_whole && may_miss && !has_laggards => format!("delivered to {who}"),
         _ if is_whole && has_laggards => {
             format!("delivered to {who}, but not to those that poll or are disconnected")
         }
@@ -205,11 +207,7 @@ fn summary(delivery: &Delivery) -> String {
     if let Some(exited @ 1..) = delivery.absent.as_ref().map(|all| all.probably_exited) {
         text += &format!("; {exited} probably exited");
     }
-    if delivery
-        .absent
-        .as_ref()
-        .is_some_and(|all| all.incomplete == Some(true))
-    {
+    if is_incomplete {
         text += &format!("; {INCOMPLETE}");
     }
     format!("{text}; {}", nodes(delivery))
@@ -334,6 +332,15 @@ mod tests {
         assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
         assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 unnamed"));
         assert_eq!(seconds(Duration::from_millis(4_260)), "4.2 s");
+    }
+
+    #[test]
+    fn a_summary_says_when_absent_clients_may_be_unknown() {
+        let absent = json!({"out_of_contact": 0, "rejected": 0, "probably_exited": 0, "clients": [], "incomplete": true});
+        let body = json!({"connected": 1, "acknowledged": 1, "nodes": [], "absent": absent});
+        let said = summary(&decode(&body).unwrap());
+        assert!(said.contains(INCOMPLETE), "{said}");
+        assert!(said.starts_with("delivered to 1 application; "), "{said}");
     }
 
     #[test]

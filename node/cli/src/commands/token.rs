@@ -9,7 +9,7 @@ use clap::{Args, Subcommand};
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use pennon_client::admin::NewToken;
-use pennon_client::api::{Expected, Object, ObjectName, Token, ops};
+use pennon_client::api::{ClientList, Expected, Object, ObjectName, Token, ops};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
@@ -256,15 +256,14 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let expected = Expected::At(found.version);
     // Asked beside the write, because the revocation of a leaked token must not wait.
     let revoked = command.why.write(asking, &name, None, expected);
-    let (written, users) = tokio::join!(revoked, users(asking, found));
-    match users {
+    let (written, lists) = tokio::join!(revoked, client_lists(asking, found));
+    match lists {
         _ if written.is_err() && !command.why.is_dry_run() => {}
-        Ok(users) if users.is_empty() => {}
-        Ok(users) => asking.terminal.note(shown(&format!(
-            "It is in use by {}, which will get no more changes without a new token: {}",
-            counted(users.len(), "client"),
-            some_of(&users, 10)
-        ))),
+        Ok(lists) => {
+            for note in user_notes(&found.key, &lists) {
+                asking.terminal.note(shown(&note));
+            }
+        }
         Err(_) => asking
             .terminal
             .note("Could not list the clients that use it; see pennon clients."),
@@ -279,8 +278,8 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     })
 }
 
-/// The clients that use a token and have not exited.
-async fn users(asking: &Asking, token: &Object) -> Result<Vec<String>, Failure> {
+/// The clients of the environments that a token covers.
+async fn client_lists(asking: &Asking, token: &Object) -> Result<Vec<ClientList>, Failure> {
     let scope = decode::<Token>(&token.value)?.environments;
     let environments =
         match scope.filter(|all| !all.is_empty() && !all.iter().any(|one| one == "*")) {
@@ -293,15 +292,33 @@ async fn users(asking: &Asking, token: &Object) -> Result<Vec<String>, Failure> 
     let lists = environments
         .iter()
         .map(|env| asking.call(ops::ListClients::new(env)));
-    let mut names = BTreeSet::new();
-    for list in join_all(lists).await {
-        let list = list?;
-        let clients = list.items.iter().chain(&list.others);
-        let users = clients
-            .filter(|one| one.token.as_ref() == Some(&token.key) && one.state != "probably-exited");
-        names.extend(users.map(client_name));
+    let lists = join_all(lists).await.into_iter();
+    lists.map(|list| Ok(list?.into_inner())).collect()
+}
+
+/// Names the clients that use a token and have not exited.
+fn user_notes(token: &str, lists: &[ClientList]) -> Vec<String> {
+    let users = lists
+        .iter()
+        .flat_map(|list| list.items.iter().chain(&list.others))
+        .filter(|one| one.token.as_deref() == Some(token) && one.state != "probably-exited");
+    let users = Vec::from_iter(BTreeSet::from_iter(users.map(client_name)));
+    let mut notes = Vec::new();
+    if !users.is_empty() {
+        notes.push(format!(
+            "It is in use by {}, which will get no more changes without a new token: {}",
+            counted(users.len(), "client"),
+            some_of(&users, 10)
+        ));
     }
-    Ok(names.into_iter().collect())
+    let is_partial = |list: &ClientList| {
+        list.others_incomplete == Some(true)
+            || list.items.len() + list.others.len() < list.total + list.others_total
+    };
+    if lists.iter().any(is_partial) {
+        notes.push("The list of clients is incomplete, so unlisted clients may use it.".into());
+    }
+    notes
 }
 
 /// `a writer token for production with the role on-call (the pager)`.
@@ -327,4 +344,23 @@ fn described(value: &Value) -> String {
     });
     let article = if kind == "admin" { "an" } else { "a" };
     format!("{article} {kind} token for {place}{roles}{what}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revocation_says_when_it_may_not_know_every_client() {
+        let client = json!({"id": "shop", "node": "n1", "state": "connected", "version": 1, "lag": 0, "token": "t1"});
+        let whole = json!({"items": [client], "total": 1, "changed_at": 1});
+        let notes = |token: &str, list: &Value| user_notes(token, &[decode(list).unwrap()]);
+        assert_eq!(notes("t2", &whole), [""; 0]);
+        assert!(notes("t1", &whole)[0].ends_with("a new token: shop"));
+        for (field, value) in [("others_incomplete", json!(true)), ("total", json!(2))] {
+            let mut partial = whole.clone();
+            partial[field] = value;
+            assert!(notes("t2", &partial)[0].contains("incomplete"), "{field}");
+        }
+    }
 }

@@ -7,6 +7,7 @@ use pennon_client::api::{ClientList, Mistake, UsageList};
 
 use super::finding::{Finding, State};
 use super::seen::EnvironmentSeen;
+use crate::commands::delivery::INCOMPLETE;
 use crate::commands::objects::lists::moment;
 use crate::commands::usage::client_name;
 use crate::output::terminal::{counted, some_of};
@@ -20,6 +21,10 @@ pub(super) fn applications(seen: &EnvironmentSeen, now: Timestamp) -> Vec<Findin
     let mut found = Vec::new();
     if let Ok(list) = &seen.clients {
         found.extend(gone(env, list));
+        if list.others_incomplete == Some(true) {
+            let text = format!("environment {env}: {INCOMPLETE}");
+            found.push(Finding::new(State::Unknown, "clients", text));
+        }
         found.extend(expiring(env, list, now));
     }
     if let Ok(list) = &seen.usage {

@@ -3,7 +3,7 @@
 
 import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
-import { ABSENT_STATES } from '../receipts.js';
+import { ABSENT_STATES, INCOMPLETE } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
 import { badge, card, environmentBadge, heading, hint, linkTo, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
@@ -52,11 +52,11 @@ function pendingItems(page, entries) {
 }
 
 /** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
-function receiptText({ items, total, others = [] }, version) {
+function receiptText({ items, total, others = [], others_incomplete: isIncomplete }, version) {
   const absent = others.filter(({ state }) => ABSENT_STATES.has(state));
   const lacking = [...items, ...absent].filter((one) => one.version < version).length;
   const all = total + absent.length;
-  return all > 0 && h('p', { class: lacking > 0 ? 'warn' : 'yes' }, `${all - lacking} of ${counted(all, 'client')} ${all === 1 ? 'has' : 'have'} this.`);
+  return all > 0 && h('p', { class: lacking > 0 || isIncomplete ? 'warn' : 'yes' }, `${all - lacking} of ${counted(all, isIncomplete ? 'known client' : 'client')} ${all === 1 ? 'has' : 'have'} this.`);
 }
 
 /** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */
@@ -70,8 +70,8 @@ const killSwitchItems = (page, records, clients) => some(
 );
 
 /** @param {Page} page @param {ClientList} clients */
-function clientItems(page, { others = [] }) {
-  return [...ABSENT_STATES].flatMap(([state, text]) => {
+function clientItems(page, { others = [], others_incomplete: isIncomplete }) {
+  const items = [...ABSENT_STATES].flatMap(([state, text]) => {
     const own = others.filter((one) => one.state === state);
     const services = [...new Set(own.map(({ service, id }) => service ?? id))];
     const behind = own.filter(({ lag }) => lag > 0).length;
@@ -79,6 +79,7 @@ function clientItems(page, { others = [] }) {
     const title = h('a', { href: page.link('clients') }, `${counted(own.length, 'client')} ${text}`);
     return own.length > 0 ? [item('Clients', 'warn', title, names, behind > 0 && `. ${behind} may serve old values.`)] : [];
   });
+  return isIncomplete ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
 }
 
 /** @param {Page} page @param {UsageList} usage */

@@ -607,3 +607,15 @@ fn an_environment_that_is_not_served_says_why() {
         &["2 environments skipped"],
     );
 }
+
+#[test]
+fn an_incomplete_list_of_clients_is_not_good() {
+    let found = one_after(|seen| {
+        let environment = &mut seen.environments.as_mut().unwrap()[0];
+        environment.clients.as_mut().unwrap().others_incomplete = Some(true);
+    });
+    assert_eq!(
+        found,
+        "clients unknown: environment prod: the list of clients that are gone may be incomplete"
+    );
+}
