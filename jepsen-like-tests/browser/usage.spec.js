@@ -173,6 +173,7 @@ test('a node that is cut off says on every page that it may not know every clien
   await expect(page.getByText('Nodes:')).toBeVisible();
   await expect(page.getByText(incomplete)).toHaveCount(0);
   await cluster.kill(1, 2);
+  await ui.click('Refresh');
   await ui.sees(incomplete);
   await ui.inspect('incomplete-receipt');
   await ui.open('clients');
