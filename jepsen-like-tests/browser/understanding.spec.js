@@ -45,6 +45,16 @@ test('the overview lists what needs a person, and empties when that is done', as
   await expect(items).toHaveCount(2);
 });
 
+test('the overview counts only the listed clients of a fleet that is too large to list', async ({ page, ui, cluster }) => {
+  await cluster.call('environments/staging/flags/checkout:disable', {});
+  const items = [{ id: 'shop-1', node: 'n0', state: 'connected', version: 1, lag: 3 }];
+  const json = { items, total: 50_000, changed_at: 4, others: [], others_total: 20_000 };
+  await page.route('**/environments/staging/clients', (route) => route.fulfill({ json }));
+  await ui.open('');
+  await expect(page.locator('.attention')).toContainText('0 of 1 listed client has this. Others may lack it.', { timeout: 10_000 });
+  await ui.sees('The list of clients that are gone may be incomplete.');
+});
+
 test('a flag reads as sentences, with one timeline in local time that includes what it depends on', async ({ page, ui, cluster }) => {
   const when = [{ attribute: 'country', op: 'in', values: ['DE', 'FR'] }, { attribute: 'email', op: 'matches', values: ['@x$'], negate: true }];
   const rules = [{ when, serve: { variant: 'on' } }, { when: [{ op: 'in_segment', values: ['beta'] }], serve: { variant: 'on' } }];

@@ -15,7 +15,7 @@ use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
 use crate::commands::objects::lists;
-use crate::commands::usage::client_name;
+use crate::commands::usage::{client_name, may_omit_absent};
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
@@ -311,12 +311,9 @@ fn user_notes(token: &str, lists: &[ClientList]) -> Vec<String> {
             some_of(&users, 10)
         ));
     }
-    let is_partial = |list: &ClientList| {
-        list.others_incomplete == Some(true)
-            || list.items.len() + list.others.len() < list.total + list.others_total
-    };
+    let is_partial = |list: &ClientList| may_omit_absent(list) || list.items.len() < list.total;
     if lists.iter().any(is_partial) {
-        notes.push("The list of clients is incomplete, so unlisted clients may use it.".into());
+        notes.push("The client list is incomplete. Other clients may use this token.".into());
     }
     notes
 }

@@ -201,6 +201,11 @@ fn client_row(client: &ClientStatus) -> Vec<Cell> {
     ]
 }
 
+/// Whether the list may lack clients that are gone, because a node's list was late or the response was truncated.
+pub(super) fn may_omit_absent(list: &ClientList) -> bool {
+    list.others_incomplete == Some(true) || list.others.len() < list.others_total
+}
+
 /// `ID (SERVICE)`.
 pub(super) fn client_name(client: &ClientStatus) -> String {
     match client

@@ -9,7 +9,7 @@ use super::finding::{Finding, State};
 use super::seen::EnvironmentSeen;
 use crate::commands::delivery::INCOMPLETE;
 use crate::commands::objects::lists::moment;
-use crate::commands::usage::client_name;
+use crate::commands::usage::{client_name, may_omit_absent};
 use crate::output::terminal::{counted, some_of};
 
 const NAMED_MAX: usize = 5;
@@ -21,7 +21,7 @@ pub(super) fn applications(seen: &EnvironmentSeen, now: Timestamp) -> Vec<Findin
     let mut found = Vec::new();
     if let Ok(list) = &seen.clients {
         found.extend(gone(env, list));
-        if list.others_incomplete == Some(true) {
+        if may_omit_absent(list) {
             let text = format!("environment {env}: {INCOMPLETE}");
             found.push(Finding::new(State::Unknown, "clients", text));
         }

@@ -51,12 +51,17 @@ function pendingItems(page, entries) {
   return [...groups.values()].flatMap((group) => some(group, ({ entry, own: [label, tone, cause] }) => item(label, tone, entryLink(page, entry), cause), page.link('releases')));
 }
 
+/** Whether the list may lack clients that are gone. @param {ClientList} clients */
+const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete: isIncomplete }) => isIncomplete || others.length < total;
+
 /** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
-function receiptText({ items, total, others = [], others_incomplete: isIncomplete }, version) {
-  const absent = others.filter(({ state }) => ABSENT_STATES.has(state));
-  const lacking = [...items, ...absent].filter((one) => one.version < version).length;
-  const all = total + absent.length;
-  return all > 0 && h('p', { class: lacking > 0 || isIncomplete ? 'warn' : 'yes' }, `${all - lacking} of ${counted(all, isIncomplete ? 'known client' : 'client')} ${all === 1 ? 'has' : 'have'} this.`);
+function receiptText(clients, version) {
+  const { items, total, others = [] } = clients;
+  const listed = [...items, ...others.filter(({ state }) => ABSENT_STATES.has(state))];
+  const have = listed.filter((one) => one.version >= version).length;
+  const isPartial = items.length < total || mayOmitAbsent(clients);
+  const text = `${have} of ${counted(listed.length, isPartial ? 'listed client' : 'client')} ${listed.length === 1 ? 'has' : 'have'} this.`;
+  return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, isPartial && ' Others may lack it.');
 }
 
 /** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */
@@ -70,7 +75,8 @@ const killSwitchItems = (page, records, clients) => some(
 );
 
 /** @param {Page} page @param {ClientList} clients */
-function clientItems(page, { others = [], others_incomplete: isIncomplete }) {
+function clientItems(page, clients) {
+  const { others = [] } = clients;
   const items = [...ABSENT_STATES].flatMap(([state, text]) => {
     const own = others.filter((one) => one.state === state);
     const services = [...new Set(own.map(({ service, id }) => service ?? id))];
@@ -79,7 +85,7 @@ function clientItems(page, { others = [], others_incomplete: isIncomplete }) {
     const title = h('a', { href: page.link('clients') }, `${counted(own.length, 'client')} ${text}`);
     return own.length > 0 ? [item('Clients', 'warn', title, names, behind > 0 && `. ${behind} may serve old values.`)] : [];
   });
-  return isIncomplete ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
+  return mayOmitAbsent(clients) ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
 }
 
 /** @param {Page} page @param {UsageList} usage */

@@ -619,3 +619,12 @@ fn an_incomplete_list_of_clients_is_not_good() {
         "clients unknown: environment prod: the list of clients that are gone may be incomplete"
     );
 }
+
+#[test]
+fn a_truncated_list_of_clients_is_not_good() {
+    let found = one_after(|seen| {
+        let environment = &mut seen.environments.as_mut().unwrap()[0];
+        environment.clients.as_mut().unwrap().others_total = 1;
+    });
+    assert!(found.starts_with("clients unknown"), "{found}");
+}
