@@ -33,6 +33,14 @@ fn every_package_has_the_version_of_the_workspace() {
             format!("\nappVersion: {VERSION}\n"),
         ),
         ("client/java/pom.xml", format!("<version>{VERSION}<")),
+        (
+            "client/go/internal/transport/usage.go",
+            format!("pennon-go/{VERSION}"),
+        ),
+        (
+            "client/java/client/src/main/java/pennon/internal/io/Requests.java",
+            format!("pennon-java/{VERSION}"),
+        ),
         ("docs/install.md", format!("pennon {VERSION} (")),
     ] {
         let has_it = read(file).contains(&expected);
