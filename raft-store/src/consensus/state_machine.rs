@@ -5,6 +5,7 @@
 //! clone, on a blocking thread, and its file is durable before openraft hears of it, so the log is
 //! never purged past what is on disk.
 
+use std::any::Any;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -56,6 +57,8 @@ pub enum Blocking {
     Inline,
 }
 
+type AnyResult = Box<dyn Any + Send>;
+
 impl Blocking {
     /// Runs one piece of blocking work.
     ///
@@ -65,6 +68,15 @@ impl Blocking {
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
+        let result = self.run_boxed(Box::new(|| Box::new(work()))).await?;
+        let Ok(result) = result.downcast() else {
+            unreachable!("the work returns a T");
+        };
+        Ok(*result)
+    }
+
+    /// Not generic, because tokio compiles a whole task for each type of closure and result.
+    async fn run_boxed(self, work: Box<dyn FnOnce() -> AnyResult + Send>) -> io::Result<AnyResult> {
         match self {
             Self::Inline => Ok(work()),
             Self::Threads => tokio::task::spawn_blocking(work)

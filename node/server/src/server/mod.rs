@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::disk::Space;
@@ -551,59 +552,30 @@ impl Shared {
                 core.writer.clone(),
                 core.probes.subscribe(),
             );
-            tokio::spawn(self.stop.clone().run_until_cancelled_owned(autopilot));
+            self.spawn(autopilot);
         }
-        let stop = self.stop.clone();
-        tokio::spawn(async move {
-            tokio::select! {
-                _ = async { tokio::join!(rolls, failover, upgrade, membership, exposures, health, clocks) } => {}
-                () = stop.cancelled() => {}
-            }
+        self.spawn(async move {
+            tokio::join!(
+                rolls, failover, upgrade, membership, exposures, health, clocks
+            );
         });
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(core.recorder.clone().run()),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(core.usage.clone().run()),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(core.roster.clone().run()),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(core.sinks.clone().run()),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(core.webhook_queues.clone().run()),
-        );
+        self.spawn(core.recorder.clone().run());
+        self.spawn(core.usage.clone().run());
+        self.spawn(core.roster.clone().run());
+        self.spawn(core.sinks.clone().run());
+        self.spawn(core.webhook_queues.clone().run());
         let (core, integrations) = (Arc::new(core), &self.app.integrations);
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(scheduler::run(core.clone(), integrations.clone())),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(webhooks::run(core.clone(), integrations.clone())),
-        );
-        tokio::spawn(
-            self.stop
-                .clone()
-                .run_until_cancelled_owned(finalizer::run(core.clone())),
-        );
+        self.spawn(scheduler::run(core.clone(), integrations.clone()));
+        self.spawn(webhooks::run(core.clone(), integrations.clone()));
+        self.spawn(finalizer::run(core.clone()));
         self.app.set_core(core);
         self.core_ready.send_replace(true);
         Ok(())
+    }
+
+    /// Runs a background task until the node stops. Boxed, because tokio compiles a whole task for each type of future.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task.boxed()));
     }
 
     /// Builds the services on a running Raft. `first` says that this node has never served streams.
