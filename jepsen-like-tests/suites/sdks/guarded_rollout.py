@@ -1,4 +1,6 @@
-"""A rollout that rolls itself back. Run it with `scripts/sdks example [--prometheus]`.
+"""A rollout that rolls itself back.
+
+Usage: scripts/suite sdks --exec python -m sdks.guarded_rollout [--prometheus]
 
 Three instances of a service take requests while two flags are rolled out, and the leader is
 killed. The new variant of one flag fails six times as often; that of the other is healthy.

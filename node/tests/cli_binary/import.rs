@@ -1,4 +1,4 @@
-//! `pennon import` as a command. `scripts/conformance` compares its results with the vendors'.
+//! `pennon import` as a command. `scripts/suite conformance` compares its results with the vendors'.
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
