@@ -17,7 +17,7 @@ fn libraries(arguments: &[&str]) -> BTreeSet<String> {
     assert!(output.status.success(), "{errors}");
     String::from_utf8_lossy(&output.stdout)
         .lines()
-        .filter(|line| !line.is_empty() && !line.starts_with("pennon-"))
+        .filter(|line| !line.is_empty())
         .map(|line| line.trim_end_matches("(*)").trim().to_owned())
         .collect()
 }

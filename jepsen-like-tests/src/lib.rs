@@ -10,7 +10,6 @@
 //! passes for valid; whatever was started is stopped, also when a test panics, and what a failed
 //! run wrote is kept and its place printed.
 
-pub mod bench;
 pub mod chaos;
 pub mod checkers;
 mod harness;
@@ -21,9 +20,8 @@ pub mod streams;
 pub mod tool;
 pub mod workloads;
 
-pub use bench::disk_probe;
 use harness::failure;
-pub use harness::failure::{Failure, Result, until};
+pub use harness::failure::{DEADLINE, Failure, Result, until};
 pub use harness::{binary, cluster, http1, mounts, places, ports, process, proxy, shim};
 
 /// Writes a line for whoever runs the tests, to standard error and past any capture of output.

@@ -10,7 +10,6 @@
 
 use std::net::TcpListener;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use http::StatusCode;
 use jepsen_like_tests::cluster::{Cluster, Options, answered};
@@ -18,13 +17,11 @@ use jepsen_like_tests::http1::{Answer, Call};
 use jepsen_like_tests::places::Place;
 use jepsen_like_tests::process::Process;
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
-use jepsen_like_tests::{binary, ports, say};
+use jepsen_like_tests::{DEADLINE, binary, ports, say};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-
-const WAIT: Duration = Duration::from_secs(30);
 
 /// One node on a directory of its own, with a flag in it.
 struct Single {
@@ -51,16 +48,16 @@ impl Single {
         };
         let mut node = single.node("n1", "data");
         node.start().unwrap();
-        answered(&Call::get("/readyz"), &single.api, StatusCode::OK, WAIT)
+        answered(&Call::get("/readyz"), &single.api, StatusCode::OK, DEADLINE)
             .await
             .unwrap();
         let write = Call::put(path_of("kept"), &flag_config("a")).if_absent();
-        let answer = write.to(&single.api, WAIT).await.unwrap();
+        let answer = write.to(&single.api, DEADLINE).await.unwrap();
         assert_eq!(answer.status, StatusCode::OK, "{}", answer.shown());
         single.version = answer.json()["version"].as_u64().unwrap();
         node.terminate().unwrap();
         assert_eq!(
-            node.ended(WAIT).await.unwrap().code(),
+            node.ended(DEADLINE).await.unwrap().code(),
             Some(0),
             "{}",
             node.output()
@@ -105,10 +102,10 @@ impl Single {
     async fn assert_nothing_lost(&self) {
         let mut node = self.node("n1", "data");
         node.start().unwrap();
-        let ready = answered(&Call::get("/readyz"), &self.api, StatusCode::OK, WAIT).await;
+        let ready = answered(&Call::get("/readyz"), &self.api, StatusCode::OK, DEADLINE).await;
         ready.unwrap_or_else(|why| panic!("{why}: {}", node.output()));
         let read = Call::get(path_of("kept"))
-            .to(&self.api, WAIT)
+            .to(&self.api, DEADLINE)
             .await
             .unwrap();
         assert_eq!(
@@ -120,7 +117,7 @@ impl Single {
         assert_eq!(read.json()["value"], flag_config("a"));
         node.terminate().unwrap();
         assert_eq!(
-            node.ended(WAIT).await.unwrap().code(),
+            node.ended(DEADLINE).await.unwrap().code(),
             Some(0),
             "{}",
             node.output()
@@ -130,7 +127,7 @@ impl Single {
 
 async fn refused(mut node: Process) -> String {
     node.start().unwrap();
-    let ended = node.ended(WAIT).await;
+    let ended = node.ended(DEADLINE).await;
     let output = node.output();
     assert_eq!(
         ended.map(|status| status.code()).ok(),
@@ -173,7 +170,7 @@ async fn the_directory_of_another_node_is_refused_and_so_is_one_in_use() {
     assert_says(&single.refused("n2", "data").await, &["n1", "n2", "data"]);
     let mut node = single.node("n1", "data");
     node.start().unwrap();
-    answered(&Call::get("/readyz"), &single.api, StatusCode::OK, WAIT)
+    answered(&Call::get("/readyz"), &single.api, StatusCode::OK, DEADLINE)
         .await
         .unwrap();
     // On other ports, so that the directory is what stands in the way.
@@ -272,12 +269,12 @@ async fn the_directory_of_another_cluster_is_refused_and_both_go_on() {
         foreign.path().join("log"),
     );
     other.start().unwrap();
-    answered(&Call::get("/readyz"), &api, StatusCode::OK, WAIT)
+    answered(&Call::get("/readyz"), &api, StatusCode::OK, DEADLINE)
         .await
         .unwrap();
     let theirs = put(&api, "theirs").await;
     other.terminate().unwrap();
-    other.ended(WAIT).await.unwrap();
+    other.ended(DEADLINE).await.unwrap();
 
     cluster.kill(2).unwrap();
     let (here, aside) = (cluster.data(2), cluster.directory().join("aside"));
@@ -285,7 +282,7 @@ async fn the_directory_of_another_cluster_is_refused_and_both_go_on() {
     std::fs::rename(&data, &here).unwrap();
     let node = cluster.process(2);
     node.start().unwrap();
-    let ended = node.ended(WAIT).await;
+    let ended = node.ended(DEADLINE).await;
     let output = node.output();
     assert_eq!(
         ended.map(|status| status.code()).ok(),
@@ -298,11 +295,11 @@ async fn the_directory_of_another_cluster_is_refused_and_both_go_on() {
     std::fs::rename(&here, &data).unwrap();
     std::fs::rename(&aside, &here).unwrap();
     cluster.restart(2).await.unwrap();
-    cluster.converged(WAIT).await.unwrap();
+    cluster.converged(DEADLINE).await.unwrap();
     assert_eq!(version(cluster.address(2), "ours").await, Some(before));
     assert_eq!(version(cluster.address(2), "theirs").await, None);
     other.start().unwrap();
-    answered(&Call::get("/readyz"), &api, StatusCode::OK, WAIT)
+    answered(&Call::get("/readyz"), &api, StatusCode::OK, DEADLINE)
         .await
         .unwrap();
     assert_eq!(version(&api, "theirs").await, Some(theirs));
@@ -310,14 +307,14 @@ async fn the_directory_of_another_cluster_is_refused_and_both_go_on() {
 
 async fn put(address: &str, flag: &str) -> u64 {
     let write = Call::put(path_of(flag), &flag_config(flag)).if_absent();
-    let answer = write.to(address, WAIT).await.unwrap();
+    let answer = write.to(address, DEADLINE).await.unwrap();
     assert_eq!(answer.status, StatusCode::OK, "{}", answer.shown());
     answer.json()["version"].as_u64().unwrap()
 }
 
 async fn version(address: &str, flag: &str) -> Option<u64> {
     Call::get(path_of(flag))
-        .to(address, WAIT)
+        .to(address, DEADLINE)
         .await
         .unwrap()
         .json()["version"]
@@ -331,7 +328,7 @@ async fn raw(address: &str, bytes: &[u8]) -> String {
     let _ = stream.write_all(bytes).await;
     let _ = stream.shutdown().await;
     let mut answer = Vec::new();
-    let _ = tokio::time::timeout(WAIT, stream.read_to_end(&mut answer))
+    let _ = tokio::time::timeout(DEADLINE, stream.read_to_end(&mut answer))
         .await
         .expect("the node neither answers nor closes");
     String::from_utf8_lossy(&answer).into_owned()
@@ -421,7 +418,7 @@ async fn garbage_over_http_is_answered_and_the_cluster_goes_on() {
         let address = cluster.address(at).to_owned();
         for (what, call, status) in hopeless() {
             let answer = call
-                .to(&address, WAIT)
+                .to(&address, DEADLINE)
                 .await
                 .unwrap_or_else(|why| panic!("{what}: {why}"));
             assert_problem(what, &answer, status);
@@ -439,7 +436,7 @@ async fn garbage_over_http_is_answered_and_the_cluster_goes_on() {
         assert_eq!(version(cluster.address(at), "kept").await, Some(kept));
         put(cluster.address(at), &format!("after-{at}")).await;
     }
-    let (version, digest) = cluster.converged(WAIT).await.unwrap();
+    let (version, digest) = cluster.converged(DEADLINE).await.unwrap();
     say(format!(
         "after garbage over HTTP: digest {digest} at {version} on all three"
     ));

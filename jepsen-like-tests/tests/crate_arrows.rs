@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-node",
-        "evaluator raft-store client editing analysis server cli",
+        "evaluator raft-store client editing analysis server cli jepsen-like-tests",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (

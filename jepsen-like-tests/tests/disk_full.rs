@@ -16,11 +16,10 @@ use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::{Answer, Call};
 use jepsen_like_tests::mounts::SmallDisk;
 use jepsen_like_tests::workloads::registers::flag_config;
-use jepsen_like_tests::{say, until};
+use jepsen_like_tests::{DEADLINE, say, until};
 use serde_json::json;
 use tempfile::TempDir;
 
-const WAIT: Duration = Duration::from_secs(20);
 /// Room for two segments, the reserve, a snapshot and the history, and the mark.
 const DISK_MIB: u64 = 96;
 const MIN_FREE: &str = "24MiB";
@@ -67,7 +66,7 @@ impl World {
     }
 
     async fn ask(&self, at: usize, call: Call) -> Answer {
-        call.to(self.cluster.address(at), WAIT).await.unwrap()
+        call.to(self.cluster.address(at), DEADLINE).await.unwrap()
     }
 
     /// Writes a new flag through a node and notes what was acknowledged.
@@ -97,7 +96,7 @@ impl World {
 
     /// Waits until a node takes writes again.
     async fn writes_again(&mut self, at: usize) {
-        let end = std::time::Instant::now() + WAIT;
+        let end = std::time::Instant::now() + DEADLINE;
         loop {
             let answer = self.try_write(at).await;
             if answer.status.is_success() {
@@ -141,7 +140,7 @@ impl World {
 
     /// I9: all that was acknowledged is there, on every node.
     async fn holds_all(&mut self) {
-        self.cluster.converged(WAIT).await.unwrap();
+        self.cluster.converged(DEADLINE).await.unwrap();
         for at in 0..self.cluster.size() {
             for (name, version) in &self.acknowledged {
                 let read = self.ask(at, Call::get(format!("/v1/flags/{name}"))).await;
@@ -202,7 +201,7 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
         return;
     };
     let ids = world.ids();
-    let leader = world.cluster.leader(WAIT).await.unwrap();
+    let leader = world.cluster.leader(DEADLINE).await.unwrap();
     let [one, other] = [(leader + 1) % 3, (leader + 2) % 3];
     let term = world.cluster.said().await.unwrap()[leader].term;
 
@@ -215,9 +214,9 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
 
     // It keeps its vote: with the third one gone, there is a leader; but nothing more is taken.
     world.cluster.kill(other).unwrap();
-    until("changes are refused", WAIT, async || {
+    until("changes are refused", DEADLINE, async || {
         let ready = Call::get("/readyz?for=write");
-        let ready = ready.to(world.cluster.address(leader), WAIT).await;
+        let ready = ready.to(world.cluster.address(leader), DEADLINE).await;
         let answer = ready.map_err(|why| why.to_string())?;
         match answer.slug().as_str() {
             "not-ready" => Ok(()),
@@ -233,13 +232,13 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
     let ids = BTreeMap::from([(leader, ids[leader]), (one, ids[one])]);
 
     // The leader: it hands over, and writes go on.
-    let leader = world.cluster.leader(WAIT).await.unwrap();
+    let leader = world.cluster.leader(DEADLINE).await.unwrap();
     std::fs::remove_file(&fillers[&one]).unwrap();
     fillers.clear();
-    world.cluster.converged(WAIT).await.unwrap();
-    until("all have space", WAIT, async || {
+    world.cluster.converged(DEADLINE).await.unwrap();
+    until("all have space", DEADLINE, async || {
         let verdict = Call::get("/v1/cluster")
-            .to(world.cluster.address(0), WAIT)
+            .to(world.cluster.address(0), DEADLINE)
             .await;
         let verdict = verdict.map_err(|why| why.to_string())?.json()["verdict"].to_string();
         verdict.contains("healthy").then_some(()).ok_or(verdict)
@@ -252,7 +251,7 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
     for at in [leader, one, other, leader] {
         world.write(at).await;
     }
-    let next = world.cluster.leader(WAIT).await.unwrap();
+    let next = world.cluster.leader(DEADLINE).await.unwrap();
     assert_ne!(next, leader, "{}", world.cluster.outputs());
 
     // All of them: refused everywhere, and everything else goes on.

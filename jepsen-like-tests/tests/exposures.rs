@@ -9,15 +9,12 @@
     reason = "helpers of tests fail by panicking"
 )]
 
-use std::time::Duration;
-
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::until;
+use jepsen_like_tests::{DEADLINE, until};
 use pennon_client::{Client, Subject};
 use serde_json::{Value, json};
 
-const WAIT: Duration = Duration::from_secs(30);
 const SUBJECTS: u64 = 3_000;
 
 async fn furnish(cluster: &Cluster) {
@@ -33,14 +30,14 @@ async fn furnish(cluster: &Cluster) {
         {"op": "put", "kind": "policy", "environment": "e", "key": "f", "value": policy},
     ]);
     let made = Call::post("/v1/changes", &set);
-    let made = made.to(cluster.address(0), WAIT).await.unwrap();
+    let made = made.to(cluster.address(0), DEADLINE).await.unwrap();
     assert!(made.status.is_success(), "{}", made.shown());
 }
 
 /// How often a node says that each variant was seen.
 async fn counts(cluster: &Cluster, at: usize) -> Result<Vec<(Value, Value)>, String> {
     let call = Call::get("/v1/environments/e/exposures/counts?flag=f");
-    let answer = call.to(cluster.address(at), WAIT).await;
+    let answer = call.to(cluster.address(at), DEADLINE).await;
     let answer = answer.map_err(|why| why.to_string())?.json();
     let items = answer["items"].as_array().ok_or(answer.to_string())?.iter();
     Ok(items
@@ -55,7 +52,7 @@ async fn all_count(cluster: &Cluster, expected: [u64; 2]) {
     let [off, on] = expected.map(Value::from);
     let expected = vec![(json!("off"), off), (json!("on"), on)];
     for at in 0..cluster.size() {
-        until("the same counts on every node", WAIT, async || {
+        until("the same counts on every node", DEADLINE, async || {
             let found = counts(cluster, at).await?;
             let same = found == expected;
             same.then_some(()).ok_or(format!("n{}: {found:?}", at + 1))
@@ -71,8 +68,8 @@ async fn what_subjects_saw_is_counted_once_on_every_node_whoever_dies() {
     furnish(&cluster).await;
     let client = Client::builder(cluster.urls()).environment("e");
     let client = client.connect().await.unwrap();
-    client.ready(WAIT).await.unwrap();
-    until("the flag", WAIT, async || {
+    client.ready(DEADLINE).await.unwrap();
+    until("the flag", DEADLINE, async || {
         let found = client
             .evaluate("f", &Subject::new("nobody"))
             .experiment()
@@ -94,7 +91,7 @@ async fn what_subjects_saw_is_counted_once_on_every_node_whoever_dies() {
         }
         let at = usize::try_from(part).unwrap();
         cluster.kill(at).unwrap();
-        client.flush_exposures(WAIT).await.unwrap();
+        client.flush_exposures(DEADLINE).await.unwrap();
         cluster.restart(at).await.unwrap();
     }
     let told = client.status().exposures;
@@ -121,9 +118,9 @@ async fn tracked_outcomes_reach_the_results_of_every_node() {
         {"op": "put", "kind": "experiment", "environment": "e", "key": "similar",
          "value": {"flag": "f", "control": "off", "metrics": ["m"]}},
     ]);
-    until("feature level 4", WAIT, async || {
+    until("feature level 4", DEADLINE, async || {
         let made = Call::post("/v1/changes?ack=applied", &set)
-            .to(cluster.address(0), WAIT)
+            .to(cluster.address(0), DEADLINE)
             .await
             .unwrap();
         made.status.is_success().then_some(()).ok_or(made.shown())
@@ -143,13 +140,13 @@ async fn tracked_outcomes_reach_the_results_of_every_node() {
         client.track("m", &subject, f64::from(n));
     }
     client.track("unknown", &Subject::new("user-1"), None);
-    client.flush_exposures(WAIT).await.unwrap();
+    client.flush_exposures(DEADLINE).await.unwrap();
     let told = client.status().exposures;
     assert_eq!((told.sent, told.rejected, told.dropped), (1_400, 1, 0));
     cluster.restart(0).await.unwrap();
     for address in cluster.addresses() {
         let results = Call::get("/v1/environments/e/experiments/similar/results")
-            .to(&address, WAIT)
+            .to(&address, DEADLINE)
             .await
             .unwrap()
             .json();

@@ -8,7 +8,6 @@
 )]
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use jepsen_like_tests::chaos::fleet::{Fleet, Layout};
 use jepsen_like_tests::history::Recorder;
@@ -16,11 +15,10 @@ use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::places::Place;
 use jepsen_like_tests::shim::{Calls, Library};
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
-use jepsen_like_tests::{binary, until};
+use jepsen_like_tests::{DEADLINE, binary, until};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 
-const WAIT: Duration = Duration::from_secs(30);
 const SIZE: usize = 3;
 const EIO: i32 = 5;
 
@@ -57,7 +55,7 @@ impl World {
 
     async fn is_whole(&self) {
         for at in 0..SIZE {
-            until("a node that is ready", WAIT, async || {
+            until("a node that is ready", DEADLINE, async || {
                 let ready = self.fleet.is_ready(at).await;
                 ready.then_some(()).ok_or_else(|| self.fleet.output(at))
             })
@@ -70,7 +68,7 @@ impl World {
         let call = Call::put(path_of(flag), &flag_config("a")).if_absent();
         // It may be the leader that fails: whoever has a request id is asked for again.
         let call = call.request_id(flag);
-        let answer = call.to(&self.fleet.ways(0)[at], WAIT).await.unwrap();
+        let answer = call.to(&self.fleet.ways(0)[at], DEADLINE).await.unwrap();
         assert_eq!(answer.status.as_u16(), 200, "{}", answer.shown());
     }
 }
@@ -83,7 +81,7 @@ async fn a_node_whose_log_cannot_be_synced_ends_itself() {
     // Once: whoever tried again would be told that all is well.
     control.fail(&[Calls::Sync], EIO, 1, "/log/").unwrap();
     world.write(0, "during").await;
-    until("a node that ends itself", WAIT, async || {
+    until("a node that ends itself", DEADLINE, async || {
         let ended = world.fleet.has_ended(1, "a failed sync");
         ended.then_some(()).ok_or_else(|| world.fleet.output(1))
     })
@@ -97,7 +95,7 @@ async fn a_node_whose_log_cannot_be_synced_ends_itself() {
     world.is_whole().await;
     for flag in ["before", "during", "after"] {
         let call = Call::get(path_of(flag));
-        world.fleet.ask(1, &call, WAIT).await.unwrap();
+        world.fleet.ask(1, &call, DEADLINE).await.unwrap();
     }
 }
 
@@ -107,7 +105,7 @@ async fn a_node_whose_history_cannot_be_synced_ends_in_order() {
     world.write(0, "before").await;
     // What is written is on disk from here on: what fails is the last sync, of nothing.
     for _ in 0..2 {
-        world.fleet.stop(1, WAIT).await.unwrap();
+        world.fleet.stop(1, DEADLINE).await.unwrap();
         world.fleet.start(1).unwrap();
         world.is_whole().await;
     }
@@ -115,7 +113,7 @@ async fn a_node_whose_history_cannot_be_synced_ends_in_order() {
     control
         .fail(&[Calls::Sync], EIO, u64::MAX, "/state/")
         .unwrap();
-    world.fleet.stop(1, WAIT).await.unwrap();
+    world.fleet.stop(1, DEADLINE).await.unwrap();
     let output = world.fleet.output(1);
     assert!(output.contains("not made durable at close"), "{output}");
     for bad in ["panicked at", "closing the storage failed"] {
@@ -125,7 +123,7 @@ async fn a_node_whose_history_cannot_be_synced_ends_in_order() {
     world.fleet.start(1).unwrap();
     world.is_whole().await;
     let call = Call::get(path_of("before"));
-    world.fleet.ask(1, &call, WAIT).await.unwrap();
+    world.fleet.ask(1, &call, DEADLINE).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -152,7 +150,11 @@ async fn what_was_acknowledged_is_there_after_all_lost_power() {
     for round in 0..4 {
         for number in 0..30 {
             let call = Call::get(path_of(&format!("f{round}-{number}")));
-            world.fleet.ask(number % SIZE, &call, WAIT).await.unwrap();
+            world
+                .fleet
+                .ask(number % SIZE, &call, DEADLINE)
+                .await
+                .unwrap();
         }
     }
 }

@@ -8,15 +8,13 @@
 )]
 
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::until;
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
+use jepsen_like_tests::{DEADLINE, until};
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 
-const WAIT: Duration = Duration::from_secs(20);
 /// What a node says that waits.
 const WAITS: &str = "waiting until the disk has space and files can be opened";
 
@@ -39,7 +37,7 @@ async fn a_node_without_files_waits_with_its_snapshots_and_then_goes_on() {
         ..Options::default()
     };
     let mut cluster = Cluster::start(3, options).await.unwrap();
-    let leader = cluster.leader(WAIT).await.unwrap();
+    let leader = cluster.leader(DEADLINE).await.unwrap();
     let follower = (leader + 1) % 3;
     let id = cluster.process(follower).id().unwrap();
     let address = cluster.address(leader).to_owned();
@@ -49,7 +47,7 @@ async fn a_node_without_files_waits_with_its_snapshots_and_then_goes_on() {
         let flag = format!("f{}", count.fetch_add(1, Ordering::Relaxed));
         let made = Call::put(path_of(&flag), &flag_config("a")).if_absent();
         let answer = made
-            .to(&address, WAIT)
+            .to(&address, DEADLINE)
             .await
             .map_err(|why| why.to_string())?;
         match answer.status.is_success() {
@@ -60,7 +58,7 @@ async fn a_node_without_files_waits_with_its_snapshots_and_then_goes_on() {
     write().await.unwrap();
     // Three are open for ever, and a new one gets the lowest number that is free.
     let before = limit_files(id, Some(3));
-    until("a node that waits", WAIT, async || {
+    until("a node that waits", DEADLINE, async || {
         write().await?;
         let output = std::fs::read_to_string(&log).map_err(|why| why.to_string())?;
         output.contains(WAITS).then_some(()).ok_or(output)
@@ -69,14 +67,14 @@ async fn a_node_without_files_waits_with_its_snapshots_and_then_goes_on() {
     .unwrap();
     assert_eq!(cluster.process(follower).id(), Some(id));
     limit_files(id, before);
-    cluster.converged(WAIT).await.unwrap();
+    cluster.converged(DEADLINE).await.unwrap();
     // A snapshot after that one, too.
     for _ in 0..30 {
         write().await.unwrap();
     }
-    cluster.converged(WAIT).await.unwrap();
+    cluster.converged(DEADLINE).await.unwrap();
     assert_eq!(cluster.process(follower).id(), Some(id));
     cluster.kill(follower).unwrap();
     cluster.restart(follower).await.unwrap();
-    cluster.converged(WAIT).await.unwrap();
+    cluster.converged(DEADLINE).await.unwrap();
 }

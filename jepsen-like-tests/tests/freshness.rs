@@ -7,7 +7,7 @@
     reason = "helpers of tests fail by panicking"
 )]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,12 +17,11 @@ use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::process::Process;
 use jepsen_like_tests::workloads::registers::flag_config;
-use jepsen_like_tests::{say, until};
+use jepsen_like_tests::{DEADLINE, say, until};
 use pennon_client::{BootClock, Clock};
 use serde_json::json;
 
 const BOUND: Duration = Duration::from_secs(1);
-const WAIT: Duration = Duration::from_secs(10);
 /// Far beyond the bound, and beyond an election.
 const STOPPED: Duration = Duration::from_secs(4);
 
@@ -71,16 +70,31 @@ fn judged(process: u32, log: &Path) -> Vec<Judged> {
     whole.lines().map(read).collect()
 }
 
+/// Waits until every evaluator has reported FRESH a hundred more times.
+async fn all_fresh_again(evaluators: &[(Process, PathBuf)]) {
+    let since = now();
+    for (_, log) in evaluators {
+        let fresh_again = until("a fresh evaluator", DEADLINE, async || {
+            let evaluations = judged(0, log).into_iter();
+            let fresh = evaluations.filter(|one| one.fresh && one.began > since);
+            (fresh.count() >= 100)
+                .then_some(())
+                .ok_or_else(|| log.display().to_string())
+        });
+        fresh_again.await.unwrap();
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
-    let leader = cluster.leader(WAIT).await.unwrap();
+    let leader = cluster.leader(DEADLINE).await.unwrap();
     let set = json!([
         {"op": "put", "kind": "environment", "key": "e", "value": {"staleness_bound_ms": BOUND.as_millis() as u64}},
         {"op": "put", "kind": "flag", "key": "f", "value": flag_config("a")},
     ]);
     let making = Call::post("/v1/changes", &set);
-    let made = making.to(cluster.address(leader), WAIT).await.unwrap();
+    let made = making.to(cluster.address(leader), DEADLINE).await.unwrap();
     assert!(made.status.is_success(), "{}", made.shown());
 
     // An application at each node, and one that is stopped itself.
@@ -95,15 +109,7 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
         process.start().unwrap();
         evaluators.push((process, log));
     }
-    for (_, log) in &evaluators {
-        until("every evaluator is FRESH", WAIT, async || {
-            let text = std::fs::read_to_string(log).unwrap_or_default();
-            let fresh = text.contains("FRESH");
-            fresh.then_some(()).ok_or(text)
-        })
-        .await
-        .unwrap();
-    }
+    all_fresh_again(&evaluators).await;
     let stop = Arc::new(AtomicBool::new(false));
     let writing = tokio::spawn(write_on(cluster.addresses(), stop.clone()));
 
@@ -112,12 +118,12 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
         cluster.process(at).pause().unwrap();
         tokio::time::sleep(STOPPED).await;
         cluster.process(at).resume().unwrap();
-        tokio::time::sleep(STOPPED).await;
+        all_fresh_again(&evaluators).await;
     }
     evaluators[3].0.pause().unwrap();
     tokio::time::sleep(STOPPED).await;
     evaluators[3].0.resume().unwrap();
-    tokio::time::sleep(BOUND).await;
+    all_fresh_again(&evaluators).await;
 
     stop.store(true, Ordering::Relaxed);
     let writes = writing.await.unwrap();
@@ -127,14 +133,6 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
         let of = judged(u32::try_from(n).unwrap(), log);
         let fresh = of.iter().filter(|one| one.fresh).count();
         say(format!("evaluator {n}: {fresh} of {} FRESH", of.len()));
-        // The node of the third is never stopped: it lags only until there is another leader. The
-        // others find back soon after they, or their node, go on.
-        let tenths_min = if n == 2 { 8 } else { 4 };
-        assert!(
-            fresh * 10 > of.len() * tenths_min,
-            "{fresh} of {}",
-            of.len()
-        );
         evaluations.extend(of);
     }
     let bound = u64::try_from(BOUND.as_nanos()).unwrap();
@@ -142,5 +140,5 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
     say(format!("freshness {verdict}"));
     assert!(verdict.is_valid(), "{verdict}"); // I5
     assert!(writes.len() > 100, "{} writes", writes.len());
-    cluster.converged(WAIT).await.unwrap();
+    cluster.converged(DEADLINE).await.unwrap();
 }

@@ -12,10 +12,9 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use jepsen_like_tests::binary;
+use jepsen_like_tests::{DEADLINE, binary};
 use rustix::process::{Pid, Signal, kill_process};
 
-const WITHIN: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_millis(50);
 
 /// The processes that have a data directory below this one, as its lock names them.
@@ -46,7 +45,7 @@ fn stands_still(id: u32) -> bool {
 }
 
 fn wait_for(what: &str, mut holds: impl FnMut() -> bool) {
-    let end = Instant::now() + WITHIN;
+    let end = Instant::now() + DEADLINE;
     while !holds() {
         assert!(Instant::now() < end, "not in time: {what}");
         std::thread::sleep(LOOK);

@@ -3,16 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 use std::io::{Read, Write};
-use std::time::Duration;
 
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::until;
+use jepsen_like_tests::{DEADLINE, until};
 use pennon_client::{Client, Freshness, Subject};
 use serde_json::json;
 use tokio::runtime::Runtime;
-
-const WITHIN: Duration = Duration::from_secs(30);
 
 /// A cluster with the disabled flags `serve` and `default`, named after their `on_stale`.
 async fn start(size: usize, bound_ms: u64) -> Cluster {
@@ -38,7 +35,7 @@ async fn start(size: usize, bound_ms: u64) -> Cluster {
     }
     for call in calls {
         assert_eq!(
-            call.to(cluster.address(0), WITHIN).await.unwrap().status,
+            call.to(cluster.address(0), DEADLINE).await.unwrap().status,
             200
         );
     }
@@ -51,7 +48,7 @@ async fn ofrep_serves_the_last_good_state_without_a_quorum_and_after_a_restart()
     let address = cluster.address(0).to_owned();
     let status = async |path: &str| {
         Call::get(path)
-            .to(&address, WITHIN)
+            .to(&address, DEADLINE)
             .await
             .map(|reply| reply.status.as_u16())
             .ok()
@@ -59,7 +56,7 @@ async fn ofrep_serves_the_last_good_state_without_a_quorum_and_after_a_restart()
     let ofrep = async |flag: &str| {
         let path = format!("/v1/environments/e/ofrep/v1/evaluate/flags{flag}");
         Call::post(path, &json!({}))
-            .to(&address, WITHIN)
+            .to(&address, DEADLINE)
             .await
             .unwrap()
             .json()
@@ -71,7 +68,7 @@ async fn ofrep_serves_the_last_good_state_without_a_quorum_and_after_a_restart()
             cluster.kill(0).unwrap();
             cluster.process(0).start().unwrap();
         }
-        until("ready for OFREP only", WITHIN, async || {
+        until("ready for OFREP only", DEADLINE, async || {
             match (
                 status("/readyz?for=evaluate").await,
                 status("/readyz?for=ofrep").await,
@@ -132,7 +129,7 @@ fn a_forked_child_is_stale_and_a_client_without_its_runtime_says_so() {
     drop(runtime);
     assert_eq!(health()[3..], [0, 0]);
     let next = client.version().unwrap().checked_add(1).unwrap();
-    let error = outer.block_on(client.wait_for(next, WITHIN)).unwrap_err();
+    let error = outer.block_on(client.wait_for(next, DEADLINE)).unwrap_err();
     assert!(
         error.to_string().contains("background task ended"),
         "{error}"
@@ -158,7 +155,7 @@ async fn a_node_without_tokens_refuses_foreign_hosts_and_browsers_on_its_peer_po
         ] {
             assert_eq!(
                 call.header("host", host)
-                    .to(address, WITHIN)
+                    .to(address, DEADLINE)
                     .await
                     .unwrap()
                     .status,
@@ -168,11 +165,11 @@ async fn a_node_without_tokens_refuses_foreign_hosts_and_browsers_on_its_peer_po
         }
     }
     let status = Call::get("/v1/cluster")
-        .to(address, WITHIN)
+        .to(address, DEADLINE)
         .await
         .unwrap()
         .json();
     let peer = status["members"][0]["peer"].as_str().unwrap();
     let from_page = Call::post("/", &json!({})).header("origin", "http://other.test");
-    assert_eq!(from_page.to(peer, WITHIN).await.unwrap().status, 401);
+    assert_eq!(from_page.to(peer, DEADLINE).await.unwrap().status, 401);
 }

@@ -9,10 +9,9 @@
 )]
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use jepsen_like_tests::cluster::{Cluster, Options};
-use jepsen_like_tests::say;
+use jepsen_like_tests::{DEADLINE, say};
 use pennon_client::admin::{Admin, Change, Expected, Resource};
 use pennon_client::{Client, Freshness, Subject, TcpConnector, Version};
 use serde_json::{Value, json};
@@ -163,10 +162,7 @@ async fn eighty_real_gates_hold_at_every_release_also_after_the_leader_is_killed
         .connect()
         .await
         .unwrap();
-    client
-        .wait_for(version, Duration::from_secs(10))
-        .await
-        .unwrap();
+    client.wait_for(version, DEADLINE).await.unwrap();
     let agree = compare(&client, &gates);
     assert_eq!(agree, 80 * 34);
     let subject = Subject::new("cluster").with("k8s_version", "1.20");
@@ -175,7 +171,7 @@ async fn eighty_real_gates_hold_at_every_release_also_after_the_leader_is_killed
         Freshness::Fresh
     );
 
-    let leader = cluster.leader(Duration::from_secs(10)).await.unwrap();
+    let leader = cluster.leader(DEADLINE).await.unwrap();
     cluster.kill(leader).unwrap();
     assert_eq!(compare(&client, &gates), agree);
 
@@ -196,16 +192,13 @@ async fn eighty_real_gates_hold_at_every_release_also_after_the_leader_is_killed
         .put(&resource, &value, Expected::At(current.version))
         .await
         .unwrap();
-    client
-        .wait_for(written.version, Duration::from_secs(20))
-        .await
-        .unwrap();
+    client.wait_for(written.version, DEADLINE).await.unwrap();
     assert_eq!(compare(&client, &gates), agree);
     let next = Subject::new("cluster").with("k8s_version", "1.34");
     assert_eq!(client.bool(&changed.name, &next, newest), !newest);
 
     cluster.restart(leader).await.unwrap();
-    let (version, digest) = cluster.converged(Duration::from_secs(20)).await.unwrap();
+    let (version, digest) = cluster.converged(DEADLINE).await.unwrap();
     assert_eq!(compare(&client, &gates), agree);
     say(format!(
         "kubernetes: {agree} answers agree with the table, four times; digest {digest} at {version}"

@@ -8,7 +8,6 @@
 )]
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use jepsen_like_tests::chaos::fleet::{Fleet, Layout, client_host};
 use jepsen_like_tests::history::Recorder;
@@ -16,11 +15,10 @@ use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::places::Place;
 use jepsen_like_tests::proxy::Mode;
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
-use jepsen_like_tests::{binary, until};
+use jepsen_like_tests::{DEADLINE, binary, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::task::JoinSet;
 
-const WAIT: Duration = Duration::from_secs(30);
 const SIZE: usize = 3;
 
 struct World {
@@ -55,7 +53,7 @@ impl World {
     /// Waits until every node is ready.
     async fn is_whole(&self) {
         for at in 0..SIZE {
-            until("a node that is ready", WAIT, async || {
+            until("a node that is ready", DEADLINE, async || {
                 let ready = self.fleet.is_ready(at).await;
                 ready.then_some(()).ok_or_else(|| self.fleet.output(at))
             })
@@ -78,7 +76,7 @@ impl World {
         let call = Call::put(format!("{}?timeout=1s", path_of(flag)), &flag_config("a"));
         let call = call.if_absent();
         let way = &self.fleet.ways(0)[at];
-        call.to(way, WAIT).await.unwrap().status.as_u16()
+        call.to(way, DEADLINE).await.unwrap().status.as_u16()
     }
 }
 
@@ -107,7 +105,7 @@ async fn nodes_reach_each_other_and_are_reached_through_the_proxies_alone() {
     // A client's link is one like the others.
     let client = client_host(0);
     world.fleet.net().refuse(&client, "n2", true);
-    until("a door that refuses", WAIT, async || {
+    until("a door that refuses", DEADLINE, async || {
         let way = world.fleet.ways(0)[1].clone();
         let knocked = tokio::net::TcpStream::connect(way).await;
         knocked.is_err().then_some(()).ok_or(String::new())
@@ -123,7 +121,7 @@ async fn a_node_that_ends_by_itself_is_remembered_and_started_again() {
     let pid = Pid::from_raw(i32::try_from(id).unwrap()).unwrap();
     // Past the fleet, as if it had ended.
     kill_process(pid, Signal::KILL).unwrap();
-    until("another process", WAIT, async || {
+    until("another process", DEADLINE, async || {
         let now = world.fleet.process_id(2);
         now.filter(|now| *now != id)
             .map(drop)

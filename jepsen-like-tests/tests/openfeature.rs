@@ -4,9 +4,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail by panicking")]
 
-use std::time::Duration;
-
 use http::StatusCode;
+use jepsen_like_tests::DEADLINE;
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
 use open_feature::provider::{FeatureProvider, ResolutionDetails};
@@ -14,8 +13,6 @@ use open_feature::{EvaluationContext, EvaluationError, FlagMetadataValue};
 use pennon_client::openfeature::Provider;
 use pennon_client::{Client, Version};
 use serde_json::{Map, Value, json};
-
-const WAIT: Duration = Duration::from_secs(10);
 
 /// What a provider makes of an answer, in the words of the protocol.
 fn told<T: Into<Value>>(
@@ -45,7 +42,7 @@ fn said(value: FlagMetadataValue) -> Value {
 async fn a_node_and_the_client_tell_openfeature_the_same() {
     let cluster = Cluster::start(1, Options::default()).await.unwrap();
     let address = cluster.address(0);
-    let ask = async |call: Call| call.to(address, WAIT).await.unwrap();
+    let ask = async |call: Call| call.to(address, DEADLINE).await.unwrap();
     let put = async |path: String, value: Value| {
         let answer = ask(Call::put(path, &value).if_absent()).await;
         assert_eq!(answer.status, StatusCode::OK, "{}", answer.shown());
@@ -100,7 +97,7 @@ async fn a_node_and_the_client_tell_openfeature_the_same() {
 
     let builder = Client::builder(cluster.urls()).environment("e");
     let client = builder.connect().await.unwrap();
-    client.wait_for(version, WAIT).await.unwrap();
+    client.wait_for(version, DEADLINE).await.unwrap();
     let provider = Provider::new(client);
     let mut reasons = Vec::new();
     for (key, country) in [(Some("u"), "DE"), (Some("w"), "FR"), (None, "DE")] {

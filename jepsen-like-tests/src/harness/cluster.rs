@@ -14,7 +14,7 @@ use http::StatusCode;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::failure::{Failure, Result, until};
+use crate::failure::{DEADLINE, Failure, Result, until};
 use crate::http1::{Answer, Call};
 use crate::places::Place;
 use crate::process::Process;
@@ -45,7 +45,7 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             binary: None,
-            ready_max: Duration::from_secs(60),
+            ready_max: DEADLINE,
             arguments: Vec::new(),
             data: None,
         }

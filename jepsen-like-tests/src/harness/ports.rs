@@ -13,7 +13,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Mutex, PoisonError};
 
-use rand::seq::SliceRandom;
+use rand::RngExt;
 use tokio::net::TcpSocket;
 
 use crate::failure::{Failure, Result};
@@ -29,20 +29,30 @@ static HELD: Mutex<Vec<TcpSocket>> = Mutex::new(Vec::new());
 /// # Errors
 /// When there are not enough.
 pub fn free(count: usize) -> Result<Vec<u16>> {
-    // In an order of its own: others look at the same time.
+    (0..count).map(|_| consecutive(1)).collect()
+}
+
+/// Finds `count` free ports in a row, and returns the first.
+///
+/// # Errors
+/// When there are none.
+pub fn consecutive(count: u16) -> Result<u16> {
+    // Random, because other processes search at the same time.
     let mut random = rand::make_rng::<rand::rngs::StdRng>();
-    let mut ports: Vec<u16> = (LOWEST..highest()).collect();
-    ports.shuffle(&mut random);
-    let holds = ports
-        .into_iter()
-        .filter_map(|port| Some((port, hold(port)?)));
-    let (found, sockets): (Vec<u16>, Vec<TcpSocket>) = holds.take(count).unzip();
-    if found.len() < count {
-        return Err(Failure::new("all ports are taken"));
+    let starts = LOWEST..highest() - count;
+    for _ in 0..starts.len() {
+        let first = random.random_range(starts.clone());
+        let Some(sockets) = (first..first + count).map(hold).collect::<Option<Vec<_>>>() else {
+            continue;
+        };
+        // Only Linux lets a server bind an address that is still held.
+        if cfg!(target_os = "linux") {
+            let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
+            held.extend(sockets);
+        }
+        return Ok(first);
     }
-    let mut held = HELD.lock().unwrap_or_else(PoisonError::into_inner);
-    held.extend(sockets);
-    Ok(found)
+    Err(Failure::new("all ports are taken"))
 }
 
 /// Takes a port, if nobody has it.

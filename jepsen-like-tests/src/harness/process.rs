@@ -22,8 +22,10 @@ const LOOK: Duration = Duration::from_millis(10);
 pub struct Process {
     binary: PathBuf,
     arguments: Vec<OsString>,
-    environment: Vec<(&'static str, PathBuf)>,
+    environment: Vec<(OsString, OsString)>,
+    directory: Option<PathBuf>,
     log: PathBuf,
+    stdout: Option<PathBuf>,
     child: Option<Child>,
     paused: bool,
 }
@@ -40,7 +42,9 @@ impl Process {
             binary: binary.into(),
             arguments,
             environment: Vec::new(),
+            directory: None,
             log: log.into(),
+            stdout: None,
             child: None,
             paused: false,
         }
@@ -48,8 +52,27 @@ impl Process {
 
     /// Adds to what it finds in its environment.
     #[must_use]
-    pub fn with_environment(mut self, more: Vec<(&'static str, PathBuf)>) -> Process {
-        self.environment.extend(more);
+    pub fn with_environment(
+        mut self,
+        more: impl IntoIterator<Item = (impl Into<OsString>, impl Into<OsString>)>,
+    ) -> Process {
+        for (name, value) in more {
+            self.environment.push((name.into(), value.into()));
+        }
+        self
+    }
+
+    /// Sets its working directory.
+    #[must_use]
+    pub fn in_directory(mut self, directory: &Path) -> Process {
+        self.directory = Some(directory.to_owned());
+        self
+    }
+
+    /// Sends its standard output to this file instead of the log.
+    #[must_use]
+    pub fn with_stdout(mut self, file: PathBuf) -> Process {
+        self.stdout = Some(file);
         self
     }
 
@@ -79,16 +102,17 @@ impl Process {
         if self.is_running() {
             return Err(Failure::new("the process already runs"));
         }
-        let log = OpenOptions::new()
-            .create(true)
-            .append(true)
-            .open(&self.log)?;
+        let append = |file| OpenOptions::new().create(true).append(true).open(file);
         let mut command = Command::new(&self.binary);
         command.args(&self.arguments).stdin(Stdio::null());
-        command.stdout(log.try_clone()?).stderr(log);
+        command.stdout(append(self.stdout.as_ref().unwrap_or(&self.log))?);
+        command.stderr(append(&self.log)?);
+        if let Some(directory) = &self.directory {
+            command.current_dir(directory);
+        }
         // Settings of whoever runs the tests must not reach the process.
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("PENNON_") {
+            if name.to_string_lossy().starts_with("PENNON_") || name == "NO_COLOR" {
                 command.env_remove(name);
             }
         }
@@ -154,17 +178,25 @@ impl Process {
         self.signal(Signal::TERM)
     }
 
+    /// How it ended, or `None` while it runs.
+    ///
+    /// # Errors
+    /// When it was never started.
+    pub fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+        match &mut self.child {
+            Some(child) => Ok(child.try_wait()?),
+            None => Err(Failure::new("the process was not started")),
+        }
+    }
+
     /// Waits until it has ended by itself.
     ///
     /// # Errors
     /// When it still runs after that long, or was never started.
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus> {
         let end = Instant::now() + within;
-        let Some(child) = self.child.as_mut() else {
-            return Err(Failure::new("the process was not started"));
-        };
         loop {
-            if let Some(status) = child.try_wait()? {
+            if let Some(status) = self.exit_status()? {
                 return Ok(status);
             }
             if Instant::now() >= end {
@@ -181,7 +213,11 @@ impl Process {
         tail(&self.log, 64 * 1024)
     }
 
-    fn signal(&mut self, signal: Signal) -> Result<()> {
+    /// Sends it a signal.
+    ///
+    /// # Errors
+    /// When it does not run.
+    pub fn signal(&mut self, signal: Signal) -> Result<()> {
         let id = self
             .id()
             .and_then(|id| Pid::from_raw(i32::try_from(id).ok()?));
@@ -247,12 +283,12 @@ mod tests {
                 .then_some(())
                 .ok_or(String::new())
         };
-        crate::until("SIGSTOP", Duration::from_secs(5), stopped)
+        crate::until("SIGSTOP", crate::DEADLINE, stopped)
             .await
             .unwrap();
         process.resume().unwrap();
         process.terminate().unwrap();
-        let status = process.ended(Duration::from_secs(5)).await.unwrap();
+        let status = process.ended(crate::DEADLINE).await.unwrap();
         assert_eq!(status.code(), None);
         assert!(process.terminate().is_err());
     }
@@ -283,7 +319,7 @@ mod tests {
         for _ in 0..2 {
             process.start().unwrap();
             assert_eq!(
-                process.ended(Duration::from_secs(5)).await.unwrap().code(),
+                process.ended(crate::DEADLINE).await.unwrap().code(),
                 Some(3)
             );
         }

@@ -49,9 +49,9 @@ async fn run(site: Site, program: PathBuf, client: u32, number: u32) -> Result<(
     let address = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?;
     let ways = site.ways[client as usize].iter();
     let urls: Vec<String> = ways.map(|way| format!("http://{way}")).collect();
-    let variables = vec![
-        ("PORT", address.port().to_string().into()),
-        ("PENNON_URL", urls.join(",").into()),
+    let variables = [
+        ("PORT", address.port().to_string()),
+        ("PENNON_URL", urls.join(",")),
         ("PENNON_ENV", (*site.environment).into()),
         ("PENNON_TOKEN", site.dial.token().unwrap_or_default().into()),
     ];

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use crate::support::{Process, Single, eventually, run};
+use crate::support::{Process, Signal, Single, eventually, run};
 
 fn flip_a_byte(file: &Path) {
     let mut bytes = std::fs::read(file).unwrap();
@@ -106,7 +106,7 @@ fn a_lost_cluster_begins_anew_from_a_backup_or_from_a_survivor() {
     run(&[&survivor[..], &[&path("x")]].concat(), &[])
         .exits(1)
         .complains("in use");
-    node.process.signal("TERM");
+    node.process.signal(Signal::TERM);
     assert_eq!(node.process.ended(), Some(0));
     let backup = ["recover", "--backup", &path("b"), "--data"];
     for (from, data) in [(&survivor[..], path("s")), (&backup[..], path("n"))] {
@@ -166,7 +166,7 @@ fn a_lost_cluster_begins_anew_from_a_backup_or_from_a_survivor() {
         .exits(0)
         .json();
         assert!(written["version"].as_u64() > made["version"].as_u64(), "I2");
-        process.signal("TERM");
+        process.signal(Signal::TERM);
         assert_eq!(process.ended(), Some(0));
     }
 }

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 
 use serde_json::{Value, json};
 
-use crate::support::{Held, Process, Single, run};
+use crate::support::{Process, Signal, Single, free_address, run};
 
 #[test]
 fn objects_are_created_listed_replaced_and_deleted() {
@@ -319,8 +319,8 @@ fn what_cannot_be_carried_out_is_2_and_sends_nothing() {
 fn nobody_there_is_5_silence_is_124_and_a_write_into_silence_is_9() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", silent.local_addr().unwrap());
-    let nobody = Held::any();
-    let gone = format!("http://{}", nobody.address);
+    let nobody = free_address();
+    let gone = format!("http://{nobody}");
     let run = |line: &str, url: &str| {
         run(
             &line.split_whitespace().collect::<Vec<_>>(),
@@ -345,8 +345,8 @@ fn nobody_there_is_5_silence_is_124_and_a_write_into_silence_is_9() {
 #[test]
 fn one_answer_of_several_nodes_is_enough() {
     let node = Single::with_flag();
-    let nobody = Held::any();
-    let gone = nobody.address.to_string();
+    let nobody = free_address();
+    let gone = nobody.to_string();
     let urls = format!("{gone},{}", node.url);
     run(&["flag", "list", "--url", &urls], &[("PENNON_URL", &gone)])
         .exits(0)
@@ -507,9 +507,9 @@ fn watch_shows_changes_as_they_happen_also_after_a_reconnect() {
             "{line}"
         );
     }
-    people.signal("TERM");
+    people.signal(Signal::TERM);
     assert_eq!(people.ended(), Some(0), "{}", people.err());
-    program.signal("INT");
+    program.signal(Signal::INT);
     assert_eq!(program.ended(), Some(0));
 }
 

@@ -6,25 +6,27 @@ use std::net::TcpStream;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Held, Process, Row, Said, eventually, run};
+use crate::support::{Process, Said, Signal, eventually, free_address, free_ports, run};
 
 /// Three nodes with the sample flags.
 struct Dev {
     process: Process,
-    ports: Row,
+    first_port: u16,
     directory: TempDir,
 }
 
 impl Dev {
     fn spawn(options: &str) -> Dev {
         let directory = TempDir::new().unwrap();
-        let ports = Row::of(6);
-        let first = ports.first;
-        let line = format!("dev --port {first} --peer-port {} {options}", first + 3);
+        let first_port = free_ports(6);
+        let line = format!(
+            "dev --port {first_port} --peer-port {} {options}",
+            first_port + 3
+        );
         let args: Vec<_> = line.split(' ').collect();
         Dev {
             process: Process::start_in(directory.path(), &args, &[]),
-            ports,
+            first_port,
             directory,
         }
     }
@@ -37,14 +39,14 @@ impl Dev {
 
     /// Runs a command against the last node.
     fn run(&self, line: &str) -> Said {
-        let url = format!("http://127.0.0.1:{}", self.ports.first + 2);
+        let url = format!("http://127.0.0.1:{}", self.first_port + 2);
         let variables = [("PENNON_URL", url.as_str()), ("PENNON_ENV", "staging")];
         run(&Vec::from_iter(line.split(' ')), &variables)
     }
 
     /// Evaluates a flag over OFREP on the last node, and returns the response with its head.
     fn ofrep(&self, flag: &str, header: &str) -> String {
-        let mut stream = TcpStream::connect(("127.0.0.1", self.ports.first + 2)).unwrap();
+        let mut stream = TcpStream::connect(("127.0.0.1", self.first_port + 2)).unwrap();
         let request = format!(
             "POST /v1/environments/staging/ofrep/v1/evaluate/flags/{flag} HTTP/1.0\r\n\
              Host: localhost\r\nContent-Length: 2\r\n{header}\r\n\r\n{{}}"
@@ -58,8 +60,8 @@ impl Dev {
 
 #[test]
 fn webhook_allow_admits_a_webhook() {
-    let receiver = Held::any();
-    let url = format!("http://{}", receiver.address);
+    let receiver = free_address();
+    let url = format!("http://{receiver}");
     let dev = Dev::start(&format!("--webhook-allow {url}/hooks"));
     dev.run(&format!("webhook create chat {url}/hooks/chat"))
         .exits(0);
@@ -69,8 +71,8 @@ fn webhook_allow_admits_a_webhook() {
 
 #[test]
 fn a_webhook_for_an_unknown_environment_gets_a_warning() {
-    let receiver = Held::any();
-    let url = format!("http://{}", receiver.address);
+    let receiver = free_address();
+    let url = format!("http://{receiver}");
     let dev = Dev::start(&format!("--webhook-allow {url}"));
     dev.run(&format!("webhook create typo {url} --env prodution"))
         .exits(0)
@@ -79,8 +81,8 @@ fn a_webhook_for_an_unknown_environment_gets_a_warning() {
 
 #[test]
 fn prometheus_url_admits_a_guard_query() {
-    let prometheus = Held::any();
-    let dev = Dev::start(&format!("--prometheus-url http://{}", prometheus.address));
+    let prometheus = free_address();
+    let dev = Dev::start(&format!("--prometheus-url http://{}", prometheus));
     dev.run("flag create guarded").exits(0);
     dev.run("rollout start guarded --steps 10,100 --every 1d --guard-query up --guard-max 1")
         .exits(0);
@@ -186,10 +188,10 @@ fn the_demo_advances_one_rollout_rolls_one_back_and_counts_a_kill_switch_in() {
 fn the_demo_leaves_another_cluster_alone() {
     let Dev {
         mut process,
-        ports: _ports,
         directory,
+        ..
     } = Dev::start("--data d");
-    process.signal("TERM");
+    process.signal(Signal::TERM);
     process.ended();
     let mut demo = Process::start_in(directory.path(), &["dev", "--demo", "--data", "d"], &[]);
     demo.says("is not that of a demo");
@@ -200,7 +202,7 @@ fn the_demo_leaves_another_cluster_alone() {
 fn it_starts_again_after_authentication_was_turned_on() {
     let mut dev = Dev::start("--no-sample");
     dev.run("token create --kind admin").exits(0);
-    dev.process.signal("TERM");
+    dev.process.signal(Signal::TERM);
     dev.process.ended();
     dev.process = Process::start_in(dev.directory.path(), &["dev"], &[]);
     dev.process.says("Authentication is on");

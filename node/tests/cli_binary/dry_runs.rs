@@ -1,6 +1,6 @@
 //! `--dry-run` of the commands whose effect the node works out: each shows it, and changes nothing.
 
-use crate::support::{Held, Said, Single, eventually};
+use crate::support::{Said, Single, eventually, free_address};
 
 fn node() -> Single {
     let node = crate::import::node();
@@ -113,8 +113,8 @@ fn change_sets() {
 
 #[test]
 fn webhook_queues() {
-    let receiver = Held::any();
-    let url = format!("http://{}/", receiver.address);
+    let receiver = free_address();
+    let url = format!("http://{receiver}/");
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
     let node = crate::import::at_current_level(node);
     node.run(&format!("webhook create chat {url}")).exits(0);

@@ -9,7 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use tempfile::TempDir;
 
-use crate::support::{Process, Row, Said, Single, eventually, run};
+use crate::support::{Process, Said, Single, eventually, free_ports, run};
 
 /// Certificates for loopback by one authority.
 fn certificates() -> TempDir {
@@ -46,13 +46,12 @@ struct Cluster {
     nodes: Vec<Process>,
     urls: String,
     _data: TempDir,
-    _ports: Row,
 }
 
 impl Cluster {
     fn start(certificates: [&TempDir; 3]) -> Cluster {
-        let (data, ports) = (TempDir::new().unwrap(), Row::of(6));
-        let address = |n: u16| format!("127.0.0.1:{}", ports.first + n);
+        let (data, first_port) = (TempDir::new().unwrap(), free_ports(6));
+        let address = |n: u16| format!("127.0.0.1:{}", first_port + n);
         let join = (3..6).map(address).collect::<Vec<_>>().join(",");
         let nodes = (0..3).zip(certificates).map(|(n, dir)| {
             let name = format!("n{n}");
@@ -77,7 +76,6 @@ impl Cluster {
             nodes,
             urls,
             _data: data,
-            _ports: ports,
         }
     }
 }
@@ -176,8 +174,8 @@ fn who_expects_encryption_of_a_node_without_is_told() {
 
 #[test]
 fn prometheus_hears_when_certificates_end() {
-    let (dir, data, ports) = (certificates(), TempDir::new().unwrap(), Row::of(2));
-    let [listen, peer_listen] = [0, 1].map(|n| format!("127.0.0.1:{}", ports.first + n));
+    let (dir, data, first_port) = (certificates(), TempDir::new().unwrap(), free_ports(2));
+    let [listen, peer_listen] = [0, 1].map(|n| format!("127.0.0.1:{}", first_port + n));
     let files = ["node.pem", "node.key", "ca.pem"].map(|name| file(&dir, name));
     let [certificate, key, authority] = &files;
     let mut node = Process::start(

@@ -8,7 +8,7 @@ use std::process::Command;
 use pennon_evaluator::TokenId;
 use serde_json::json;
 
-use crate::support::{Held, Single, eventually};
+use crate::support::{Single, eventually, free_address};
 
 /// Runs a command line, and returns its output and errors in their order.
 fn shell(node: &Single, directory: &Path, user: &str, command: &str) -> String {
@@ -261,8 +261,8 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
 /// Runs the commands in the page's first table from top to bottom, and checks what each job achieves.
 #[test]
 fn everyday_jobs() {
-    let receiver = Held::any();
-    let url = format!("http://{}/", receiver.address);
+    let receiver = free_address();
+    let url = format!("http://{receiver}/");
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
     let node = crate::import::at_current_level(node);
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");

@@ -2,35 +2,35 @@
 
 use serde_json::Value;
 
-use crate::support::{Process, Row, Said, eventually, run};
+use crate::support::{Process, Said, Signal, eventually, free_ports, run};
 
 /// A place for five nodes.
 struct Places {
     directory: tempfile::TempDir,
-    ports: Row,
+    first_port: u16,
 }
 
 impl Places {
     fn new() -> Places {
         Places {
             directory: tempfile::tempdir().unwrap(),
-            ports: Row::of(10),
+            first_port: free_ports(10),
         }
     }
 
     fn peer(&self, n: u16) -> String {
-        format!("127.0.0.1:{}", self.ports.first + 2 * n + 1)
+        format!("127.0.0.1:{}", self.first_port + 2 * n + 1)
     }
 
     fn url(&self, n: u16) -> String {
-        format!("http://127.0.0.1:{}", self.ports.first + 2 * n)
+        format!("http://127.0.0.1:{}", self.first_port + 2 * n)
     }
 
     /// Starts node `n` from 0 on; the first three form the cluster, the others come as learners.
     fn start(&self, n: u16) -> Process {
         let name = format!("n{}", n + 1);
         let data = self.directory.path().join(&name);
-        let listen = format!("127.0.0.1:{}", self.ports.first + 2 * n);
+        let listen = format!("127.0.0.1:{}", self.first_port + 2 * n);
         let join = [0, 1, 2].map(|n| self.peer(n)).join(",");
         let peer = self.peer(n);
         let mut args = vec!["serve", "--name", &name, "--data", data.to_str().unwrap()];
@@ -123,7 +123,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
         .complains("members: n1");
 
     // The leader dies, and a new node takes its place.
-    nodes[3].signal("KILL");
+    nodes[3].signal(Signal::KILL);
     assert_eq!(nodes[3].ended(), None);
     assert_ne!(places.leader(), "n4");
     places.run("flag enable f --env prod").exits(0);
@@ -145,7 +145,7 @@ fn a_node_is_added_leads_and_takes_the_place_of_one_that_died() {
     assert_eq!(run(&read, &[]).exits(0).json()["key"], "f");
     // A leader that stops hands over: the next write does not wait.
     let leader: usize = places.leader()[1..].parse().unwrap();
-    nodes[leader - 1].signal("TERM");
+    nodes[leader - 1].signal(Signal::TERM);
     nodes[leader - 1].says("transferred leadership to");
     assert_eq!(nodes[leader - 1].ended(), Some(0));
     places.run("flag disable f --env prod").exits(0);

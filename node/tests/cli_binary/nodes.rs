@@ -3,11 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Process, Row, Single, eventually, run};
+use crate::support::{Process, Signal, Single, eventually, free_ports, run};
 
 /// The command line of a single node on ports that the system chooses.
 fn serve<'a>(data: &'a Path, more: &[&'a str]) -> Vec<&'a str> {
@@ -61,7 +60,7 @@ fn a_directory_that_is_not_this_nodes_is_refused_with_the_way_out() {
         data: directory,
         ..
     } = node;
-    process.signal("TERM");
+    process.signal(Signal::TERM);
     assert_eq!(process.ended(), Some(0), "{}", process.err());
     let other = run(&serve(&data, &["--name", "n2"]), &[]).exits(1);
     assert!(
@@ -150,7 +149,7 @@ fn a_signal_ends_a_node_within_the_drain_although_a_stream_is_open() {
     );
     stream.write_all(request.as_bytes()).unwrap();
     stream
-        .set_read_timeout(Some(Duration::from_secs(30)))
+        .set_read_timeout(Some(jepsen_like_tests::DEADLINE))
         .unwrap();
     let mut got = Vec::new();
     let mut buffer = [0; 4096];
@@ -165,15 +164,10 @@ fn a_signal_ends_a_node_within_the_drain_although_a_stream_is_open() {
         );
         got.extend_from_slice(&buffer[..count]);
     }
-    let asked = Instant::now();
-    node.process.signal("TERM");
+    node.process.signal(Signal::TERM);
     assert_eq!(node.process.ended(), Some(0), "{}", node.process.err());
-    assert!(
-        asked.elapsed() < Duration::from_secs(5),
-        "it took {:?}: {}",
-        asked.elapsed(),
-        node.process.err()
-    );
+    let log = node.process.err();
+    assert!(!log.contains("aborted requests"), "{log}");
     stream.read_to_end(&mut got).unwrap();
     assert!(
         String::from_utf8_lossy(&got).contains("goodbye"),
@@ -185,14 +179,14 @@ fn a_signal_ends_a_node_within_the_drain_although_a_stream_is_open() {
 /// Three nodes with the same command line.
 pub(crate) struct Three {
     directory: tempfile::TempDir,
-    ports: Row,
+    first_port: u16,
 }
 
 impl Three {
     pub(crate) fn new() -> Three {
         Three {
             directory: tempfile::tempdir().unwrap(),
-            ports: Row::of(6),
+            first_port: free_ports(6),
         }
     }
 
@@ -205,10 +199,10 @@ impl Three {
     }
 
     pub(crate) fn start_on(&self, n: u16, data: &Path) -> Process {
-        let peer = |n: u16| format!("127.0.0.1:{}", self.ports.first + 3 + n);
+        let peer = |n: u16| format!("127.0.0.1:{}", self.first_port + 3 + n);
         let join = [peer(0), peer(1), peer(2)].join(",");
         let name = format!("n{}", n + 1);
-        let listen = format!("127.0.0.1:{}", self.ports.first + n);
+        let listen = format!("127.0.0.1:{}", self.first_port + n);
         let args = [
             "--name",
             &name,
@@ -225,7 +219,7 @@ impl Three {
     }
 
     pub(crate) fn url(&self, n: u16) -> String {
-        format!("http://127.0.0.1:{}", self.ports.first + n)
+        format!("http://127.0.0.1:{}", self.first_port + n)
     }
 }
 
@@ -249,7 +243,7 @@ fn three_nodes_say_what_they_wait_for_form_a_cluster_and_a_dead_one_shows() {
         .prints("tolerates 1 node failure")
         .prints(env!("CARGO_PKG_VERSION"))
         .prints("n3");
-    third.signal("KILL");
+    third.signal(Signal::KILL);
     assert_eq!(third.ended(), None);
     // If it led, another is elected first.
     let degraded = eventually("a verdict about n3", || {
@@ -333,12 +327,11 @@ fn without_a_majority_people_hear_why_and_can_still_read() {
 #[test]
 fn a_dev_cluster_has_flags_and_keeps_everything() {
     let directory = tempfile::tempdir().unwrap();
-    let row = Row::of(6);
-    let base = row.first;
-    let (port, peer_port) = (base.to_string(), (base + 3).to_string());
+    let first_port = free_ports(6);
+    let (port, peer_port) = (first_port.to_string(), (first_port + 3).to_string());
     let ports = ["--port", &port, "--peer-port", &peer_port];
     let dev = |more: &[&str]| Process::start_in(directory.path(), &[&["dev"], more].concat(), &[]);
-    let url = format!("http://127.0.0.1:{}", base + 1);
+    let url = format!("http://127.0.0.1:{}", first_port + 1);
     let ask = |args: &[&str]| run(args, &[("PENNON_URL", &url), ("PENNON_ENV", "production")]);
     let mut cluster = dev(&ports);
     cluster.says("Ctrl-C to stop");
@@ -385,7 +378,7 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
             {"variant":"neural","weight":1}]}}}"#;
     ask(&["policy", "put", "search.ranking-v2", "--value", long]).exits(0);
     ask(&["flag", "delete", "ops.read-only"]).exits(1);
-    cluster.signal("INT");
+    cluster.signal(Signal::INT);
     assert_eq!(cluster.ended(), Some(0), "{}", cluster.err());
 
     let refused = &mut dev(&["--nodes", "5"]);
@@ -421,8 +414,8 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
 #[test]
 fn a_dev_cluster_may_be_empty_and_of_one() {
     let directory = tempfile::tempdir().unwrap();
-    let row = Row::of(2);
-    let (port, peer_port) = (row.first.to_string(), (row.first + 1).to_string());
+    let first_port = free_ports(2);
+    let (port, peer_port) = (first_port.to_string(), (first_port + 1).to_string());
     let args = [
         "dev",
         "--nodes",

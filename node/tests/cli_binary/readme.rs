@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::{Process, Row};
+use crate::support::{Process, free_ports};
 
 fn without_versions(text: &str) -> String {
     let lines = text
@@ -17,8 +17,8 @@ fn without_versions(text: &str) -> String {
 #[test]
 fn the_readme_shows_what_happens() {
     let directory = tempfile::tempdir().unwrap();
-    let row = Row::of(6);
-    let (port, peer_port) = (row.first.to_string(), (row.first + 3).to_string());
+    let first_port = free_ports(6);
+    let (port, peer_port) = (first_port.to_string(), (first_port + 3).to_string());
     let args = ["dev", "--demo", "--port", &port, "--peer-port", &peer_port];
     let mut cluster = Process::start_in(directory.path(), &args, &[]);
     cluster.says("Ctrl-C to stop");

@@ -1,11 +1,9 @@
 //! A kill switch without a quorum, as the runbook has it; and the ways back from a backup.
 
-use std::time::Duration;
-
 use pennon_client::{Client, Subject};
 
 use crate::nodes::Three;
-use crate::support::{Said, Single, eventually, run};
+use crate::support::{Said, Signal, Single, eventually, run};
 
 fn pennon(line: &str, url: &str) -> Said {
     run(
@@ -44,7 +42,11 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let client = Client::builder(urls.clone()).environment("production");
     let client = runtime
-        .block_on(client.connect_deadline(Duration::from_secs(60)).connect())
+        .block_on(
+            client
+                .connect_deadline(jepsen_like_tests::DEADLINE)
+                .connect(),
+        )
         .unwrap();
     let is_on = || client.is_enabled("pay", &Subject::new("ada"));
     assert!(is_on());
@@ -62,7 +64,7 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
         .replace("71166ab9d8975a295c560e2b867966f2", &cluster);
 
     // The others still have a quorum.
-    nodes[2].signal("TERM");
+    nodes[2].signal(Signal::TERM);
     assert_eq!(nodes[2].ended(), Some(0));
     eventually("a leader", || {
         pennon("flag list --env production", &urls[0])
@@ -76,7 +78,9 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
     nodes[2] = three.start(2);
     nodes[2].says("is ready");
 
-    nodes[..2].iter().for_each(|node| node.signal("STOP"));
+    nodes[..2]
+        .iter_mut()
+        .for_each(|node| node.signal(Signal::STOP));
     let failed = pennon(
         &format!("{} --timeout 6s", &disable["pennon ".len()..]),
         &survivor,
@@ -87,7 +91,7 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
         ))
         .complains("Try the other nodes")
         .complains("docs/runbook.md#recover-from-a-lost-majority");
-    nodes[2].signal("TERM");
+    nodes[2].signal(Signal::TERM);
     assert_eq!(nodes[2].ended(), Some(0));
     pennon(&recover, &survivor)
         .exits(0)
@@ -96,7 +100,7 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
     eventually("a client that serves off", || (!is_on()).then_some(()));
 
     for node in &mut nodes[..2] {
-        node.signal("CONT");
+        node.signal(Signal::CONT);
         node.says("was replaced by cluster");
         assert_eq!(node.ended(), Some(1));
     }

@@ -1,17 +1,13 @@
 //! Starting the binary, waiting for conditions, and never leaving a process behind.
 
-use std::fs::File;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
+use jepsen_like_tests::{DEADLINE, ports, process};
+pub(crate) use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
-use tokio::net::TcpSocket;
-
-/// The longest wait for anything: far more than it takes, on a busy machine too.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Waits until a condition holds and returns what it gave.
 pub(crate) fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
@@ -27,10 +23,8 @@ pub(crate) fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>
 
 /// A pennon process, its output in files. Dropping it kills it and waits for it.
 pub(crate) struct Process {
-    child: Child,
-    out: PathBuf,
-    err: PathBuf,
-    _files: TempDir,
+    inner: process::Process,
+    files: TempDir,
 }
 
 impl Process {
@@ -51,37 +45,21 @@ impl Process {
         variables: &[(&str, &str)],
     ) -> Process {
         let files = TempDir::new().unwrap();
-        let (out, err) = (files.path().join("out"), files.path().join("err"));
-        let mut command = Command::new(program);
-        command
-            .args(args)
-            .current_dir(directory)
-            .stdin(Stdio::null());
-        command
-            .stdout(File::create(&out).unwrap())
-            .stderr(File::create(&err).unwrap());
-        for (name, _) in
-            std::env::vars().filter(|(name, _)| name.starts_with("PENNON_") || name == "NO_COLOR")
-        {
-            command.env_remove(name);
-        }
-        command
-            .env("USER", "tester")
-            .envs(variables.iter().copied());
-        Process {
-            child: command.spawn().unwrap(),
-            out,
-            err,
-            _files: files,
-        }
+        let mut inner = process::Process::new(program, args, files.path().join("err"))
+            .with_stdout(files.path().join("out"))
+            .in_directory(directory)
+            .with_environment([("USER", "tester")])
+            .with_environment(variables.iter().copied());
+        inner.start().unwrap();
+        Process { inner, files }
     }
 
     pub(crate) fn out(&self) -> String {
-        std::fs::read_to_string(&self.out).unwrap()
+        std::fs::read_to_string(self.files.path().join("out")).unwrap()
     }
 
     pub(crate) fn err(&self) -> String {
-        std::fs::read_to_string(&self.err).unwrap()
+        std::fs::read_to_string(self.files.path().join("err")).unwrap()
     }
 
     /// Waits until the process has printed this on stdout or stderr.
@@ -91,7 +69,7 @@ impl Process {
             if self.out().contains(text) || self.err().contains(text) {
                 return Some(());
             }
-            let ended = self.child.try_wait().unwrap();
+            let ended = self.inner.exit_status().unwrap();
             let (out, err) = (self.out(), self.err());
             assert!(
                 ended.is_none() || out.contains(text) || err.contains(text),
@@ -103,40 +81,30 @@ impl Process {
 
     /// Sets the soft limit of open files, and returns the previous one.
     #[cfg(target_os = "linux")]
-    pub(crate) fn limit_files(&self, current: Option<u64>) -> Option<u64> {
+    pub(crate) fn limit_files(&mut self, current: Option<u64>) -> Option<u64> {
         use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
         let limit = Rlimit {
             current,
             ..getrlimit(Resource::Nofile)
         };
-        let pid = Pid::from_child(&self.child);
+        let pid = Pid::from_raw(self.inner.id().unwrap() as i32).unwrap();
         prlimit(Some(pid), Resource::Nofile, limit).unwrap().current
     }
 
-    pub(crate) fn signal(&self, name: &str) {
-        let pid = self.child.id().to_string();
-        let sent = Command::new("kill")
-            .args([&format!("-{name}"), &pid])
-            .status()
-            .unwrap();
-        assert!(sent.success());
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        self.inner.signal(signal).unwrap();
     }
 
     /// Waits for the end and returns the exit code; none after a signal.
     pub(crate) fn ended(&mut self) -> Option<i32> {
-        eventually("the end of the process", || self.child.try_wait().unwrap()).code()
+        eventually("the end of the process", || {
+            self.inner.exit_status().unwrap()
+        })
+        .code()
     }
 
     pub(crate) fn is_running(&mut self) -> bool {
-        self.child.try_wait().unwrap().is_none()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // Both fail only when it has ended already.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.inner.is_running()
     }
 }
 
@@ -233,7 +201,7 @@ impl Single {
 
     /// Ends the node with SIGTERM and starts it again at the same address.
     pub(crate) fn restart(mut self) -> Single {
-        self.process.signal("TERM");
+        self.process.signal(Signal::TERM);
         assert_eq!(self.process.ended(), Some(0), "{}", self.process.err());
         let address = self.url.trim_start_matches("http://").to_owned();
         let process = serve(self.data.path(), &address, &[]);
@@ -284,49 +252,12 @@ fn serve(data: &Path, listen: &str, variables: &[(&str, &str)]) -> Process {
     )
 }
 
-/// An address of loopback that is nobody else's while this lives. Nobody answers there, unless a
-/// server listens as servers do (with `SO_REUSEADDR`). A listener that was dropped would not do: a
-/// process that another test starts at that moment keeps a copy of it until it has become its program.
-pub(crate) struct Held {
-    _socket: Option<TcpSocket>,
-    pub(crate) address: SocketAddr,
+/// The first of `count` consecutive ports on loopback, which no other test gets.
+pub(crate) fn free_ports(count: u16) -> u16 {
+    ports::consecutive(count).unwrap()
 }
 
-impl Held {
-    pub(crate) fn any() -> Held {
-        Held::at(0).unwrap()
-    }
-
-    fn at(port: u16) -> std::io::Result<Held> {
-        let socket = TcpSocket::new_v4()?;
-        socket.bind(SocketAddr::from(([127, 0, 0, 1], port)))?;
-        // Only now: with it, a port would look free that another one holds.
-        socket.set_reuseaddr(true)?;
-        let address = socket.local_addr()?;
-        Ok(Held {
-            // Only Linux lets a server bind an address that is still held.
-            _socket: cfg!(target_os = "linux").then_some(socket),
-            address,
-        })
-    }
-}
-
-/// Ports in a row, below those that the system gives to connections.
-pub(crate) struct Row {
-    pub(crate) first: u16,
-    _held: Vec<Held>,
-}
-
-impl Row {
-    pub(crate) fn of(count: u16) -> Row {
-        let held = |first: u16| {
-            let held = (0..count).map(|n| Held::at(first + n));
-            let held = held.collect::<std::io::Result<_>>().ok()?;
-            Some(Row { first, _held: held })
-        };
-        let start = u16::try_from(std::process::id() % 9_000).unwrap();
-        (0..500)
-            .find_map(|attempt| held(20_000 + (start + attempt * 17) % 9_000))
-            .expect("ports that are free")
-    }
+/// An address that refuses connections until a test listens there.
+pub(crate) fn free_address() -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, 1], free_ports(1)))
 }

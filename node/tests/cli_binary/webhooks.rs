@@ -1,14 +1,16 @@
 //! Which commands show the secrets of a webhook, and that those which do not can still restore them.
 
+use std::net::SocketAddr;
+
 use serde_json::{Value, json};
 
-use crate::support::{Held, Single};
+use crate::support::{Single, free_address};
 
 const PATH: &str = "T0PSECRET";
 
 /// A node with the Slack webhook `chat`, and that webhook as it was created. It has been rotated since.
-fn rotated(receiver: &Held) -> (Single, Value) {
-    let url = format!("http://{}/", receiver.address);
+fn rotated(receiver: SocketAddr) -> (Single, Value) {
+    let url = format!("http://{receiver}/");
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
     let node = crate::import::at_current_level(node);
     node.run(&format!("webhook create chat {url}{PATH} --slack"))
@@ -24,8 +26,8 @@ fn stored(node: &Single) -> Value {
 
 #[test]
 fn only_get_shows_secrets() {
-    let receiver = Held::any();
-    let (node, _) = rotated(&receiver);
+    let receiver = free_address();
+    let (node, _) = rotated(receiver);
     node.run("webhook get chat").prints("whsec_").prints(PATH);
     for line in [
         "audit",
@@ -48,8 +50,8 @@ fn only_get_shows_secrets() {
 
 #[test]
 fn undo_restores_the_secrets_of_a_deleted_webhook() {
-    let receiver = Held::any();
-    let (node, created) = rotated(&receiver);
+    let receiver = free_address();
+    let (node, created) = rotated(receiver);
     node.run("webhook delete chat").exits(0);
     node.run(&format!("webhook undo chat --to {}", created["version"]))
         .exits(0);
@@ -61,8 +63,8 @@ fn undo_restores_the_secrets_of_a_deleted_webhook() {
 
 #[test]
 fn an_unknown_placeholder_is_refused() {
-    let receiver = Held::any();
-    let (node, created) = rotated(&receiver);
+    let receiver = free_address();
+    let (node, created) = rotated(receiver);
     let value = json!({"url": created["value"]["url"], "secret": "[redacted 00000000]"});
     node.run_with("webhook put chat --value", &[&value.to_string()])
         .complains("the history of this webhook does not have it");
@@ -70,9 +72,9 @@ fn an_unknown_placeholder_is_refused() {
 
 #[test]
 fn a_key_in_the_query_of_a_url_is_a_secret() {
-    let receiver = Held::any();
-    let (node, _) = rotated(&receiver);
-    let url = format!("http://{}/hooks?key=letmein", receiver.address);
+    let receiver = free_address();
+    let (node, _) = rotated(receiver);
+    let url = format!("http://{receiver}/hooks?key=letmein");
     node.run(&format!("webhook create plain {url}")).exits(0);
     for line in ["webhook list", "webhook history plain", "audit -o json"] {
         let said = node.run(line).exits(0);

@@ -168,7 +168,7 @@ fn path_of(template: &str) -> String {
         })
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_token_there_is_nothing_to_see_on_any_path() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -229,7 +229,7 @@ async fn without_a_token_there_is_nothing_to_see_on_any_path() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_shows_its_environment_however_the_path_is_written() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -291,7 +291,7 @@ async fn a_token_shows_its_environment_however_the_path_is_written() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_browser_sees_values_and_nobody_learns_of_flags_elsewhere() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -348,7 +348,7 @@ async fn a_browser_sees_values_and_nobody_learns_of_flags_elsewhere() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_writer_keeps_to_its_environments_in_lists_and_change_sets() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -424,7 +424,7 @@ async fn a_writer_keeps_to_its_environments_in_lists_and_change_sets() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_history_says_which_token_wrote_and_nobody_takes_its_name() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -460,7 +460,7 @@ async fn the_history_says_which_token_wrote_and_nobody_takes_its_name() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_revoked_token_loses_its_streams_and_others_keep_theirs() {
     let (node, api) = furnished().await;
     let operator = Holder::of(&api, OPERATOR);
@@ -508,7 +508,7 @@ async fn a_revoked_token_loses_its_streams_and_others_keep_theirs() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_first_token_closes_an_open_cluster_and_the_last_one_opens_it() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/prod", json!({})).await;
@@ -573,7 +573,7 @@ async fn the_first_token_closes_an_open_cluster_and_the_last_one_opens_it() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_node_knows_a_token_as_soon_as_it_is_made() {
     let network = MemoryNetwork::new();
     let names = ["n1", "n2", "n3"];
@@ -620,7 +620,7 @@ async fn every_node_knows_a_token_as_soon_as_it_is_made() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_with_another_file_says_so_and_gets_nothing() {
     let network = MemoryNetwork::new();
     let join = vec!["n1:peer".to_owned(), "n2:peer".to_owned()];
@@ -657,7 +657,7 @@ async fn a_node_with_another_file_says_so_and_gets_nothing() {
     second.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_an_admin_changes_retention() {
     let (node, api) = furnished().await;
     let admin = Holder::of(&api, OPERATOR).token(&NewToken::admin()).await;
@@ -681,7 +681,7 @@ async fn only_an_admin_changes_retention() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_token_may_come_as_an_api_key_and_audit_finds_its_user() {
     let (node, api) = furnished().await;
     let token = NewToken::admin();

@@ -33,7 +33,7 @@ async fn column(api: &Api, path: &str, field: &str) -> Value {
     items.iter().map(|item| item[field].clone()).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_agenda_of_a_flag_is_in_the_order_of_times_and_includes_its_prerequisites() {
     let (node, api) = with_inputs().await;
     for (flag, day) in [("pay", 8), ("other", 5), ("base", 4)] {
@@ -58,7 +58,7 @@ async fn the_agenda_of_a_flag_is_in_the_order_of_times_and_includes_its_prerequi
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_history_of_a_flag_includes_its_segments_and_prerequisites() {
     let (node, api) = with_inputs().await;
     let members = json!({"included": ["ada", "bob"]});

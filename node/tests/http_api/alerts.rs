@@ -49,7 +49,7 @@ pub(crate) async fn exercise(api: &Api) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_new_firing_disables_a_flag_that_a_person_has_enabled() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -79,7 +79,7 @@ async fn only_a_new_firing_disables_a_flag_that_a_person_has_enabled() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_on_call_role_suffices_and_unusable_alerts_do_not_block_the_others() {
     let (node, api) = furnished().await;
     api.upgraded().await;

@@ -7,7 +7,7 @@ use crate::support::furnished;
 
 const SHOP: &str = "/v1/applications/shop";
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_application_is_an_object_like_any_other() {
     let (node, api) = furnished().await;
     api.get(SHOP).await.problem(404, "not-found");
@@ -38,7 +38,7 @@ async fn an_application_is_an_object_like_any_other() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn applications_that_cannot_be() {
     let (node, api) = furnished().await;
     let create = [("if-none-match", "*")];

@@ -38,7 +38,7 @@ async fn value(api: &Api, path: &str) -> Value {
     api.get(path).await.ok().json["value"].clone()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_backed_up_comes_back_as_one_change() {
     let (node, api) = furnished().await;
     let taken = api.get("/v1/backup").await.ok();
@@ -108,7 +108,7 @@ async fn what_was_backed_up_comes_back_as_one_change() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_written_meanwhile_is_overwritten_unseen() {
     let (node, api) = furnished().await;
     let body = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
@@ -144,7 +144,7 @@ async fn nothing_written_meanwhile_is_overwritten_unseen() {
 }
 
 /// A command looks first, restores onto that, and sends it again when the leader dies before it answers.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restore_whose_answer_was_lost_is_answered_when_it_is_sent_again() {
     let (node, api) = furnished().await;
     let body = body_of(&backup_of(&api.get("/v1/backup").await.ok().bytes));
@@ -166,7 +166,7 @@ async fn a_restore_whose_answer_was_lost_is_answered_when_it_is_sent_again() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn restores_that_cannot_be() {
     let (node, api) = furnished().await;
     let refused = |path: &str, body: Value| {
@@ -211,7 +211,7 @@ async fn restores_that_cannot_be() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_cli_of_release_0_3_gets_a_backup_that_it_can_load() {
     let (node, api) = furnished().await;
     api.upgraded().await;

@@ -50,7 +50,7 @@ async fn item(holder: &Holder<'_>, period: &str, key: &str) -> Value {
     found.cloned().unwrap_or_default()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_are_filtered_before_they_are_paged() {
     let (node, api) = furnished().await;
     let admin = add_flags(&api).await;
@@ -70,7 +70,7 @@ async fn lists_are_filtered_before_they_are_paged() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_creator_stays_through_edits_backups_and_restores() {
     let (node, api) = furnished().await;
     let admin = add_flags(&api).await;
@@ -101,7 +101,7 @@ async fn the_creator_stays_through_edits_backups_and_restores() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
     let (node, api) = furnished().await;
     let admin = add_flags(&api).await;

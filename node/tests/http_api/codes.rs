@@ -37,7 +37,7 @@ fn exposure(field: &str, value: &str) -> Value {
     event
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_event_that_clients_amend_keeps_the_start_of_its_rejection() {
     let (_node, api) = furnished().await;
     let future = "2999-01-01T00:00:00Z";
@@ -54,7 +54,7 @@ async fn an_event_that_clients_amend_keeps_the_start_of_its_rejection() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_rejected_event_has_a_code() {
     let (_node, api) = furnished().await;
     let outcome = json!({"id": "o", "metric": "none", "subject_key": "u"});
@@ -71,7 +71,7 @@ async fn only_a_rejected_event_has_a_code() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_request_keeps_its_words() {
     let (_node, api) = furnished().await;
     assert_frozen(&api.get("/v1/none").await, "unknown-path", "unknown path");
@@ -83,7 +83,7 @@ async fn an_invalid_request_keeps_its_words() {
     assert_frozen(&reply, "validation", "; see faults)");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_conflict_keeps_its_words() {
     let (_node, api) = furnished().await;
     let reply = api
@@ -105,7 +105,7 @@ async fn a_conflict_keeps_its_words() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_file_of_another_vendor_names_that_vendor() {
     let (_node, api) = furnished().await;
     let file = json!({"version": 1, "features": [{"name": "f", "enabled": true}]});
@@ -115,7 +115,7 @@ async fn a_file_of_another_vendor_names_that_vendor() {
     assert_eq!(reply.json["vendor"], "unleash");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_promotion_over_a_shared_segment_keeps_its_words() {
     let (_node, api) = furnished().await;
     let test = "/v1/environments/test";
@@ -137,7 +137,7 @@ async fn a_promotion_over_a_shared_segment_keeps_its_words() {
     assert_frozen(&reply, "segment-differs", "keep or overwrite");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_project_role_names_its_object() {
     let (_node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
@@ -156,7 +156,7 @@ async fn a_missing_project_role_names_its_object() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_forbidden_route_describes_the_caller() {
     let (_node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
@@ -168,7 +168,7 @@ async fn a_forbidden_route_describes_the_caller() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn signing_out_without_a_sign_in_keeps_its_words() {
     let (_node, api) = furnished().await;
     let reply = api.send("DELETE", "/v1/session", &[], None).await;

@@ -2,7 +2,7 @@
 
 use crate::support::{flag, furnished};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn preconditions_take_lists_and_if_match_compares_strongly() {
     let (node, api) = furnished().await;
     for (header, tags, status) in [
@@ -28,7 +28,7 @@ async fn preconditions_take_lists_and_if_match_compares_strongly() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn head_has_the_content_length_of_get_or_none() {
     let (node, api) = furnished().await;
     for path in [

@@ -46,7 +46,7 @@ async fn on_when(api: &Api, attribute: &str, op: &str, value: Value) {
     api.replace(POLICY, policy).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_missing_bucketing_key_gets_off_unless_off_has_no_weight() {
     let (node, api) = furnished().await;
     for (weights, expected) in [
@@ -68,7 +68,7 @@ async fn a_missing_bucketing_key_gets_off_unless_off_has_no_weight() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_integers_are_bucketed_by_their_digits_and_stay_numbers() {
     let (node, api) = furnished().await;
     split_by(&api, "id", &[("on", 1), ("off", 1)]).await;
@@ -86,7 +86,7 @@ async fn large_integers_are_bucketed_by_their_digits_and_stay_numbers() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nested_objects_resolve_by_dotted_name() {
     let (node, api) = furnished().await;
     on_when(&api, "org.plan", "in", json!("pro")).await;
@@ -111,7 +111,7 @@ async fn nested_objects_resolve_by_dotted_name() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn targeting_key_names_the_subject_key() {
     let (node, api) = furnished().await;
     on_when(&api, "targetingKey", "in", json!("alice")).await;
@@ -125,7 +125,7 @@ async fn targeting_key_names_the_subject_key() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn ofrep_serves_one_kind_of_number_per_flag() {
     let (node, api) = furnished().await;
     for (key, on, expected) in [

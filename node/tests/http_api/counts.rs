@@ -63,7 +63,7 @@ async fn protect(api: &Api, is_protected: bool) {
     api.replace(PROD, settings).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_counts_its_own_evaluations_by_result_and_a_bulk_read_once() {
     let (node, api) = with_pay().await;
     let headers = [
@@ -102,7 +102,7 @@ async fn a_node_counts_its_own_evaluations_by_result_and_a_bulk_read_once() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn mistakes_are_listed_by_service_until_the_flag_is_edited() {
     let (node, api) = with_pay().await;
     report(&api, "shop", "pya", "not_found", "").await;
@@ -126,7 +126,7 @@ async fn mistakes_are_listed_by_service_until_the_flag_is_edited() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_browser_adds_no_key_and_no_service() {
     let (node, api) = with_pay().await;
     let admin = admin(&api).await;
@@ -159,7 +159,7 @@ async fn a_browser_adds_no_key_and_no_service() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bulk_read_makes_usage_unknown_and_names_its_service() {
     let (node, api) = with_pay().await;
     report(&api, "renderer", "", "bulk", "").await;
@@ -169,7 +169,7 @@ async fn a_bulk_read_makes_usage_unknown_and_names_its_service() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_review_of_a_retirement_names_the_readers() {
     let (node, api) = with_pay().await;
     report(&api, "shop", "pay", "variant", "on").await;
@@ -198,7 +198,7 @@ async fn every_review_of_a_retirement_names_the_readers() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_protected_flag_in_use_can_be_disabled_but_not_retired() {
     let (node, api) = with_pay().await;
     protect(&api, true).await;
@@ -227,7 +227,7 @@ async fn a_protected_flag_in_use_can_be_disabled_but_not_retired() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bulk_read_only_warns() {
     let (node, api) = with_pay().await;
     protect(&api, true).await;
@@ -241,11 +241,11 @@ async fn a_bulk_read_only_warns() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
     let (node, api) = with_pay().await;
     protect(&api, true).await;
-    let at = jiff::Timestamp::now() + jiff::SignedDuration::from_secs(3);
+    let at = crate::support::now() + jiff::SignedDuration::from_secs(3);
     let key = write_pay(&api, &format!("?at={at}"), archived).await.json["pending"].take();
     report(&api, "shop", "pay", "variant", "on").await;
     let pending = format!("/v1/pending-changes/{}", key.as_str().unwrap());
@@ -269,7 +269,7 @@ async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_prerequisite_of_a_protected_flag_in_use_cannot_be_archived() {
     let (node, api) = with_pay().await;
     api.create("/v1/flags/tip", flag()).await;
@@ -289,7 +289,7 @@ async fn the_prerequisite_of_a_protected_flag_in_use_cannot_be_archived() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_of_type_that_breaks_every_reader_can_be_undone_under_protection() {
     let (node, api) = with_pay().await;
     for service in ["shop", "mail"] {
@@ -306,7 +306,7 @@ async fn a_change_of_type_that_breaks_every_reader_can_be_undone_under_protectio
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn descriptions_have_recent_reads_on_request() {
     let (node, api) = with_pay().await;
     api.create("/v1/flags/idle", flag()).await;

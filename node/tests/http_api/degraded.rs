@@ -21,7 +21,7 @@ fn member(name: &str) -> NodeOptions {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_belongs_to_no_cluster_says_what_it_waits_for() {
     let network = MemoryNetwork::new();
     let node = start(&network, member("n1"), 1).await;
@@ -91,7 +91,7 @@ async fn leader_of(nodes: &[(Node, Api)]) -> usize {
         .expect("a leader in time")
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_without_a_quorum_refuses_what_it_cannot_prove() {
     let network = MemoryNetwork::new();
     let mut nodes = Vec::new();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Api, flag, furnished, serving};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn snapshots_are_cached_resumed_and_kept_under_their_version() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/snapshot";
@@ -110,7 +110,7 @@ async fn snapshots_are_cached_resumed_and_kept_under_their_version() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn evaluations_say_what_they_rest_on() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/evaluate";
@@ -199,7 +199,7 @@ async fn evaluations_say_what_they_rest_on() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pages_of_evaluations_leave_archived_flags_out() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/e", json!({})).await;
@@ -235,7 +235,7 @@ async fn pages_of_evaluations_leave_archived_flags_out() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reads_take_every_consistency_and_wait_for_a_version() {
     let (node, api) = furnished().await;
     for consistency in ["linearizable", "bounded", "stale"] {

@@ -60,7 +60,7 @@ pub(crate) async fn exercise(api: &Api) {
         .ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn malformed_drafts_are_refused() {
     let (node, api) = furnished().await;
     api.create("/v1/flags/f", flag()).await;
@@ -91,7 +91,7 @@ async fn malformed_drafts_are_refused() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
     let (node, api) = furnished().await;
     let usage = async |period: &str| {
@@ -116,7 +116,7 @@ async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_evaluation_without_an_exposure_is_a_use_and_a_trial_is_not() {
     let (node, api) = furnished().await;
     for (key, header) in [

@@ -15,7 +15,7 @@ pub(crate) const TRIAL: &str = "/v1/environments/prod/experiments/trial";
 pub(crate) const POLICY: &str = "/v1/environments/prod/policies/f";
 
 pub(crate) async fn define(api: &Api) {
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     while api.get("/v1/cluster").await.json["feature_level"].as_u64() < Some(4) {
         assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -149,7 +149,7 @@ pub(crate) async fn exercise(api: &Api) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn subjects_count_once_with_their_outcomes_after_the_first_exposure() {
     let (node, api) = running().await;
     assert_eq!(
@@ -215,7 +215,7 @@ async fn subjects_count_once_with_their_outcomes_after_the_first_exposure() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_invalid_event_is_rejected_alone() {
     let (node, api) = running().await;
     for (n, (field, value, why)) in [
@@ -254,7 +254,7 @@ async fn an_invalid_event_is_rejected_alone() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_single_flag_evaluations_record_exposures() {
     let (node, api) = running().await;
     for (path, subject, record) in [
@@ -296,7 +296,7 @@ async fn only_single_flag_evaluations_record_exposures() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_change_that_moves_subjects_begins_a_phase() {
     let (node, api) = running().await;
     send(&api, &[saw("s", "on", 0)]).await;
@@ -334,7 +334,7 @@ async fn only_a_change_that_moves_subjects_begins_a_phase() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn start_allocates_layers_and_refuses_what_would_bias_the_result() {
     let (node, api) = furnished().await;
     define(&api).await;
@@ -394,7 +394,7 @@ async fn start_allocates_layers_and_refuses_what_would_bias_the_result() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stored_results_outlive_their_events_and_eviction_is_reported() {
     let network = MemoryNetwork::new();
     let node = start(
@@ -483,7 +483,7 @@ async fn stored_results_outlive_their_events_and_eviction_is_reported() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn browsers_report_known_names_within_their_own_rate() {
     let network = MemoryNetwork::new();
     let node = start(
@@ -546,7 +546,7 @@ async fn browsers_report_known_names_within_their_own_rate() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_disabled_flag_pauses_its_experiment_in_the_same_phase() {
     let (node, api) = running().await;
     send(&api, &[saw("s", "on", 0)]).await;
@@ -575,7 +575,7 @@ async fn a_disabled_flag_pauses_its_experiment_in_the_same_phase() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restore_from_before_a_stop_does_not_count_the_time_since() {
     let (node, api) = running().await;
     send(&api, &[saw("s", "on", 0)]).await;
@@ -593,7 +593,7 @@ async fn a_restore_from_before_a_stop_does_not_count_the_time_since() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_metric_with_a_threshold_needs_a_value() {
     let (node, api) = running().await;
     api.create("/v1/metrics/ok", json!({"kind": "conversion", "above": 0}))
@@ -606,7 +606,7 @@ async fn a_metric_with_a_threshold_needs_a_value() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_erasure_hides_earlier_events_from_results_and_exports() {
     let (node, api) = running().await;
     send(
@@ -641,7 +641,7 @@ async fn an_erasure_hides_earlier_events_from_results_and_exports() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_check_of_events_rejects_what_a_post_does_and_records_nothing() {
     let (node, api) = running().await;
     let events = json!({"events": [did("s", "buy", 1.0, 1), did("s", "typo", 1.0, 1)]});
@@ -656,7 +656,7 @@ async fn a_check_of_events_rejects_what_a_post_does_and_records_nothing() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stop_says_how_many_subjects_never_mature() {
     let (node, api) = running().await;
     let mut recent = saw("recent", "on", 0);

@@ -223,7 +223,7 @@ fn keys() -> Vec<&'static str> {
     known.chain(["bare", "a", "b%2Fx:y", "unknown"]).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_explanation_is_the_evaluation_with_its_trace() {
     let (node, api) = with_catalogue().await;
 
@@ -262,7 +262,7 @@ async fn an_explanation_is_the_evaluation_with_its_trace() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_trace_shows_segments_shares_and_layers() {
     let (node, api) = with_catalogue().await;
     let attributes = json!({"orders": 5, "ip": "10.0.0.1"});
@@ -302,7 +302,7 @@ async fn a_trace_shows_segments_shares_and_layers() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_trace_shows_what_comparisons_came_to() {
     let (node, api) = with_catalogue().await;
     let attributes = json!({"email": 7, "orders": "x", "app": 2, "signed_up": "x", "ip": "x"});
@@ -350,7 +350,7 @@ async fn a_trace_shows_what_comparisons_came_to() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_trace_shows_how_prerequisites_were_decided() {
     let (node, api) = with_catalogue().await;
     let mut found = BTreeSet::new();
@@ -376,7 +376,7 @@ async fn a_trace_shows_how_prerequisites_were_decided() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_not_there_is_answered_as_evaluate_does() {
     let (node, api) = with_catalogue().await;
     let subject = json!({"subject_key": "u"});
@@ -402,7 +402,7 @@ async fn what_is_not_there_is_answered_as_evaluate_does() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_are_refused_as_evaluate_does() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/explain/a";

@@ -33,7 +33,7 @@ fn outcomes(reply: &Reply) -> Vec<(&str, &str)> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_event_counts_once_however_often_it_is_sent() {
     let (node, api) = furnished().await;
     let first = send(&api, &[event(0), event(1), event(0)]).await.ok();
@@ -90,7 +90,7 @@ async fn an_event_counts_once_however_often_it_is_sent() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_taken_is_read_in_its_order_page_by_page() {
     let (node, api) = furnished().await;
     let empty = api.get(EXPOSURES).await.ok().json;
@@ -149,7 +149,7 @@ async fn what_was_taken_is_read_in_its_order_page_by_page() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_no_request_is_refused_as_a_whole() {
     let (node, api) = furnished().await;
     for (body, pointer) in [
@@ -182,7 +182,7 @@ async fn what_is_no_request_is_refused_as_a_whole() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_flood_is_told_to_come_later_and_configuration_goes_on() {
     let network = MemoryNetwork::new();
     let slow = NodeOptions {
@@ -204,7 +204,7 @@ async fn a_flood_is_told_to_come_later_and_configuration_goes_on() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_flood_of_what_is_rejected_is_a_flood() {
     let network = MemoryNetwork::new();
     let wrong = vec![json!({"id": "x"}); 1_000];
@@ -224,7 +224,7 @@ async fn a_flood_of_what_is_rejected_is_a_flood() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn for_how_long_something_was_tried_is_a_duration() {
     let (node, api) = furnished().await;
     let events = || Some(json!({"events": [event(1)]}));

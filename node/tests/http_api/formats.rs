@@ -30,10 +30,10 @@ async fn archived(api: &Api, format: &str) -> Vec<Value> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn older_clients_lose_only_the_flags_that_depend_on_newer_constructs() {
     let (node, api) = furnished().await;
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     while api.get("/v1/cluster").await.json["feature_level"].as_u64() < Some(5) {
         assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -158,7 +158,7 @@ async fn until(holds: impl Fn() -> bool) {
     tokio::time::timeout(PATIENCE, polling).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_environments_with_older_clients_are_warned_about() {
     let (node, api) = Api::single().await;
     create_environments(&api).await;
@@ -174,7 +174,7 @@ async fn only_environments_with_older_clients_are_warned_about() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn older_clients_of_another_node_and_unreachable_nodes_are_warned_about() {
     let network = MemoryNetwork::new();
     let names = ["n1", "n2", "n3"];

@@ -32,7 +32,7 @@ pub(crate) async fn issue<'a>(admin: &Holder<'a>, token: NewToken, fields: Value
     Holder::of(admin.api, token.text())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_application_token_sees_only_its_flags_on_every_path() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -130,7 +130,7 @@ async fn an_application_token_sees_only_its_flags_on_every_path() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_expired_token_is_refused_and_its_stream_ends() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -157,7 +157,7 @@ async fn an_expired_token_is_refused_and_its_stream_ends() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rate_limit_spares_other_tokens_and_kill_switches() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -195,7 +195,7 @@ async fn a_rate_limit_spares_other_tokens_and_kill_switches() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn invalid_guards_are_refused() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -228,7 +228,7 @@ async fn invalid_guards_are_refused() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn snapshots_are_compressed_for_those_who_ask() {
     use http_body_util::BodyExt;
     let (node, api) = furnished().await;

@@ -25,7 +25,7 @@ async fn write_as(api: &Api, actor: &str, method: &str, path: &str, value: Optio
     written.json["version"].as_u64().unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_audit_list_has_every_change_with_what_it_replaced() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/policies/a";
@@ -69,7 +69,7 @@ async fn the_audit_list_has_every_change_with_what_it_replaced() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn filters_leave_out_what_was_not_asked_for() {
     let (node, api) = furnished().await;
     let switched = write_as(
@@ -145,7 +145,7 @@ async fn filters_leave_out_what_was_not_asked_for() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn pages_have_whole_versions_and_skip_nothing() {
     let (node, api) = Api::single().await;
     for n in 0..7 {
@@ -180,7 +180,7 @@ async fn pages_have_whole_versions_and_skip_nothing() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_filter_that_finds_nothing_looks_at_so_many_changes_and_says_where_to_go_on() {
     let (node, api) = Api::single().await;
     api.create("/v1/flags/needle", flag()).await;
@@ -209,7 +209,7 @@ async fn a_filter_that_finds_nothing_looks_at_so_many_changes_and_says_where_to_
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_history_says_what_each_change_replaced() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/segments/beta";
@@ -237,7 +237,7 @@ async fn a_history_says_what_each_change_replaced() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_object_is_read_as_of_a_version_or_said_not_to_have_been_there() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/segments/beta";
@@ -282,7 +282,7 @@ async fn an_object_is_read_as_of_a_version_or_said_not_to_have_been_there() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_not_kept_any_more_is_no_wrong_answer() {
     let (node, api) = Api::single().await;
     let path = "/v1/applications/shop";
@@ -311,7 +311,7 @@ async fn what_is_not_kept_any_more_is_no_wrong_answer() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn how_much_is_kept_is_a_setting() {
     let (node, api) = Api::single().await;
     let (path, setting) = ("/v1/applications/shop", "/v1/settings/history");
@@ -404,7 +404,7 @@ async fn how_much_is_kept_is_a_setting() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn toggling_a_flag_does_not_evict_its_earlier_changes() {
     let (node, api) = crate::support::furnished().await;
     for action in ["disable", "enable"].repeat(60) {

@@ -57,7 +57,7 @@ async fn on_when(api: &Api, clauses: Vec<Value>) {
     api.replace(POLICY, policy).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_key_becomes_its_text_or_is_reported() {
     let (node, api) = furnished().await;
     for vector in vectors("keys") {
@@ -73,7 +73,7 @@ async fn a_key_becomes_its_text_or_is_reported() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn attributes_keep_their_usable_parts_and_the_rest_is_reported() {
     let (node, api) = furnished().await;
     for vector in vectors("attributes") {
@@ -94,7 +94,7 @@ async fn attributes_keep_their_usable_parts_and_the_rest_is_reported() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_numeric_key_is_bucketed_by_its_digits() {
     let (node, api) = furnished().await;
     let half = rollout(&[("on", 1), ("off", 1)]);
@@ -108,7 +108,7 @@ async fn a_numeric_key_is_bucketed_by_its_digits() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unpaired_surrogate_is_the_replacement_character() {
     let (node, api) = furnished().await;
     let expected = "\u{fffd}😀\\ud83d\u{fffd}";

@@ -43,7 +43,7 @@ pub(crate) async fn exercise(api: &Api) {
     .ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_previewed_plan_is_written() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -83,7 +83,7 @@ async fn only_the_previewed_plan_is_written() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn off_arrives_while_the_rest_needs_an_approval() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -114,7 +114,7 @@ async fn off_arrives_while_the_rest_needs_an_approval() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn roles_hold() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -146,7 +146,7 @@ async fn roles_hold() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bad_input_names_its_field() {
     let (node, api) = furnished().await;
     for (field, value) in [

@@ -60,7 +60,7 @@ async fn include(api: &Api, range: Range<u32>) -> u64 {
     written.ok().version()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn tables_are_added_on_every_route_and_change_nothing_else() {
     let (node, api) = furnished().await;
     let before = match_on(&api, "b").await;
@@ -107,7 +107,7 @@ async fn tables_are_added_on_every_route_and_change_nothing_else() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_large_segment_is_sent_as_its_changes() {
     let (node, api) = furnished().await;
     let first = include(&api, 0..2_000).await;
@@ -137,7 +137,7 @@ async fn a_large_segment_is_sent_as_its_changes() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_segment_is_sent_whole_if_its_base_is_unknown() {
     let (node, api) = furnished().await;
     let small = include(&api, 0..1).await;
@@ -151,7 +151,7 @@ async fn a_segment_is_sent_whole_if_its_base_is_unknown() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_segment_that_is_new_to_an_application_is_sent_whole() {
     let (node, api) = furnished().await;
     let mut tagged = crate::support::flag();
@@ -182,7 +182,7 @@ async fn a_segment_that_is_new_to_an_application_is_sent_whole() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_cannot_read_a_version_is_listed_as_needing_an_upgrade() {
     let (node, api) = furnished().await;
     let readable = match_on(&api, "a").await;

@@ -100,7 +100,7 @@ fn a_restore_does_not_undo_the_kill_switch_that_passed_it() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restore_and_a_large_change_set_name_the_flags_that_they_turn_on() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -163,7 +163,7 @@ pub(crate) async fn exercise(api: &Api) {
     api.post("/v1/changes", delete).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_resumed_restore_leaves_a_kill_switch_that_came_after_its_start() {
     let (node, api) = furnished().await;
     api.upgraded().await;

@@ -9,6 +9,7 @@
 )]
 
 mod access;
+mod admin_client;
 mod agenda;
 mod alerts;
 mod applications;

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use crate::support::furnished;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_value_that_starts_with_a_marker_is_invalid() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -26,7 +26,7 @@ async fn a_value_that_starts_with_a_marker_is_invalid() {
 }
 
 /// The responses recorded from 0.3.0 check that other clients get it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_membership_record_is_not_listed_for_clients_of_0_2() {
     let (node, api) = furnished().await;
     api.upgraded().await;

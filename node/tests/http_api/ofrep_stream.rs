@@ -27,7 +27,7 @@ pub(crate) async fn next(body: &mut Incoming) -> Option<Value> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_event_names_the_version_that_the_next_fetch_waits_for() {
     let (node, api) = furnished().await;
     let uri = stream_uri(&api, &[]).await;
@@ -56,7 +56,7 @@ async fn an_event_names_the_version_that_the_next_fetch_waits_for() {
     assert_eq!(next(&mut events).await, None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_channel_opens_only_its_stream_and_ends_with_its_token() {
     let (node, api) = furnished().await;
     let (admin, browser) = (NewToken::admin(), NewToken::browser("prod"));

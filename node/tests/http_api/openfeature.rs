@@ -18,7 +18,7 @@ fn split() -> Value {
         "rules": [{"id": "german", "when": [{"attribute": "country", "op": "in", "values": ["DE"]}], "serve": {"variant": "off"}}]})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_provider_is_told_the_value_and_how_it_came_about() {
     let (node, api) = furnished().await;
     let written = api
@@ -60,7 +60,7 @@ async fn a_provider_is_told_the_value_and_how_it_came_about() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_goes_wrong_is_an_error_in_the_words_of_openfeature() {
     let (node, api) = furnished().await;
     let path = format!("{PATH}/a");
@@ -98,7 +98,7 @@ async fn what_goes_wrong_is_an_error_in_the_words_of_openfeature() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_error_has_the_content_type_and_fields_of_the_specification() {
     let (node, api) = furnished().await;
     let headless = "/ofrep/v1/evaluate/flags/a".to_owned();
@@ -121,7 +121,7 @@ async fn every_error_has_the_content_type_and_fields_of_the_specification() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_provider_that_decides_by_itself_hears_whether_anything_is_different() {
     let (node, api) = furnished().await;
     let ask = async |api: &Api, user: &str, tag: &str| {
@@ -157,7 +157,7 @@ async fn a_provider_that_decides_by_itself_hears_whether_anything_is_different()
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn providers_that_write_paths_in_their_own_way_are_understood() {
     let (node, api) = furnished().await;
     // Most do not encode the key.
@@ -197,7 +197,7 @@ const DISCARDING_AGENTS: [&str; 3] = [
     "Faraday v2.14.0",
 ];
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_providers_that_discard_a_disabled_value_get_another_reason() {
     let (node, api) = furnished().await;
     let disable = "/v1/environments/prod/flags/a:disable";
@@ -229,7 +229,7 @@ async fn only_providers_that_discard_a_disabled_value_get_another_reason() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_kotlin_provider_gets_no_field_but_flags() {
     let (node, api) = furnished().await;
     let body = json!({"context": {"roles": [{}]}});
@@ -251,7 +251,7 @@ async fn the_kotlin_provider_gets_no_field_but_flags() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cached_disabled_reason_is_not_confirmed_to_the_go_provider() {
     let (node, api) = furnished().await;
     let disable = "/v1/environments/prod/flags/a:disable";
@@ -269,7 +269,7 @@ async fn a_cached_disabled_reason_is_not_confirmed_to_the_go_provider() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_off_variant_of_null_stays_disabled_for_the_go_provider() {
     let (node, api) = furnished().await;
     let variants = json!({"on": true, "off": null});

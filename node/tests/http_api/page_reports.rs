@@ -49,7 +49,7 @@ fn read(id: &str, flag: &str, variant: &str) -> Value {
     json!({"id": id, "ago_ms": 60_000, "flag": flag, "variant": variant})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_read_records_its_exposures_once_and_at_its_time() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -86,7 +86,7 @@ async fn a_read_records_its_exposures_once_and_at_its_time() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_page_cannot_claim_another_variant_or_learn_of_a_hidden_flag() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -103,7 +103,7 @@ async fn a_page_cannot_claim_another_variant_or_learn_of_a_hidden_flag() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_visible_flags_and_their_variants_are_counted_and_a_reporting_page_is_no_bulk_reader()
 {
     let (node, api) = furnished().await;

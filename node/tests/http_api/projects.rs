@@ -94,7 +94,7 @@ pub(crate) async fn teams(api: &Api) -> (Holder<'_>, Holder<'_>) {
     (admin, editor)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn single_writes_reach_only_the_own_project() {
     let (node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
@@ -123,7 +123,7 @@ async fn single_writes_reach_only_the_own_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_belongs_to_no_project_is_not_a_project_editors() {
     let (node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
@@ -152,7 +152,7 @@ async fn what_belongs_to_no_project_is_not_a_project_editors() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_move_needs_the_role_in_both_projects() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -174,7 +174,7 @@ async fn a_move_needs_the_role_in_both_projects() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_definition_needs_the_role_wherever_it_is_served() {
     let (node, api) = furnished().await;
     let (admin, _) = teams(&api).await;
@@ -186,7 +186,7 @@ async fn a_definition_needs_the_role_wherever_it_is_served() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_set_with_one_foreign_write_changes_nothing() {
     let (node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
@@ -212,7 +212,7 @@ async fn a_change_set_with_one_foreign_write_changes_nothing() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_preview_refuses_what_the_save_would() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -238,7 +238,7 @@ async fn a_preview_refuses_what_the_save_would() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_promotion_moves_no_segment_between_projects() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -257,7 +257,7 @@ async fn a_promotion_moves_no_segment_between_projects() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_import_and_its_dry_run_stay_in_the_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -283,7 +283,7 @@ async fn an_import_and_its_dry_run_stay_in_the_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn experiments_and_rollouts_belong_to_their_flag() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -316,7 +316,7 @@ async fn experiments_and_rollouts_belong_to_their_flag() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_approver_approves_only_their_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -355,7 +355,7 @@ async fn settled(admin: &Holder<'_>, created: &Reply, state: &str) {
     waited.expect(state);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_waiting_change_does_not_follow_its_segment_into_another_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -371,7 +371,7 @@ async fn a_waiting_change_does_not_follow_its_segment_into_another_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_move_stops_the_schedules_of_the_former_editors() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -390,7 +390,7 @@ async fn a_move_stops_the_schedules_of_the_former_editors() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_key_is_out_of_the_former_editors_reach() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -403,7 +403,7 @@ async fn a_recreated_key_is_out_of_the_former_editors_reach() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_flag_inherits_no_schedule_of_a_deleted_one() {
     let (node, api) = furnished().await;
     let (admin, _) = teams(&api).await;
@@ -417,7 +417,7 @@ async fn a_new_flag_inherits_no_schedule_of_a_deleted_one() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_recreated_key_does_not_capture_the_experiments_of_another_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -443,7 +443,7 @@ async fn a_recreated_key_does_not_capture_the_experiments_of_another_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_of_a_dependency_names_the_other_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -476,7 +476,7 @@ async fn a_change_of_a_dependency_names_the_other_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_on_call_role_disables_any_flag_and_does_nothing_more() {
     let (node, api) = furnished().await;
     let (admin, _) = teams(&api).await;
@@ -514,7 +514,7 @@ async fn the_on_call_role_disables_any_flag_and_does_nothing_more() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_person_keeps_wider_roles_beside_limited_ones_and_can_sign_out() {
     let (node, api) = furnished().await;
     let (admin, _) = teams(&api).await;
@@ -531,7 +531,7 @@ async fn a_person_keeps_wider_roles_beside_limited_ones_and_can_sign_out() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shared_layer_gives_no_hold_on_another_projects_experiment() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -558,7 +558,7 @@ fn draft(key: &str, base: Value, value: Value) -> Value {
     json!({"object": {"kind": "flag", "key": key}, "base": base, "value": value})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn several_drafts_are_one_change_set_and_their_faults_name_the_flag() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -598,7 +598,7 @@ async fn several_drafts_are_one_change_set_and_their_faults_name_the_flag() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dry_run_has_the_rights_and_the_warnings_of_its_write() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -619,7 +619,7 @@ async fn a_dry_run_has_the_rights_and_the_warnings_of_its_write() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_in_two_environments_is_visible_to_tokens_that_cover_both() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -648,7 +648,7 @@ async fn a_change_in_two_environments_is_visible_to_tokens_that_cover_both() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_dependency_that_is_only_scheduled_names_the_other_project() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;
@@ -674,7 +674,7 @@ async fn a_dependency_that_is_only_scheduled_names_the_other_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_dependency_names_the_changes_that_await_it() {
     let (node, api) = furnished().await;
     let (admin, editor) = teams(&api).await;

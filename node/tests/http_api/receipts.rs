@@ -31,7 +31,7 @@ fn ids(body: &Value) -> Vec<(&str, &str)> {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_is_connected_and_has_not_acknowledged_is_named() {
     let (node, api) = furnished().await;
     let nobody = api.get(RECEIPTS).await.ok().json;
@@ -108,7 +108,7 @@ async fn who_is_connected_and_has_not_acknowledged_is_named() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_write_waits_for_nodes_and_evaluators_and_stands_either_way() {
     let (node, api) = furnished().await;
     let enabled = "/v1/environments/prod/flags/a:enable?ack=applied";
@@ -132,7 +132,7 @@ async fn a_write_waits_for_nodes_and_evaluators_and_stands_either_way() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_polls_is_named_for_as_long_as_it_can_act_on_what_it_got() {
     let (node, api) = furnished().await;
     let snapshot = "/v1/environments/prod/snapshot";
@@ -193,7 +193,7 @@ async fn who_polls_is_named_for_as_long_as_it_can_act_on_what_it_got() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_no_receipt_is_refused() {
     let (node, api) = furnished().await;
     for body in [
@@ -238,7 +238,7 @@ async fn what_is_no_receipt_is_refused() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reused_client_id_does_not_inherit_a_receipt() {
     let (node, api) = furnished().await;
     let counts = async || {
@@ -260,7 +260,7 @@ async fn a_reused_client_id_does_not_inherit_a_receipt() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn instances_that_share_a_client_id_acknowledge_separately() {
     let (node, api) = furnished().await;
     let path = format!("{STREAM}?client=shop");

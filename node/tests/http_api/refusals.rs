@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::support::{Api, flag, furnished, serving};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn requests_that_are_wrong_in_themselves() {
     let (node, api) = furnished().await;
     let json_type = [("if-match", "*"), ("content-type", "application/json")];
@@ -153,7 +153,7 @@ async fn requests_that_are_wrong_in_themselves() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_looks_for_an_answer_only_after_sending_everything_gets_it() {
     let network = MemoryNetwork::new();
     let node = crate::support::start(&network, crate::support::options("n1"), 1).await;
@@ -178,7 +178,7 @@ async fn who_looks_for_an_answer_only_after_sending_everything_gets_it() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bodies_are_bounded() {
     let (node, api) = Api::single().await;
     let description = "x".repeat(64 << 10);
@@ -196,7 +196,7 @@ async fn bodies_are_bounded() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn values_that_cannot_be_accepted() {
     let (node, api) = furnished().await;
     let policy = "/v1/environments/prod/policies/a";
@@ -310,7 +310,7 @@ fn with_rule(when: Value, serve: Value) -> Value {
     policy
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn values_that_an_operator_cannot_compare() {
     let (node, api) = furnished().await;
     let on = json!({"variant": "on"});
@@ -364,7 +364,7 @@ fn test_of(experiment: &Value) -> Value {
     json!({"rollout": {"weights": weights, "experiment": experiment}})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn experiments_that_cannot_be() {
     let (node, api) = furnished().await;
     let path = "/v1/environments/prod/policies/a";
@@ -420,7 +420,7 @@ async fn experiments_that_cannot_be() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn experiments_of_one_layer_do_not_overlap() {
     let (node, api) = furnished().await;
     let policy = |key: &str, range: Value| {
@@ -507,7 +507,7 @@ fn wrong_values(name: &str, schema: &Value) -> Vec<String> {
     wrong
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_query_parameter_is_held_to_the_document() {
     let (node, api) = furnished().await;
     let document = api.document();
@@ -546,7 +546,7 @@ async fn every_query_parameter_is_held_to_the_document() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_segment_write_cannot_take_a_flag_past_the_dependency_limit() {
     let (node, api) = furnished().await;
     let put = |kind: &str, key: &str, value| json!({"op": "put", "kind": kind, "environment": "prod", "key": key, "value": value});
@@ -582,7 +582,7 @@ async fn a_segment_write_cannot_take_a_flag_past_the_dependency_limit() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_accepted_variant_is_never_too_deep_for_a_json_snapshot() {
     let (node, api) = furnished().await;
     for (depth, accepted) in [(120, true), (124, false)] {
@@ -600,7 +600,7 @@ async fn an_accepted_variant_is_never_too_deep_for_a_json_snapshot() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_precondition_on_the_callers_token_is_not_counted_as_a_write() {
     let (node, api) = Api::single().await;
     api.upgraded().await;

@@ -80,7 +80,7 @@ fn differences(
     found
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn released_responses_keep_their_fields() {
     let (network, names) = (MemoryNetwork::new(), ["n1", "n2", "n3"]);
     let mut nodes = Vec::new();

@@ -77,7 +77,7 @@ pub(crate) async fn exercise(api: &Api) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -156,7 +156,7 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
         .post(&action(&created, ":approve"), json!({}))
         .await
         .ok();
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     while admin.get(&action(&created, "")).await.json["value"]["state"] == "active" {
         assert!(began.elapsed().as_secs() < 60, "timed out");
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
@@ -205,7 +205,7 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_viewer_of_an_environment_changes_it_on_no_path() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -244,7 +244,7 @@ async fn a_viewer_of_an_environment_changes_it_on_no_path() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn promotion_only_reads_its_source() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -263,7 +263,7 @@ async fn promotion_only_reads_its_source() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_scheduled_or_sent_is_refused_at_once() {
     let (node, api) = furnished().await;
     api.upgraded().await;

@@ -31,7 +31,7 @@ fn warns(reply: &Reply, code: &str) -> bool {
     warnings.any(|one| one["code"] == code)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn bookkeeping_affects_no_subject_and_no_project() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -64,7 +64,7 @@ async fn bookkeeping_affects_no_subject_and_no_project() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_flag_that_appears_moves_everyone_from_the_default_in_the_code() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -87,7 +87,7 @@ async fn a_flag_that_appears_moves_everyone_from_the_default_in_the_code() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn checks_and_restores_warn_of_approvals_and_suspensions() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
@@ -119,7 +119,7 @@ async fn checks_and_restores_warn_of_approvals_and_suspensions() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_variant_in_use_by_a_release_or_an_experiment_stays() {
     let renamed = flag_with("variants", json!({"yes": true, "off": false}));
     let targeted = json!({"enabled": true, "targets": [{"variant": "on", "subjects": ["u"]}], "default": {"variant": "off"}});

@@ -1,6 +1,6 @@
 //! Metric guards on a real node. Those with a query need Prometheus, and are in the suite `sdks`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use pennon_client::admin::NewToken;
 use pennon_node::server::Node;
@@ -60,7 +60,7 @@ impl<'a> Rollout<'a> {
     }
 
     async fn until(&self, holds: impl Fn(&Value) -> bool) -> Value {
-        let began = Instant::now();
+        let began = tokio::time::Instant::now();
         loop {
             let change = self.admin.get(&self.path).await.json["value"].take();
             if holds(&change) {
@@ -129,7 +129,7 @@ fn is_rolled_back(change: &Value) -> bool {
     change["state"] == "rolled_back"
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_variant_that_fails_for_everyone_is_rolled_back_even_if_the_metric_is_edited() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -149,7 +149,7 @@ async fn a_variant_that_fails_for_everyone_is_rolled_back_even_if_the_metric_is_
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_huge_refund_does_not_blind_a_capped_metric() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -162,7 +162,7 @@ async fn one_huge_refund_does_not_blind_a_capped_metric() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn evidence_adds_up_over_the_steps_and_each_needs_its_own() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -192,7 +192,7 @@ async fn evidence_adds_up_over_the_steps_and_each_needs_its_own() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_browser_token_steers_only_a_guard_that_allows_it() {
     for allows in [false, true] {
         let (node, api) = cluster().await;
@@ -236,7 +236,7 @@ async fn a_browser_token_steers_only_a_guard_that_allows_it() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn errors_that_a_guard_ignores_are_not_taken_for_no_errors() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -257,7 +257,7 @@ async fn errors_that_a_guard_ignores_are_not_taken_for_no_errors() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_limit_below_the_stored_events_warns() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -283,7 +283,7 @@ async fn a_limit_below_the_stored_events_warns() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn evictions_from_before_a_rollout_do_not_hold_it() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -314,7 +314,7 @@ async fn evictions_from_before_a_rollout_do_not_hold_it() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_ratio_guard_sees_failures_that_every_subject_has() {
     let (node, api) = cluster().await;
     api.create(
@@ -346,7 +346,7 @@ async fn a_ratio_guard_sees_failures_that_every_subject_has() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_guard_is_blind_while_exposures_lack_their_unit() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
@@ -358,7 +358,7 @@ async fn a_guard_is_blind_while_exposures_lack_their_unit() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_browser_token_cannot_dilute_a_ratio_through_its_denominator() {
     let (node, api) = cluster().await;
     api.create("/v1/metrics/requests", json!({"kind": "count"}))
@@ -378,7 +378,7 @@ async fn a_browser_token_cannot_dilute_a_ratio_through_its_denominator() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_cli_of_release_0_2_0_lists_only_the_fields_that_it_knows() {
     let (_node, api) = cluster().await;
     let request = json!({"steps": [5, 100], "every_seconds": 3600, "bucket_by": "org"});
@@ -402,7 +402,7 @@ async fn the_cli_of_release_0_2_0_lists_only_the_fields_that_it_knows() {
     assert_eq!(single["value"]["rollout"]["bucket_by"], "org");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_cli_of_release_0_2_0_can_read_the_result_of_an_action() {
     let (_node, api) = cluster().await;
     let request = json!({"steps": [5, 100], "every_seconds": 3600, "bucket_by": "org"});

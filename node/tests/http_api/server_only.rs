@@ -59,7 +59,7 @@ async fn responses(holder: &Holder<'_>, key: &str) -> Vec<(u16, String)> {
     found
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hidden_flag_gets_the_responses_of_a_missing_one() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -91,7 +91,7 @@ async fn a_hidden_flag_gets_the_responses_of_a_missing_one() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_omit_a_hidden_flag_for_browsers_only() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -125,7 +125,7 @@ async fn lists_omit_a_hidden_flag_for_browsers_only() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_etag_changes_with_visibility_and_not_with_a_hidden_flag() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -145,7 +145,7 @@ async fn the_etag_changes_with_visibility_and_not_with_a_hidden_flag() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_hidden_prerequisite_applies_without_being_named() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -163,7 +163,7 @@ async fn a_hidden_prerequisite_applies_without_being_named() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_stream_announces_visibility_and_a_hidden_prerequisite() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -186,7 +186,7 @@ async fn the_stream_announces_visibility_and_a_hidden_prerequisite() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_stream_is_silent_about_a_hidden_flag() {
     let (node, api) = furnished().await;
     let (admin, browser) = holders(&api).await;
@@ -216,7 +216,7 @@ async fn the_stream_is_silent_about_a_hidden_flag() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_definition_that_drops_the_field_gets_a_warning() {
     let (node, api) = furnished().await;
     let (admin, _) = holders(&api).await;
@@ -225,7 +225,7 @@ async fn a_definition_that_drops_the_field_gets_a_warning() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn showing_a_flag_needs_approval_where_that_is_required() {
     let (node, api) = furnished().await;
     let (admin, _) = holders(&api).await;
@@ -242,7 +242,7 @@ async fn showing_a_flag_needs_approval_where_that_is_required() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn visibility_names_only_the_flags_that_the_client_receives() {
     let (node, api) = furnished().await;
     let (admin, _) = holders(&api).await;

@@ -7,7 +7,7 @@ use crate::support::{flag, furnished, serving};
 
 const LIMITS: &str = "/v1/settings/limits";
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_setting_is_an_object_and_what_is_in_force_can_be_seen() {
     let (node, api) = furnished().await;
     api.get(LIMITS).await.problem(404, "not-found");
@@ -51,7 +51,7 @@ async fn a_setting_is_an_object_and_what_is_in_force_can_be_seen() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn settings_that_cannot_be() {
     let (node, api) = furnished().await;
     let any = [("if-match", "*")];
@@ -111,7 +111,7 @@ async fn settings_that_cannot_be() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn limits_refuse_what_is_written_and_what_is_asked() {
     let (node, api) = furnished().await;
     let limits = json!({"rules": 1, "flags": 3, "attributes": 2, "context_bytes": 20});

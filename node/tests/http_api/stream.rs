@@ -107,7 +107,7 @@ async fn furnished() -> (pennon_node::server::Node, Api) {
     (node, api)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_application_streams_what_it_needs() {
     let (node, api) = furnished().await;
     let tagged = |tag: &str| {
@@ -182,7 +182,7 @@ async fn an_application_streams_what_it_needs() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_is_told_when_its_staleness_bound_changes() {
     let (node, api) = furnished().await;
     let accept = [("accept", MEDIA_TYPE_EVENTS)];
@@ -210,7 +210,7 @@ async fn a_stream_is_told_when_its_staleness_bound_changes() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_are_hello_snapshot_delta_heartbeat_goodbye() {
     let (node, api) = furnished().await;
     let mut events = Events::open(&api, &format!("{PATH}?client=test"), &[("accept", "*/*")]).await;
@@ -255,14 +255,14 @@ async fn events_are_hello_snapshot_delta_heartbeat_goodbye() {
         (heartbeat.name.as_str(), heartbeat.id),
         ("heartbeat", heartbeat.data["version"].as_u64())
     );
-    assert!(before.elapsed() <= Duration::from_millis(1_000) / 3 + Duration::from_millis(500));
+    assert!(before.elapsed() <= Duration::from_millis(1_000) / 3);
     node.app().drain();
     assert_eq!(events.news().await.name, "goodbye");
     assert!(events.body.frame().await.is_none());
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stream_resumes_from_the_version_the_client_has() {
     let (node, api) = furnished().await;
     let version = api.get("/v1/environments/e/snapshot").await.version();
@@ -304,7 +304,7 @@ async fn a_stream_resumes_from_the_version_the_client_has() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_last_event_id_that_is_none_of_ours_is_refused_or_answered_with_everything() {
     let (node, api) = furnished().await;
     let newest = api.get("/v1/environments/e/snapshot").await.version();
@@ -358,7 +358,7 @@ async fn a_last_event_id_that_is_none_of_ours_is_refused_or_answered_with_everyt
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn frames_carry_the_same_messages() {
     let (node, api) = furnished().await;
     let response = api
@@ -391,7 +391,7 @@ async fn frames_carry_the_same_messages() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_streamed_is_refused_before_the_first_byte() {
     let (node, api) = furnished().await;
     let json_only = [("accept", "application/json")];
@@ -487,7 +487,7 @@ async fn known(api: &Api) -> Vec<(String, u64)> {
     known.collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_connection_is_switched_to_frames_and_takes_receipts() {
     let (node, api) = furnished().await;
     let mut bare = Bare::open(&api, &format!("{PATH}?client=shop")).await;
@@ -530,7 +530,7 @@ async fn a_connection_is_switched_to_frames_and_takes_receipts() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_receipt_that_comes_with_the_request_is_taken() {
     let (node, api) = furnished().await;
     let mut io = api.network().connect("n1:api").await.unwrap();
@@ -553,7 +553,7 @@ async fn a_receipt_that_comes_with_the_request_is_taken() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_client_sends_ends_its_own_stream_at_worst() {
     let (node, api) = furnished().await;
     let mut other = Bare::open(&api, &format!("{PATH}?client=other")).await;
@@ -586,7 +586,7 @@ async fn what_a_client_sends_ends_its_own_stream_at_worst() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_frames_that_are_granted_switch_a_connection() {
     let (node, api) = furnished().await;
     let asked = |accept| [("accept", accept), Bare::ASKED[1], Bare::ASKED[2]];
@@ -613,7 +613,7 @@ async fn only_frames_that_are_granted_switch_a_connection() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_goes_says_goodbye_by_the_connection_and_ends_it() {
     let (node, api) = furnished().await;
     let mut bare = Bare::open(&api, PATH).await;
@@ -622,7 +622,7 @@ async fn a_node_that_goes_says_goodbye_by_the_connection_and_ends_it() {
     }
     // Not read by then, and no reason to take the goodbye back.
     bare.tell(&receipt(1)).await;
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let (heard, ()) = tokio::join!(
         async {
             let heard = bare.news().await;

@@ -1,8 +1,6 @@
 //! A node in memory, a client for it, and checks that hold for every answer: the three headers,
 //! problem documents for errors, and the shapes that `/openapi.json` promises.
 
-#![allow(dead_code, reason = "each test binary uses its part")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -12,15 +10,42 @@ use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use pennon_node::clock::SystemClock;
+use pennon_node::clock::{Clock, TokioClock};
 use pennon_node::net::{Connect, MemoryNetwork};
 use pennon_node::server::{Node, NodeOptions, Storage, Surroundings};
 use pennon_raft_store::disk::MemoryDisk;
 use pennon_raft_store::raft::RaftOptions;
 use serde_json::{Value, json};
 
-/// Longest wait for anything in these tests.
+/// Longest wait for anything in these tests. Their time is paused, and advances only when every task waits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Tokio's clock, starting at the real time of day, which clients put on their events.
+#[derive(Clone, Debug)]
+struct PausedClock {
+    tokio: TokioClock,
+    start: jiff::Timestamp,
+}
+
+impl Clock for PausedClock {
+    fn monotonic(&self) -> Duration {
+        self.tokio.monotonic()
+    }
+
+    fn unix_ms(&self) -> u64 {
+        (self.start + self.monotonic()).as_millisecond() as u64
+    }
+}
+
+thread_local! {
+    /// Shared by the nodes of a test, which has a thread to itself.
+    static CLOCK: PausedClock = PausedClock { tokio: TokioClock::start(), start: jiff::Timestamp::now() };
+}
+
+/// The time of day on this test's nodes.
+pub(crate) fn now() -> jiff::Timestamp {
+    CLOCK.with(|clock| clock.start + clock.monotonic())
+}
 
 /// Options with times short enough for tests.
 pub(crate) fn options(name: &str) -> NodeOptions {
@@ -41,7 +66,7 @@ pub(crate) fn options(name: &str) -> NodeOptions {
 pub(crate) async fn start(network: &MemoryNetwork, options: NodeOptions, seed: u64) -> Node {
     let surroundings = Surroundings {
         storage: Storage::Memory(Arc::new(MemoryDisk::new())),
-        clock: Arc::new(SystemClock),
+        clock: Arc::new(CLOCK.with(PausedClock::clone)),
         connect: Arc::new(network.clone()),
         seed,
         api: Box::new(network.listen(&format!("{}:api", options.name))),

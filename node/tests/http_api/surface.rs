@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::support::{Api, check_schema, flag, furnished, serving};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_route_answers_as_documented() {
     let (node, api) = furnished().await;
     api.create("/v1/settings/limits", json!({"rules": 5})).await;
@@ -244,7 +244,7 @@ async fn tokens(api: &Api) {
     api.send("DELETE", &path, &shown, None).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn objects_are_written_read_and_deleted_under_preconditions() {
     let (node, api) = Api::single().await;
     let path = "/v1/flags/web%2Fnew:ui";
@@ -362,7 +362,7 @@ async fn objects_are_written_read_and_deleted_under_preconditions() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn lists_are_paged_in_key_order() {
     let (node, api) = Api::single().await;
     for key in ["c", "a", "b"] {
@@ -416,7 +416,7 @@ async fn lists_are_paged_in_key_order() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn change_sets_are_all_or_nothing_across_environments() {
     let (node, api) = furnished().await;
     let put = |kind: &str, environment: Option<&str>, key: &str, value: Value| {
@@ -521,7 +521,7 @@ async fn change_sets_are_all_or_nothing_across_environments() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_retry_gets_the_first_answer_and_another_request_is_a_mismatch() {
     let (node, api) = Api::single().await;
     let headers = [("if-none-match", "*"), ("idempotency-key", "one")];
@@ -577,7 +577,7 @@ async fn a_retry_gets_the_first_answer_and_another_request_is_a_mismatch() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_repeated_kill_switch_does_not_say_that_the_flag_was_already_off() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/e", json!({})).await;
@@ -598,7 +598,7 @@ async fn a_repeated_kill_switch_does_not_say_that_the_flag_was_already_off() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_kill_switch_is_idempotent_and_makes_a_policy() {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/e", json!({})).await;
@@ -649,7 +649,7 @@ async fn the_kill_switch_is_idempotent_and_makes_a_policy() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn head_and_options_behave() {
     let (node, api) = furnished().await;
     let get = api.get("/v1/flags/a").await.ok();
@@ -682,7 +682,7 @@ async fn head_and_options_behave() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_problem_is_explained() {
     let (node, api) = Api::single().await;
     let document = api.document();
@@ -721,7 +721,7 @@ async fn every_problem_is_explained() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
     let (node, api) = furnished().await;
     for _ in 0..3 {
@@ -765,7 +765,7 @@ async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_draining_node_is_alive_and_not_ready() {
     let (node, api) = Api::single().await;
     for purpose in ["write", "evaluate", "stream"] {
@@ -783,7 +783,7 @@ async fn a_draining_node_is_alive_and_not_ready() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn schema_checks_catch_unknown_fields_bounds_patterns_and_null() {
     let (node, api) = furnished().await;
     let (document, schema) = (

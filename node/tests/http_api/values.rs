@@ -12,7 +12,7 @@ fn pool(size: Value, schema: Value) -> Value {
     json!({"type": "object", "variants": {"std": {"size": size}}, "off_variant": "std", "schema": schema})
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_path_refuses_a_value_that_violates_the_schema() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -40,7 +40,7 @@ async fn every_path_refuses_a_value_that_violates_the_schema() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_edit_of_a_served_value_offers_the_staged_way() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -61,7 +61,7 @@ async fn an_edit_of_a_served_value_offers_the_staged_way() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_manifest_has_a_type_and_a_default_for_each_flag_that_is_not_archived() {
     let (node, api) = furnished().await;
     api.upgraded().await;
@@ -99,7 +99,7 @@ async fn the_manifest_has_a_type_and_a_default_for_each_flag_that_is_not_archive
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_browser_cannot_enter_a_canary() {
     let (node, api) = furnished().await;
     api.upgraded().await;

@@ -23,7 +23,7 @@ async fn running(more: Value) -> (Node, Api) {
 }
 
 fn ago(seconds: u64) -> String {
-    (jiff::Timestamp::now() - Duration::from_secs(seconds)).to_string()
+    (crate::support::now() - Duration::from_secs(seconds)).to_string()
 }
 
 /// Exposures of these subjects; the even ones see `off`.
@@ -78,7 +78,7 @@ async fn final_results(api: &Api) -> Value {
     tokio::time::timeout(3 * PATIENCE, stored).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_id_feeds_two_metrics() {
     let (node, api) = running(json!({})).await;
     send(&api, &exposures(0..1, json!({}))).await;
@@ -98,7 +98,7 @@ async fn one_id_feeds_two_metrics() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reused_id_is_rejected_and_a_copy_is_a_duplicate() {
     let (node, api) = running(json!({})).await;
     let [exposure] = &exposures(0..1, json!({}))[..] else {
@@ -123,7 +123,7 @@ async fn a_reused_id_is_rejected_and_a_copy_is_a_duplicate() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn rules_with_different_weights_are_not_pooled() {
     let (node, api) = running(json!({})).await;
     edit(&api, POLICY, |policy| {
@@ -145,7 +145,7 @@ async fn rules_with_different_weights_are_not_pooled() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn exposures_belong_to_the_phase_of_their_time() {
     let (node, api) = running(json!({})).await;
     let before = ago(1);
@@ -170,7 +170,7 @@ async fn exposures_belong_to_the_phase_of_their_time() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_key_inherits_nothing() {
     let (node, api) = running(json!({})).await;
     send(&api, &exposures(0..10, json!({}))).await;
@@ -182,7 +182,7 @@ async fn a_restarted_key_inherits_nothing() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_key_takes_imported_history() {
     let (node, api) = running(json!({})).await;
     send(
@@ -194,7 +194,7 @@ async fn a_new_key_takes_imported_history() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn changing_a_served_value_begins_a_phase() {
     let (node, api) = defined().await;
     let flag = json!({"type": "number", "variants": {"off": 0, "on": 10, "idle": 1}, "off_variant": "off"});
@@ -218,7 +218,7 @@ async fn changing_a_served_value_begins_a_phase() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn outcomes_count_after_the_stop_of_a_one_time_treatment() {
     let (node, api) = running(json!({"metrics": ["buy"], "one_time": true})).await;
     send(&api, &exposures(0..2, json!({}))).await;
@@ -239,11 +239,11 @@ async fn outcomes_count_after_the_stop_of_a_one_time_treatment() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_scheduled_stop_sums_when_it_runs() {
     let (node, api) = running(json!({"metrics": ["spend"]})).await;
     send(&api, &exposures(0..10, json!({}))).await;
-    let at = jiff::Timestamp::now() + Duration::from_secs(3);
+    let at = crate::support::now() + Duration::from_secs(3);
     let path = format!("{TRIAL}:stop?late=5s&at={at}");
     assert_eq!(api.send("POST", &path, &[], None).await.status, 202);
     send(&api, &exposures(10..310, json!({"at": ago(0)}))).await;
@@ -256,7 +256,7 @@ async fn a_scheduled_stop_sums_when_it_runs() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unmatched_outcomes_show_their_keys() {
     let (node, api) = running(json!({})).await;
     send(&api, &exposures(1_001..1_021, json!({}))).await;
@@ -269,7 +269,7 @@ async fn unmatched_outcomes_show_their_keys() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_experiment_records_its_unit_and_breakdowns() {
     let (node, api) = running(json!({"bucket_by": "org", "breakdowns": ["plan"]})).await;
     let more = json!({"unit": "acme", "attributes": {"plan": "pro"}});
@@ -286,7 +286,7 @@ async fn an_experiment_records_its_unit_and_breakdowns() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn several_metrics_read_one_event() {
     let (node, api) = defined().await;
     api.create(
@@ -329,7 +329,7 @@ async fn several_metrics_read_one_event() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_denominator_exists_and_is_no_ratio() {
     let (node, api) = defined().await;
     let over = |key: &'static str| move |metric: &mut Value| metric["denominator"] = json!(key);
@@ -352,7 +352,7 @@ async fn a_denominator_exists_and_is_no_ratio() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn start_warns_when_the_rate_outruns_retention() {
     let (node, api) = defined().await;
     let is_warned = |reply: Reply| reply.ok().text.contains("short-retention");
@@ -362,7 +362,7 @@ async fn start_warns_when_the_rate_outruns_retention() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stopped_experiment_keeps_counting_a_deleted_metric() {
     let (node, api) = running(json!({"metrics": ["buy"]})).await;
     send(&api, &exposures(0..1, json!({}))).await;
@@ -378,7 +378,7 @@ async fn a_stopped_experiment_keeps_counting_a_deleted_metric() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn final_sums_in_the_request_of_a_stop_are_computed_again() {
     let (node, api) = running(json!({"metrics": ["spend"]})).await;
     // As 0.2.0 requests it.
@@ -390,7 +390,7 @@ async fn final_sums_in_the_request_of_a_stop_are_computed_again() {
         {"op": "put", "kind": "policy", "environment": "prod", "key": "f", "value": serving("off")},
     ]);
     send(&api, &exposures(0..4, json!({}))).await;
-    let at = jiff::Timestamp::now() + Duration::from_secs(3);
+    let at = crate::support::now() + Duration::from_secs(3);
     assert_eq!(
         api.post(&format!("/v1/changes?at={at}"), writes)
             .await
@@ -408,7 +408,7 @@ async fn final_sums_in_the_request_of_a_stop_are_computed_again() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_ship_notes_only_a_real_edit_since_the_stop() {
     for is_edited in [false, true] {
         let (node, api) = running(json!({"metrics": ["spend"]})).await;
@@ -451,7 +451,7 @@ async fn evict_all(api: &Api) {
     send(api, &exposures(10_000..12_000, json!({"experiment": null}))).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn final_results_outlive_their_events() {
     let (node, api) = with_short_retention(json!({"metrics": ["spend"]})).await;
     send(&api, &exposures(0..10, json!({}))).await;
@@ -465,7 +465,7 @@ async fn final_results_outlive_their_events() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cuped_says_when_its_earlier_outcomes_were_evicted() {
     let (node, api) = with_short_retention(json!({"cuped_seconds": 86_400})).await;
     let mut earlier = outcome("earlier", "0", "buy", 1.0);

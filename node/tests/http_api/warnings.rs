@@ -14,7 +14,7 @@ fn warnings(reply: &Reply) -> Value {
         .collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shared_salt_is_reported_whichever_side_is_written() {
     let (node, api) = furnished().await;
     api.create("/v1/flags/beta", flag()).await;
@@ -40,7 +40,7 @@ async fn a_shared_salt_is_reported_whichever_side_is_written() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn weights_that_move_subjects_needlessly_come_with_better_ones() {
     let (node, api) = furnished().await;
     let config =

@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use jepsen_like_tests::bench::machine;
 use jepsen_like_tests::{Failure, Result, tool};
+use pennon_bench::machine;
 use pennon_client::ClientBuilder;
 use pennon_evaluator::wire::{
     Ages, FRAME_LEN_MAX_DEFAULT, FrameDecoder, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES, SharedFrame,

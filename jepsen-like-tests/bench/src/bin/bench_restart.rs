@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use http::StatusCode;
-use jepsen_like_tests::bench::etcd::{Caller, Etcd};
-use jepsen_like_tests::bench::figures::{Quantiles, median, ms, word};
-use jepsen_like_tests::bench::{Asked, grpc, machine};
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::{Call, Connection};
 use jepsen_like_tests::tool::{self, number};
 use jepsen_like_tests::{Failure, Result};
+use pennon_bench::etcd::{Caller, Etcd};
+use pennon_bench::figures::{Quantiles, median, ms, word};
+use pennon_bench::{Asked, grpc, machine};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
-use jepsen_like_tests::bench::machine;
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::{Failure, Result, tool, until};
+use pennon_bench::machine;
 use serde_json::{Value, json};
 
 const WAIT: Duration = Duration::from_secs(120);

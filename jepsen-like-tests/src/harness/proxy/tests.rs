@@ -8,9 +8,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::{Mode, Net, Slow};
-use crate::until;
+use crate::{DEADLINE, until};
 
-const SOON: Duration = Duration::from_secs(5);
 /// Long enough for what may come to come.
 const SILENCE: Duration = Duration::from_millis(100);
 
@@ -47,7 +46,10 @@ impl Pair {
 async fn read(stream: &mut TcpStream, count: usize) -> Vec<u8> {
     let mut bytes = vec![0; count];
     let reading = stream.read_exact(&mut bytes);
-    tokio::time::timeout(SOON, reading).await.unwrap().unwrap();
+    tokio::time::timeout(DEADLINE, reading)
+        .await
+        .unwrap()
+        .unwrap();
     bytes
 }
 
@@ -60,7 +62,7 @@ async fn is_silent(stream: &mut TcpStream) -> bool {
 /// How a read ends that has nothing more to read.
 async fn end(stream: &mut TcpStream) -> ErrorKind {
     let reading = stream.read_u8();
-    let read = tokio::time::timeout(SOON, reading).await.unwrap();
+    let read = tokio::time::timeout(DEADLINE, reading).await.unwrap();
     read.unwrap_err().kind()
 }
 
@@ -180,7 +182,7 @@ async fn a_cut_comes_in_the_middle() {
     pair.set("a", "b", Mode::CutAfter(3));
     near.write_all(b"message").await.unwrap();
     let mut all = Vec::new();
-    let ended = tokio::time::timeout(SOON, far.read_to_end(&mut all))
+    let ended = tokio::time::timeout(DEADLINE, far.read_to_end(&mut all))
         .await
         .unwrap();
     assert_eq!(ended.unwrap_err().kind(), ErrorKind::ConnectionReset);
@@ -205,7 +207,7 @@ async fn a_reset_ends_what_is_open_and_nothing_else() {
 
 /// Waits until a door refuses, or no longer.
 async fn refuses(door: SocketAddr, refuses: bool) {
-    until("a door that refuses, or no longer", SOON, async || {
+    until("a door that refuses, or no longer", DEADLINE, async || {
         let refused = match TcpStream::connect(door).await {
             Ok(mut stream) => end(&mut stream).await == ErrorKind::ConnectionRefused,
             Err(why) => why.kind() == ErrorKind::ConnectionRefused,
@@ -231,7 +233,7 @@ async fn a_door_refuses_when_told_and_while_nobody_listens_behind_it() {
     refuses(door, true).await;
     // In a partition nobody refuses.
     net.wire("b", "a").set(Mode::Hold);
-    until("a connection", SOON, async || {
+    until("a connection", DEADLINE, async || {
         TcpStream::connect(door)
             .await
             .map(drop)
@@ -242,7 +244,7 @@ async fn a_door_refuses_when_told_and_while_nobody_listens_behind_it() {
     net.heal();
     refuses(door, true).await;
     let listener = TcpListener::bind(target).await.unwrap();
-    until("a connection", SOON, async || {
+    until("a connection", DEADLINE, async || {
         TcpStream::connect(door)
             .await
             .map(drop)

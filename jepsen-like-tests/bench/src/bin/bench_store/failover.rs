@@ -6,11 +6,11 @@
 
 use std::time::{Duration, Instant};
 
-use jepsen_like_tests::bench::etcd::{Caller, Etcd};
-use jepsen_like_tests::bench::grpc;
 use jepsen_like_tests::cluster::Cluster;
 use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::{Failure, Result, until};
+use pennon_bench::etcd::{Caller, Etcd};
+use pennon_bench::grpc;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -9,10 +9,10 @@
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
-use jepsen_like_tests::bench::etcd::Caller;
-use jepsen_like_tests::bench::grpc;
-use jepsen_like_tests::bench::wire::Wire;
 use jepsen_like_tests::{Failure, Result};
+use pennon_bench::etcd::Caller;
+use pennon_bench::grpc;
+use pennon_bench::wire::Wire;
 use serde_json::json;
 
 /// Longest wait for one answer.

@@ -20,11 +20,11 @@ mod settings;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use jepsen_like_tests::bench::disk_probe::{self, DiskSpeed};
-use jepsen_like_tests::bench::etcd::Etcd;
-use jepsen_like_tests::bench::machine;
 use jepsen_like_tests::cluster::{Cluster, Options};
 use jepsen_like_tests::{Failure, Result, tool};
+use pennon_bench::disk_probe::{self, DiskSpeed};
+use pennon_bench::etcd::Etcd;
+use pennon_bench::machine;
 
 use crate::load::{ANSWER_MAX, Engine, Measured, Work, measure};
 use crate::report::Report;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jepsen_like_tests::bench::disk_probe::{DiskSpeed, WRITE_LEN};
-use jepsen_like_tests::bench::figures::{median, ms, round, word};
+use pennon_bench::disk_probe::{DiskSpeed, WRITE_LEN};
+use pennon_bench::figures::{median, ms, round, word};
 use serde_json::{Value, json};
 
 use crate::flood::Round;

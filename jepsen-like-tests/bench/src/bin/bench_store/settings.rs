@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use clap::{Args, Parser, ValueEnum};
-use jepsen_like_tests::bench::Asked;
 use jepsen_like_tests::tool::{number, seconds};
+use pennon_bench::Asked;
 
 /// Workers that one run starts at most: sockets on one machine end there.
 const WORKERS_MAX: u64 = 4_096;

@@ -22,9 +22,9 @@ use crate::settings::Streams;
 use crate::sniffer::Sniffer;
 use crate::store::{ANSWER_MAX, ENVIRONMENT, Store, Via};
 use crate::watchers::{Watchers, Writers};
-use jepsen_like_tests::bench::etcd::Etcd;
-use jepsen_like_tests::bench::figures::{Quantiles, kib, ms, round, word};
-use jepsen_like_tests::bench::machine::{self, Meter, Spent};
+use pennon_bench::etcd::Etcd;
+use pennon_bench::figures::{Quantiles, kib, ms, round, word};
+use pennon_bench::machine::{self, Meter, Spent};
 
 const FLAGS_DEFAULT: usize = 1_000;
 /// How long idle streams are looked at.

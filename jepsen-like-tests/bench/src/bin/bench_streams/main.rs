@@ -20,8 +20,8 @@ mod watchers;
 
 use std::process::ExitCode;
 
-use jepsen_like_tests::bench::machine;
 use jepsen_like_tests::{Failure, Result, tool};
+use pennon_bench::machine;
 use serde_json::json;
 
 use crate::settings::{Settings, Streams};

@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use jepsen_like_tests::bench::figures::{Quantiles, median, ms, round};
-use jepsen_like_tests::bench::wire::Wire;
 use jepsen_like_tests::{Failure, Result};
+use pennon_bench::figures::{Quantiles, median, ms, round};
+use pennon_bench::wire::Wire;
 use serde_json::json;
 use tokio::task::JoinSet;
 

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
 use http::{Method, StatusCode};
-use jepsen_like_tests::bench::figures::{Quantiles, ms, word};
-use jepsen_like_tests::bench::machine;
 use jepsen_like_tests::cluster::answered;
 use jepsen_like_tests::http1::Call;
 use jepsen_like_tests::process::Process;
 use jepsen_like_tests::{Failure, Result, binary, say, until};
+use pennon_bench::figures::{Quantiles, ms, word};
+use pennon_bench::machine;
 use pennon_client::{Client, Version};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

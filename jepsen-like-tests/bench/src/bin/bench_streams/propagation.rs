@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use jepsen_like_tests::bench::disk_probe::{self, DiskSpeed};
 use jepsen_like_tests::{Failure, Result, say};
+use pennon_bench::disk_probe::{self, DiskSpeed};
 use pennon_client::Client;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
@@ -20,9 +20,9 @@ use crate::board::Board;
 use crate::settings::Propagation;
 use crate::store::{ANSWER_MAX, ENVIRONMENT, Store, Via};
 use crate::watchers::{Watchers, Writers};
-use jepsen_like_tests::bench::etcd::Etcd;
-use jepsen_like_tests::bench::figures::{Quantiles, median, ms, round, word};
-use jepsen_like_tests::bench::machine::{self, Meter, Spent};
+use pennon_bench::etcd::Etcd;
+use pennon_bench::figures::{Quantiles, median, ms, round, word};
+use pennon_bench::machine::{self, Meter, Spent};
 
 /// Flips before those that count.
 const WARM_UP: usize = 10;

@@ -1,8 +1,8 @@
 //! The command line.
 
 use clap::{Args, Parser};
-use jepsen_like_tests::bench::Asked;
 use jepsen_like_tests::tool::number;
+use pennon_bench::Asked;
 use pennon_evaluator::Environment;
 
 use crate::partition::CutOff;

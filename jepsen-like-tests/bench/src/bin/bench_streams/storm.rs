@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use crate::propagation::OPENING_MAX;
 use crate::settings::Streams;
 use crate::store::{ANSWER_MAX, ENVIRONMENT, Store, Via};
-use jepsen_like_tests::bench::figures::{Quantiles, median, ms, round, word};
-use jepsen_like_tests::bench::machine::{self, Meter, Spent};
+use pennon_bench::figures::{Quantiles, median, ms, round, word};
+use pennon_bench::machine::{self, Meter, Spent};
 
 const FLAGS_DEFAULT: usize = 100;
 /// What is evaluated, and by whom: somebody whom the flag's rule takes in.

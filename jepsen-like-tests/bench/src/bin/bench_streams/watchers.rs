@@ -5,9 +5,9 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use h2::SendStream;
-use jepsen_like_tests::bench::etcd::{Caller, Etcd, beside, check_status, connect, request, take};
-use jepsen_like_tests::bench::grpc::{self, Unframer};
 use jepsen_like_tests::{Failure, Result};
+use pennon_bench::etcd::{Caller, Etcd, beside, check_status, connect, request, take};
+use pennon_bench::grpc::{self, Unframer};
 use tokio::sync::oneshot;
 
 use crate::board::Seat;

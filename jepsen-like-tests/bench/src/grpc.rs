@@ -2,8 +2,8 @@
 //!
 //! Field numbers are those of etcd's `rpc.proto` and `kv.proto`. Deriving the messages needs no `protoc`.
 
-use crate::{Failure, Result};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
+use jepsen_like_tests::{Failure, Result};
 use prost::Message;
 
 /// In front of each message: whether it is compressed, and its length.

@@ -7,8 +7,8 @@ use pennon_client::{Client, Exposures, Polling, Subject};
 use pennon_node::server::Node;
 use serde_json::{Value, json};
 
-use crate::Wires;
-use crate::http_support::{Api, PATIENCE, flag, furnished};
+use super::Wires;
+use crate::support::{Api, PATIENCE, flag, furnished};
 
 const PROD: &str = "/v1/environments/prod";
 
@@ -90,7 +90,7 @@ async fn assert_recorded(
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_subject_is_recorded_once_for_each_unit() {
     let evaluations = [
         ("base", "ada", json!({"org": 7})),
@@ -107,7 +107,7 @@ async fn a_subject_is_recorded_once_for_each_unit() {
     assert_recorded(json!({"key": "x"}), &evaluations, &expected).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_declared_attributes_are_recorded() {
     let experiment = json!({"key": "x", "breakdowns": ["country", "platform"]});
     let attributes = json!({"org": "acme", "country": "DE", "email": "ada@example.com"});
@@ -115,7 +115,7 @@ async fn only_declared_attributes_are_recorded() {
     assert_recorded(experiment, &[("base", "ada", attributes)], &expected).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_experiment_reached_as_a_prerequisite_is_recorded_once() {
     let acme = || json!({"org": "acme"});
     let evaluations = [
@@ -129,7 +129,7 @@ async fn an_experiment_reached_as_a_prerequisite_is_recorded_once() {
     assert_recorded(json!({"key": "x"}), &evaluations, &expected).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_single_flag_evaluations_on_a_node_record_prerequisites() {
     let (node, api) = experiment_by_org(json!({"key": "x"})).await;
     for (path, key, record) in [
@@ -152,7 +152,7 @@ async fn only_single_flag_evaluations_on_a_node_record_prerequisites() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_explicit_exposure_names_only_experiments_that_randomized_the_subject() {
     let (node, api) = experiment_by_org(json!({"key": "x"})).await;
     let client = connect(&api, Polling::Never, Exposures::Explicit).await;
@@ -173,7 +173,7 @@ async fn an_explicit_exposure_names_only_experiments_that_randomized_the_subject
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_starts_from_a_snapshot_of_an_older_format_gets_the_breakdowns() {
     let (node, api) = experiment_by_org(json!({"key": "x", "breakdowns": ["country"]})).await;
     let headers = [("pennon-state-format", "2")];

@@ -9,7 +9,7 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::{Failure, Result};
+use jepsen_like_tests::{Failure, Result};
 
 /// Room for an answer.
 const READ_LEN: usize = 4 * 1024;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use pennon_client::{Client, Polling, Subject};
 use serde_json::{Value, json};
 
-use crate::Wires;
-use crate::http_support::{Api, PATIENCE, flag, furnished, serving};
+use super::Wires;
+use crate::support::{Api, PATIENCE, flag, furnished, serving};
 
 async fn connect(api: &Api, polling: Polling) -> Client {
     let wires = Arc::new(Wires(api.network().clone()));
@@ -44,7 +44,7 @@ async fn until_keys(client: &Client, application: Option<&str>, expected: &[&str
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn streams_and_polls_follow_what_browsers_may_see() {
     for polling in [Polling::Never, Polling::Only] {
         let (node, api) = furnished().await;
@@ -78,7 +78,7 @@ async fn streams_and_polls_follow_what_browsers_may_see() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn closing_sends_the_events_while_clones_remain() {
     let (node, api) = furnished().await;
     api.upgraded().await;

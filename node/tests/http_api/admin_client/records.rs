@@ -8,8 +8,8 @@ use pennon_client::admin::{
 };
 use serde_json::{Value, json};
 
-use super::http_support::{Api, flag, furnished, serving};
 use super::{admin_of, segment};
+use crate::support::{Api, flag, furnished, serving};
 
 fn version(number: u64) -> Version {
     Version::new(number).unwrap()
@@ -99,7 +99,7 @@ async fn write_as(api: &Api, actor: &str, path: &str, value: Value) {
     api.send("PUT", path, &headers, Some(value)).await.ok();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_history_of_every_kind_is_read_as_the_node_says_it() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -138,7 +138,7 @@ async fn the_history_of_every_kind_is_read_as_the_node_says_it() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_object_as_of_a_version_or_what_can_be_asked_instead() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -194,7 +194,7 @@ async fn an_object_as_of_a_version_or_what_can_be_asked_instead() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_audit_list_is_filtered_and_read_in_pages_of_any_length() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -266,7 +266,7 @@ async fn the_audit_list_is_filtered_and_read_in_pages_of_any_length() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_change_set_says_what_became_of_each_and_all_objects_are_listed() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);

@@ -6,10 +6,10 @@ use std::time::Duration;
 use pennon_client::admin::{Collection, NewToken};
 use pennon_client::{Client, Subject};
 
-use super::http_support::{PATIENCE, furnished};
 use super::{Wires, admin_as, admin_of, segment, until};
+use crate::support::{PATIENCE, furnished};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_whose_token_is_revoked_keeps_its_flags_and_says_why() {
     let (node, api) = furnished().await;
     let operator = admin_of(&api);

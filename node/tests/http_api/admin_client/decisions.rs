@@ -7,8 +7,8 @@ use pennon_client::{Client, DecidedReason, Freshness, Source, Subject};
 use pennon_node::net::MemoryNetwork;
 use serde_json::{Value, json};
 
-use super::http_support::{PATIENCE, furnished};
 use super::{Wires, admin_of};
+use crate::support::{PATIENCE, furnished};
 
 /// An evaluation of a list, as the node says it.
 fn evaluated(one: &Evaluation) -> Value {
@@ -30,7 +30,7 @@ fn evaluated(one: &Evaluation) -> Value {
     said
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_evaluates_one_flag_or_all() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -105,7 +105,7 @@ async fn a_node_evaluates_one_flag_or_all() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_says_why_a_flag_is_what_it_is() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -137,7 +137,7 @@ async fn a_node_says_why_a_flag_is_what_it_is() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_snapshot_is_whole_and_a_client_begins_with_it() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -200,7 +200,7 @@ async fn a_snapshot_is_whole_and_a_client_begins_with_it() {
     node.shutdown().await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_bundled_snapshot_has_the_flags_of_later_state_formats() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);

@@ -4,10 +4,10 @@ use pennon_client::admin::{Admin, Cluster, Expected, Member, Resource, Role};
 use pennon_node::net::MemoryNetwork;
 use pennon_node::server::NodeOptions;
 
-use super::http_support::{PATIENCE, flag, options, start};
 use super::{admin, until};
+use crate::support::{PATIENCE, flag, options, start};
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_says_how_its_members_are_and_who_is_silent() {
     let network = MemoryNetwork::new();
     let names = ["n1", "n2", "n3"];
@@ -77,7 +77,7 @@ async fn write_when_led(admin: &Admin) {
     written.expect("a leader in time");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn members_get_votes_lose_them_and_leave_through_any_node() {
     let network = MemoryNetwork::new();
     let names = ["n1", "n2", "n3"];

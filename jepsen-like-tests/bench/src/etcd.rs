@@ -17,8 +17,8 @@ use tokio::net::TcpStream;
 
 use super::Asked;
 use super::grpc::{self, MemberStatus, Unframer};
-use crate::process::Process;
-use crate::{Failure, Result, ports, say, until};
+use jepsen_like_tests::process::Process;
+use jepsen_like_tests::{Failure, Result, ports, say, until};
 
 /// Longest wait for one answer.
 const ANSWER_MAX: Duration = Duration::from_secs(60);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 
-use crate::{Failure, Result};
+use jepsen_like_tests::{Failure, Result};
 
 /// Bytes per write.
 pub const WRITE_LEN: usize = 512;

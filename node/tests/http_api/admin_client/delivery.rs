@@ -9,8 +9,8 @@ use pennon_client::admin::{
 use pennon_client::{Client, Version};
 use serde_json::{Value, json};
 
-use super::http_support::{PATIENCE, flag, furnished};
 use super::{Wires, admin_of};
+use crate::support::{PATIENCE, flag, furnished};
 
 /// What a delivery says, as the node says it.
 fn said(delivery: &Delivery) -> Value {
@@ -60,7 +60,7 @@ fn without_times(raw: &Value) -> Value {
     raw
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn receipts_and_status_are_what_the_node_says() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);
@@ -180,7 +180,7 @@ async fn receipts_and_status_are_what_the_node_says() {
 }
 
 /// They tell of a change by themselves some time later, but at once when somebody looks.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_looks_at_a_status_sees_what_clients_have_now() {
     let (node, api) = furnished().await;
     let admin = admin_of(&api);

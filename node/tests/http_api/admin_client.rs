@@ -1,18 +1,10 @@
 //! The admin client of the Rust library against a whole node: what it reads as types is what the node
 //! says, field by field; pages skip nothing; refusals say what can be asked instead.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    reason = "a test that cannot go on fails"
-)]
-
 mod browsers;
 mod clusters;
 mod decisions;
 mod delivery;
-#[path = "../http_api/support.rs"]
-mod http_support;
 mod recording;
 mod records;
 mod tokens;
@@ -20,10 +12,11 @@ mod tokens;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http_support::{Api, PATIENCE};
 use pennon_client::admin::{Admin, Cluster, Resource};
 use pennon_client::{Connecting, Connector, Endpoint, Io};
 use pennon_node::net::{Connect, MemoryNetwork};
+
+use crate::support::{Api, PATIENCE};
 
 /// Connections of the client: `http://n1` is what listens at `n1:api`.
 struct Wires(MemoryNetwork);
