@@ -10,6 +10,13 @@ tool_cache=${XDG_CACHE_HOME:-$HOME/.cache}/pennon-ci
 
 step() { printf '\n== %s (at %d s)\n' "$*" $SECONDS; }
 
+# Runs a command that uses the debug build. In scripts/check, Clippy compiles the workspace's crates, so that the lints
+# need no build of their own, and a warning is an error. Elsewhere the command shares the build of a plain `cargo test`.
+with_lints() (
+    [ -z "${CHECK_RUN:-}" ] || export RUSTC_WORKSPACE_WRAPPER=clippy-driver CLIPPY_ARGS=-Dwarnings
+    "$@"
+)
+
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
 # another profile. Naming a test gives the features of `cargo test --workspace`, so its build is reused.
 build() {
@@ -19,11 +26,11 @@ build() {
         built=$target/debug
         selection+=(--test cli_binary)
     fi
-    cargo build --quiet --locked --profile "$profile" "${selection[@]}"
+    with_lints cargo build --quiet --locked --profile "$profile" "${selection[@]}"
     export PENNON_BIN=$built/pennon
 }
 
-# Lints have their own target directory, so that they never hold the lock that builds and tests wait for.
+# Checks of other features have their own target directory, so that they never hold the lock that builds and tests wait for.
 use_lint_target() { export CARGO_TARGET_DIR=$target/lint; }
 
 # Enters the environment that scripts/install creates for the suites. No cache is written to the checkout.

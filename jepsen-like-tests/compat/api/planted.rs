@@ -1,5 +1,5 @@
 //! A crate before and after (`--cfg after`) some changes. `public_api.py self-test` requires a report for each item
-//! of `breaking`, and none for `compatible`.
+//! of `breaking`, and no break in `compatible`. There, it must find the visible additions.
 
 pub mod breaking {
     pub enum GainsVariant {
@@ -74,9 +74,29 @@ pub mod compatible {
     pub use crate::elsewhere::Renamed as Moved;
 
     pub fn takes_moved(_: Moved) {}
+
+    #[cfg(after)]
+    impl GainsTrait {
+        pub fn method() {}
+
+        #[doc(hidden)]
+        pub fn hidden_method() {}
+    }
+
+    #[cfg(after)]
+    pub struct New(pub u8);
+
+    #[cfg(after)]
+    #[doc(hidden)]
+    pub struct NewAndHidden;
+
+    #[cfg(after)]
+    pub use crate::elsewhere::Exported;
 }
 
 #[cfg(after)]
-pub mod elsewhere {
+mod elsewhere {
+    pub struct Exported;
+    pub struct NotExported;
     pub struct Renamed;
 }

@@ -1,11 +1,11 @@
 """Compares the public Rust API with the lists of the releases in this folder.
 
-Usage: public_api.py check DOC    fail if something that a release had no longer holds
+Usage: public_api.py check DOC    fail on a break, or a new item of the store or the node
        public_api.py list DOC     print the list for a new release
-       public_api.py self-test    require a report for each break in planted.rs
+       public_api.py self-test    require a report for each change in planted.rs
 
 DOC is the folder into which `scripts/compat api` wrote rustdoc's JSON. A line of a
-list is `PATH: FACT | FACT`. Additions pass, because only released facts are compared;
+list is `PATH: FACT | FACT`. Only released facts are compared;
 an exhaustive type has all its members in one fact, so that it cannot gain any.
 
 Types in signatures are compared by their last path segment. Not compared: the values
@@ -13,6 +13,8 @@ of constants, and whether the future of an `async fn` is `Send`.
 """
 
 import json
+import os
+import re
 import subprocess
 import sys
 import tempfile
@@ -25,23 +27,21 @@ Json = Any
 Api = dict[str, list[str]]
 
 HERE = Path(__file__).parent
-CRATES = (
-    "evaluator",
-    "raft_store",
-    "client_core",
-    "client",
-    "import",
-    "editing",
-    "analysis",
-    "server",
-    "cli",
-    "node",
+# These may gain no visible item, because the next release would have to keep it.
+CLOSED_CRATES = ("pennon_raft_store", "pennon_node")
+# The items of the other crates count only under the paths where these re-export them.
+PUBLIC_CRATES = (
+    "pennon_evaluator",
+    "pennon_client_core",
+    "pennon_client",
+    *CLOSED_CRATES,
 )
 # The changelog of 0.2.0 documents this break. The list of 0.2.0 has the enum frozen.
 KNOWN_BREAKS = {
     ("0.1.0", "pennon_raft_store::command::ObjectKind"),
     ("0.1.0", "pennon_raft_store::command::ObjectKind::ALL"),
 }
+PLANTED_ADDITIONS = ("GainsVariant::New", "GainsField::new", "GainsTrait::method", "New", "Exported")
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 
 
@@ -81,6 +81,7 @@ class Crates:
             (
                 export
                 for crate, doc in self.docs.items()
+                if crate in PUBLIC_CRATES
                 for export in self.walk(crate, Item(crate, doc["root"]))
             ),
             key=lambda export: export[0],
@@ -364,8 +365,30 @@ def breaks(released: Api, files: list[Path]) -> dict[str, str]:
     return found
 
 
+def additions(released: Api, files: list[Path]) -> set[str]:
+    """The visible items, methods, variants and fields that the closed crates gained."""
+
+    def names(api: Api) -> set[str]:
+        fields = (
+            f"{path}::{field[1]}"
+            for path, facts in api.items()
+            for fact in facts
+            if (field := re.match(r"(\w+): ", fact))
+        )
+        return {*api, *fields}
+
+    new = names(Crates(files).api()) - names(released)
+    return {
+        path
+        for path in new
+        # A new type is reported once, without its members.
+        if path.partition("::")[0] in CLOSED_CRATES
+        and path.rpartition("::")[0] not in new
+    }
+
+
 def check(files: list[Path]) -> None:
-    lists = sorted(HERE.glob("*.txt"))
+    lists = sorted(HERE.glob("*.txt"), key=lambda file: [int(n) for n in file.stem.split(".")])
     if not lists:
         sys.exit(f"error: {HERE} has no list of a released API")
     count = 0
@@ -377,31 +400,45 @@ def check(files: list[Path]) -> None:
                 count += 1
         print(f"compared {len(released)} paths of {file.stem}")
     if count:
-        sys.exit(
-            f"{count} breaking changes; keep the released items, and add new ones beside them"
-        )
+        print("keep the released items, and add new ones beside them", file=sys.stderr)
+    added = additions(read_list(lists[-1]), files)
+    for path in sorted(added):
+        advice = "make it pub(crate) or #[doc(hidden)]"
+        print(f"error: {path} is a new public item; {advice}", file=sys.stderr)
+    if count or added:
+        sys.exit(f"{count} breaking changes, {len(added)} new public items")
 
 
 def self_test() -> None:
     with tempfile.TemporaryDirectory() as folder:
-        files = [Path(folder, "planted.json")]
+        files = [Path(folder, "pennon_node.json")]
         command = [
             str(HERE / "rustdoc-json"),
             str(HERE / "planted.rs"),
+            "--crate-name=pennon_node",
             "--edition=2024",
         ]
-        subprocess.run([*command, "-o", folder], check=True)
+        environment = os.environ | {"API_JSON": folder}
+        subprocess.run(command, env=environment, check=True)
         before = Crates(files).api()
-        subprocess.run([*command, "-o", folder, "--cfg=after"], check=True)
-        reported = set(breaks(before, files))
-    planted = {
-        path for path in before if path.rpartition("::")[0] == "planted::breaking"
-    }
+        subprocess.run([*command, "--cfg=after"], env=environment, check=True)
+        broken = set(breaks(before, files))
+        added = additions(before, files)
+    breaking = "pennon_node::breaking"
+    expect("breaks", {p for p in before if p.rpartition("::")[0] == breaking}, broken)
+    expect(
+        "additions",
+        {f"pennon_node::compatible::{path}" for path in PLANTED_ADDITIONS},
+        {path for path in added if not path.startswith(breaking)},
+    )
+
+
+def expect(what: str, planted: set[str], reported: set[str]) -> None:
     if not planted or reported != planted:
         sys.exit(
             f"error: missed {planted - reported}; wrongly reported {reported - planted}"
         )
-    print(f"found all {len(planted)} planted breaks")
+    print(f"found all {len(planted)} planted {what}")
 
 
 def main() -> None:
@@ -409,7 +446,7 @@ def main() -> None:
         case ["self-test"]:
             self_test()
         case ["check", doc]:
-            check([Path(doc, f"pennon_{crate}.json") for crate in CRATES])
+            check(list(Path(doc).glob("pennon_*.json")))
         case ["list", doc]:
             api = Crates(Path(doc).glob("pennon_*.json")).api()
             for path, facts in sorted(api.items()):
