@@ -4,6 +4,7 @@
 
 mod common;
 mod mock;
+mod since_0_3;
 mod transcript;
 mod v0_1;
 mod v0_2;

@@ -15,7 +15,7 @@ use super::{Released, WITHIN};
 /// Declares the tests of this module for one release. A function that is missing here is reported as dead code.
 macro_rules! tests {
     ($commit:ident) => {
-        super::common::tests!($commit:
+        super::common::tests!(common, $commit:
             its_data_directory_opens_with_every_object_digest_and_event
             its_backup_compiles_to_the_same_states_and_recovers_a_cluster
             its_backup_and_its_export_fill_an_empty_cluster
@@ -29,10 +29,10 @@ macro_rules! tests {
             the_cli_uses_its_stored_sign_in
         );
     };
-    ($commit:ident: $($name:ident)+) => {$(
+    ($module:ident, $commit:ident: $($name:ident)+) => {$(
         #[tokio::test]
         async fn $name() {
-            super::common::$name($commit).await;
+            super::$module::$name($commit).await;
         }
     )+};
 }
