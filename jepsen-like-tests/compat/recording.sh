@@ -15,11 +15,11 @@ compat=environments/compat
 pennon() { "$release/bin/pennon" "$@"; }
 generate() { jq -nc -L "$here" "include \"policies\"; $1"; }
 
-# `data` names another data directory, and `snapshot_every` another interval.
+# `data` names another data directory, `snapshot_every` another interval, and `peer_host` another loopback address.
 serve() {
     local log=${data:-data}.log
     : >"$log"
-    "$release/bin/pennon" serve --data "${data:-data}" --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 \
+    "$release/bin/pennon" serve --data "${data:-data}" --listen 127.0.0.1:0 --peer-listen "${peer_host:-127.0.0.1}:0" \
         --snapshot-every "${snapshot_every:-40}" --admin-token-file operator.token "$@" 2>"$log" &
     node=$!
     eventually grep 'is ready' "$log"

@@ -9,6 +9,7 @@ mod transcript;
 mod v0_1;
 mod v0_2;
 mod v0_3;
+mod v0_4;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,7 +25,7 @@ use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
-/// An unpacked archive, and a node of this tree that runs in it.
+/// An unpacked archive, and a node or relay of this tree that runs in it.
 struct Released {
     commit: &'static str,
     dir: TempDir,
@@ -108,15 +109,27 @@ impl Released {
     /// `data` is the data directory, and any further options.
     async fn serve(&mut self, data: &str) {
         let line = format!("serve --data {data} --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0");
+        self.start(&line, "is ready").await;
+    }
+
+    /// Starts a relay on the archive's directory, in place of a node.
+    async fn relay(&mut self, upstream: &str) {
+        let options = "--data relay --token-file tokens/relay --listen 127.0.0.1:0";
+        self.start(&format!("relay --url {upstream} {options}"), "is listening")
+            .await;
+    }
+
+    /// Runs a server, and takes its address from the log line that has the text `ready`.
+    async fn start(&mut self, line: &str, ready: &str) {
         let log = fs::File::create(self.path("log")).unwrap();
-        self.node = Some(self.command(&line).stderr(log).spawn().unwrap());
-        self.address = until("a ready node", WITHIN, async || {
+        self.node = Some(self.command(line).stderr(log).spawn().unwrap());
+        self.address = until("a ready server", WITHIN, async || {
             let log = self.text("log");
-            let rest = log
-                .split_once("http://")
-                .filter(|_| log.contains("is ready"));
-            rest.and_then(|(_, rest)| rest.split(',').next())
-                .map(str::to_owned)
+            let port = log
+                .split_once(ready)
+                .and_then(|(_, rest)| rest.split_once("127.0.0.1:"))
+                .and_then(|(_, rest)| rest.split_once([',', ';']));
+            port.map(|(port, _)| format!("127.0.0.1:{port}"))
                 .ok_or(log.clone())
         })
         .await

@@ -39,7 +39,7 @@ macro_rules! tests {
 pub(super) use tests;
 
 /// The recording's schedule, its next timed step and the expiry of a token all come before this.
-const LATER: Duration = Duration::from_secs(31 * 60);
+pub(super) const LATER: Duration = Duration::from_secs(31 * 60);
 
 pub(super) fn unpack(commit: &'static str) -> Released {
     let mut released = Released::unpack(commit);

@@ -5,7 +5,7 @@ use jepsen_like_tests::until;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Released, WITHIN, v0_2, v0_3};
+use super::{Released, WITHIN, v0_2, v0_3, v0_4};
 
 /// One line of `transcripts/NAME.jsonl`.
 #[derive(Deserialize)]
@@ -30,6 +30,7 @@ impl Released {
             match self.commit {
                 v0_2::COMMIT => v0_2::adapt(exchange),
                 v0_3::COMMIT => v0_3::adapt(exchange),
+                v0_4::COMMIT => v0_4::adapt(exchange),
                 _ => {}
             }
             remove_guard_reports(&mut exchange.response);
