@@ -6,6 +6,8 @@
 //! throughout (I1, I2); the feature level of the cluster does not rise before the last node knows it, and
 //! then does; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
+//! With `--relay-client`, a relay of the older release delivers every change meanwhile, and is upgraded last.
+//!
 //! Nodes get no option that an older release may not know.
 //!
 //! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
@@ -13,6 +15,7 @@
 mod approvals;
 mod events;
 mod old_clients;
+mod relay;
 mod rollout;
 
 use std::path::{Path, PathBuf};
@@ -34,6 +37,7 @@ use serde_json::{Value, json};
 use approvals::Approvals;
 use events::Events;
 use old_clients::OldClients;
+use relay::Relay;
 use rollout::Rollout;
 
 const NODES: usize = 3;
@@ -64,6 +68,9 @@ struct Settings {
     /// A compat/released_client program of any release; it streams and polls throughout. May be repeated
     #[arg(long, value_name = "PROGRAM")]
     old_client: Vec<PathBuf>,
+    /// The same, behind a relay that is upgraded after the nodes. The older release must be 0.4.0 or later
+    #[arg(long, value_name = "PROGRAM")]
+    relay_client: Vec<PathBuf>,
     /// Has no effect: a rollout is always in progress
     #[arg(long = "rollout", hide = true)]
     _rollout: bool,
@@ -83,11 +90,26 @@ async fn run(settings: Settings) -> Result<Judgement> {
         ..Options::default()
     };
     let mut cluster = Cluster::start(NODES, options).await?;
-    let old = OldClients::start(&cluster, &settings.old_client).await?;
+    let mut old = OldClients::start(&cluster, &settings.old_client).await?;
+    let mut relay = None;
+    if !settings.relay_client.is_empty() {
+        let started = Relay::start(&cluster, &settings.old).await?;
+        old.connect(&cluster, &started.url(), &settings.relay_client)
+            .await?;
+        relay = Some(started);
+    }
     let recorder = Recorder::default();
     let plan = plan(&cluster, settings.clients);
     let clients = registers::start(&plan, &recorder);
-    let upgraded = upgrade(&mut cluster, &new, &recorder, &old, &settings).await;
+    let upgraded = upgrade(
+        &mut cluster,
+        relay.as_mut(),
+        &new,
+        &recorder,
+        &old,
+        &settings,
+    )
+    .await;
     clients.stop().await?;
     let agreed = match upgraded {
         Ok(()) => cluster.converged(STEP_MAX).await, // I4
@@ -140,9 +162,10 @@ fn plan(cluster: &Cluster, clients: u32) -> Plan {
     }
 }
 
-/// Upgrades the nodes; fails when something that must hold does not.
+/// Upgrades the nodes, then the relay; fails when something that must hold does not.
 async fn upgrade(
     cluster: &mut Cluster,
+    relay: Option<&mut Relay>,
     new: &Path,
     recorder: &Recorder,
     old: &OldClients,
@@ -195,6 +218,11 @@ async fn upgrade(
     old.follow(cluster, at, &format!("off {assignments}"))
         .await?;
     old.kill_switch(cluster, at).await?;
+    if let Some(relay) = relay {
+        relay.upgrade(cluster, new).await?;
+        old.follow(cluster, at, &assignments).await?;
+        old.kill_switch(cluster, at).await?;
+    }
     approvals.write_through_all(cluster).await?;
     events.write_through_all(cluster).await?;
     work(recorder, between).await?;

@@ -41,25 +41,35 @@ impl OldClient {
 impl OldClients {
     pub(crate) async fn start(cluster: &Cluster, programs: &[PathBuf]) -> Result<Self> {
         create_flag(cluster, "compat", "split").await?;
-        let mut clients = Vec::new();
-        for (number, program) in programs.iter().enumerate() {
+        let mut clients = Self(Vec::new());
+        clients
+            .connect(cluster, &cluster.urls().join(","), programs)
+            .await?;
+        Ok(clients)
+    }
+
+    /// Adds clients that know only these URLs. Call it before the first [`OldClients::follow`].
+    pub(crate) async fn connect(
+        &mut self,
+        cluster: &Cluster,
+        urls: &str,
+        programs: &[PathBuf],
+    ) -> Result<()> {
+        for program in programs {
             for mode in ["stream", "poll"] {
+                let number = self.0.len();
                 let cache = cluster.directory().join(format!("{mode}-{number}"));
-                let arguments = [
-                    cluster.urls().join(","),
-                    mode.into(),
-                    cache.display().to_string(),
-                ];
+                let arguments = [urls, mode, &cache.display().to_string()];
                 let mut process = Process::new(program, arguments, cache.with_extension("log"));
                 process.start()?;
-                let name = format!("{} ({mode})", program.display());
+                let name = format!("{} ({mode} from {urls})", program.display());
                 let client = OldClient { name, process };
                 // The flag has no policy yet, so its version is 0.
                 client.printed("0 FRESH ", "").await?;
-                clients.push(client);
+                self.0.push(client);
             }
         }
-        Ok(Self(clients))
+        Ok(())
     }
 
     /// Rewrites a percentage rollout through a node. Returns the clients' assignments, which must
