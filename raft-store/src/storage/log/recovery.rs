@@ -116,7 +116,8 @@ impl Replay {
         };
         self.before = Some((number, offset));
         let rest = bytes.get(offset as usize..).unwrap_or_default();
-        if rest.iter().all(|b| *b == 0) {
+        // Comparing slices is fast even in a debug build, and the rest can have megabytes.
+        if rest.chunks(4096).all(|chunk| [0; 4096].starts_with(chunk)) {
             return Ok(End {
                 offset,
                 last_batch,
