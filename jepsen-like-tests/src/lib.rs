@@ -22,7 +22,7 @@ pub mod workloads;
 
 use harness::failure;
 pub use harness::failure::{DEADLINE, Failure, Result, until};
-pub use harness::{binary, cluster, http1, mounts, places, ports, process, proxy, shim};
+pub use harness::{binary, cluster, http1, mounts, ports, process, proxy, shim};
 
 /// Writes a line for whoever runs the tests, to standard error and past any capture of output.
 pub fn say(line: impl std::fmt::Display) {

@@ -14,7 +14,6 @@ use std::path::PathBuf;
 use http::StatusCode;
 use jepsen_like_tests::cluster::{Cluster, Options, answered};
 use jepsen_like_tests::http1::{Answer, Call};
-use jepsen_like_tests::places::Place;
 use jepsen_like_tests::process::Process;
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
 use jepsen_like_tests::{DEADLINE, binary, ports, say};
@@ -29,13 +28,11 @@ struct Single {
     api: String,
     peer: String,
     version: u64,
-    _place: Place,
 }
 
 impl Single {
     /// Starts a node named n1 on `data`, writes a flag and stops it again.
     async fn written() -> Single {
-        let place = Place::take().await.unwrap();
         let ports = ports::free(2).unwrap();
         let [api, peer] = [0, 1].map(|at| format!("127.0.0.1:{}", ports[at]));
         let directory = tempfile::tempdir().unwrap();
@@ -44,7 +41,6 @@ impl Single {
             api,
             peer,
             version: 0,
-            _place: place,
         };
         let mut node = single.node("n1", "data");
         node.start().unwrap();

@@ -42,7 +42,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-node",
-        "evaluator raft-store client editing analysis server cli jepsen-like-tests",
+        "evaluator raft-store client editing analysis server cli",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
@@ -224,6 +224,9 @@ fn named() -> BTreeMap<String, BTreeSet<String>> {
         .iter()
         .map(|package| {
             let names = package["dependencies"].as_array().unwrap().iter();
+            // Any crate's tests may use the harness.
+            let names =
+                names.filter(|one| !(one["kind"] == "dev" && one["name"] == "jepsen-like-tests"));
             let names = names.map(|dependency| dependency["name"].as_str().unwrap().to_owned());
             (
                 package["name"].as_str().unwrap().to_owned(),

@@ -12,7 +12,6 @@ use std::sync::Arc;
 use jepsen_like_tests::chaos::fleet::{Fleet, Layout};
 use jepsen_like_tests::history::Recorder;
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::places::Place;
 use jepsen_like_tests::shim::{Calls, Library};
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
 use jepsen_like_tests::{DEADLINE, binary, until};
@@ -25,12 +24,10 @@ const EIO: i32 = 5;
 struct World {
     fleet: Arc<Fleet>,
     _directory: tempfile::TempDir,
-    _place: Place,
 }
 
 impl World {
     async fn start() -> World {
-        let place = Place::take().await.unwrap();
         let directory = tempfile::tempdir().unwrap();
         let layout = Layout {
             snapshot_every: 20,
@@ -42,7 +39,6 @@ impl World {
         let world = World {
             fleet,
             _directory: directory,
-            _place: place,
         };
         world.start_all();
         world.is_whole().await;

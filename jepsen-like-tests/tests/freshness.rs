@@ -8,8 +8,6 @@
 )]
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jepsen_like_tests::checkers::freshness::{self, Acknowledged, Judged};
@@ -20,36 +18,53 @@ use jepsen_like_tests::workloads::registers::flag_config;
 use jepsen_like_tests::{DEADLINE, say, until};
 use pennon_client::{BootClock, Clock};
 use serde_json::json;
+use tokio::sync::watch;
 
 const BOUND: Duration = Duration::from_secs(1);
-/// Far beyond the bound, and beyond an election.
-const STOPPED: Duration = Duration::from_secs(4);
 
 fn now() -> u64 {
     u64::try_from(BootClock.now().as_nanos()).unwrap()
 }
 
 /// Writes one flag again and again, through whoever takes it.
-async fn write_on(addresses: Vec<String>, stop: Arc<AtomicBool>) -> Vec<Acknowledged> {
-    let mut written = Vec::new();
+async fn write_on(addresses: Vec<String>, written: watch::Sender<Vec<Acknowledged>>) {
     let mut on = false;
     let mut at = 0;
-    while !stop.load(Ordering::Relaxed) {
+    loop {
         on = !on;
         let word = if on { "enable" } else { "disable" };
         let path = format!("/v1/environments/e/flags/f:{word}?timeout=500ms");
         let call = Call::new(http::Method::POST, path);
         let answer = call.to(&addresses[at % addresses.len()], BOUND).await;
         match answer.ok().filter(|answer| answer.status.is_success()) {
-            Some(answer) => written.push(Acknowledged {
-                version: answer.json()["version"].as_u64().unwrap(),
-                at: now(),
+            Some(answer) => written.send_modify(|written| {
+                written.push(Acknowledged {
+                    version: answer.json()["version"].as_u64().unwrap(),
+                    at: now(),
+                });
             }),
             None => at += 1,
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    written
+}
+
+/// Stops a process until it has missed many writes by more than the bound.
+async fn stop_beyond_the_bound(
+    process: &mut Process,
+    writes: &mut watch::Receiver<Vec<Acknowledged>>,
+) {
+    process.pause().unwrap();
+    let before = writes.borrow().len();
+    let missed = writes.wait_for(|writes| writes.len() >= before + 35);
+    drop(
+        tokio::time::timeout(DEADLINE, missed)
+            .await
+            .unwrap()
+            .unwrap(),
+    );
+    tokio::time::sleep(2 * BOUND).await;
+    process.resume().unwrap();
 }
 
 /// Reads what an evaluator wrote down; the line that it was writing when it ended is left out.
@@ -110,23 +125,18 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
         evaluators.push((process, log));
     }
     all_fresh_again(&evaluators).await;
-    let stop = Arc::new(AtomicBool::new(false));
-    let writing = tokio::spawn(write_on(cluster.addresses(), stop.clone()));
+    let (written, mut writes) = watch::channel(Vec::new());
+    let writing = tokio::spawn(write_on(cluster.addresses(), written));
 
     // The leader, which goes on leading for a moment when it is let go; a follower; an application.
     for at in [leader, (leader + 1) % 3] {
-        cluster.process(at).pause().unwrap();
-        tokio::time::sleep(STOPPED).await;
-        cluster.process(at).resume().unwrap();
+        stop_beyond_the_bound(cluster.process(at), &mut writes).await;
         all_fresh_again(&evaluators).await;
     }
-    evaluators[3].0.pause().unwrap();
-    tokio::time::sleep(STOPPED).await;
-    evaluators[3].0.resume().unwrap();
+    stop_beyond_the_bound(&mut evaluators[3].0, &mut writes).await;
     all_fresh_again(&evaluators).await;
 
-    stop.store(true, Ordering::Relaxed);
-    let writes = writing.await.unwrap();
+    writing.abort();
     let mut evaluations = Vec::new();
     for (n, (process, log)) in evaluators.iter_mut().enumerate() {
         process.kill().unwrap();
@@ -136,9 +146,8 @@ async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
         evaluations.extend(of);
     }
     let bound = u64::try_from(BOUND.as_nanos()).unwrap();
-    let verdict = freshness::check(&writes, &evaluations, bound, (1_000, 100));
+    let verdict = freshness::check(&writes.borrow(), &evaluations, bound, (1_000, 100));
     say(format!("freshness {verdict}"));
     assert!(verdict.is_valid(), "{verdict}"); // I5
-    assert!(writes.len() > 100, "{} writes", writes.len());
     cluster.converged(DEADLINE).await.unwrap();
 }

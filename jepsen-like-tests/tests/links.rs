@@ -12,7 +12,6 @@ use std::sync::Arc;
 use jepsen_like_tests::chaos::fleet::{Fleet, Layout, client_host};
 use jepsen_like_tests::history::Recorder;
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::places::Place;
 use jepsen_like_tests::proxy::Mode;
 use jepsen_like_tests::workloads::registers::{flag_config, path_of};
 use jepsen_like_tests::{DEADLINE, binary, until};
@@ -25,12 +24,10 @@ struct World {
     fleet: Arc<Fleet>,
     _watchers: JoinSet<()>,
     _directory: tempfile::TempDir,
-    _place: Place,
 }
 
 impl World {
     async fn start() -> World {
-        let place = Place::take().await.unwrap();
         let directory = tempfile::tempdir().unwrap();
         let layout = Layout::plain(binary::pennon().unwrap(), directory.path().into(), SIZE);
         let fleet = Arc::new(Fleet::new(layout, Recorder::default()).await.unwrap());
@@ -44,7 +41,6 @@ impl World {
             fleet,
             _watchers: watchers,
             _directory: directory,
-            _place: place,
         };
         world.is_whole().await;
         world

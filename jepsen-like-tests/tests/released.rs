@@ -18,12 +18,10 @@ use std::time::{Duration, SystemTime};
 
 use jepsen_like_tests::http1::{Answer, Call};
 use jepsen_like_tests::shim::{Control, Library};
-use jepsen_like_tests::{binary, until};
+use jepsen_like_tests::{DEADLINE, binary, until};
 use pennon_client::Client;
 use serde_json::Value;
 use tempfile::TempDir;
-
-const WITHIN: Duration = Duration::from_secs(60);
 
 /// An unpacked archive, and a node or relay of this tree that runs in it.
 struct Released {
@@ -123,7 +121,7 @@ impl Released {
     async fn start(&mut self, line: &str, ready: &str) {
         let log = fs::File::create(self.path("log")).unwrap();
         self.node = Some(self.command(line).stderr(log).spawn().unwrap());
-        self.address = until("a ready server", WITHIN, async || {
+        self.address = until("a ready server", DEADLINE, async || {
             let log = self.text("log");
             let port = log
                 .split_once(ready)
@@ -139,8 +137,8 @@ impl Released {
     /// Sends a request with the token in this file. Waits for the event store, which opens after the node is ready.
     async fn send(&self, token: &str, call: Call) -> Answer {
         let call = call.header("authorization", &format!("Bearer {}", self.text(token)));
-        let answer = until("an open event store", WITHIN, async || {
-            let answer = call.to(&self.address, WITHIN).await.unwrap();
+        let answer = until("an open event store", DEADLINE, async || {
+            let answer = call.to(&self.address, DEADLINE).await.unwrap();
             match answer.slug().as_str() {
                 "not-ready" => Err(answer.shown()),
                 _ => Ok(answer),
@@ -161,7 +159,7 @@ impl Released {
         let builder = Client::builder([self.url()])
             .environment("compat")
             .token(self.text("token"))
-            .connect_deadline(WITHIN)
+            .connect_deadline(DEADLINE)
             .cache_file(self.path(cache));
         builder.connect().await.unwrap()
     }

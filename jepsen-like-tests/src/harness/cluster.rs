@@ -16,7 +16,6 @@ use tempfile::TempDir;
 
 use crate::failure::{DEADLINE, Failure, Result, until};
 use crate::http1::{Answer, Call};
-use crate::places::Place;
 use crate::process::Process;
 use crate::{binary, ports, say};
 
@@ -82,7 +81,6 @@ pub struct Cluster {
     nodes: Vec<Node>,
     directory: Directory,
     options: Options,
-    _place: Place,
 }
 
 impl Cluster {
@@ -95,14 +93,12 @@ impl Cluster {
             Some(binary) => binary.clone(),
             None => binary::pennon()?,
         };
-        let place = Place::take().await?;
         let directory = Directory::new(options.data.as_deref())?;
         let binary = directory.keep_binary(&binary)?;
         let mut cluster = Cluster {
             nodes: Vec::new(),
             directory,
             options,
-            _place: place,
         };
         let mut last = String::new();
         for _ in 0..STARTS_MAX {

@@ -5,7 +5,6 @@ pub mod cluster;
 pub(crate) mod failure;
 pub mod http1;
 pub mod mounts;
-pub mod places;
 pub mod ports;
 pub mod process;
 pub mod proxy;

@@ -10,7 +10,7 @@ use jepsen_like_tests::until;
 use pennon_client::Subject;
 use serde_json::{Map, Value};
 
-use super::{Released, WITHIN};
+use super::{DEADLINE, Released};
 
 /// Declares the tests of this module for one release. A function that is missing here is reported as dead code.
 macro_rules! tests {
@@ -154,7 +154,7 @@ pub(super) async fn its_schedule_and_its_timed_rollout_are_applied_when_due(comm
     );
 
     released.set_clock(LATER);
-    let applied = until("both changes", WITHIN, async || {
+    let applied = until("both changes", DEADLINE, async || {
         let scheduled = policy(&released, "scheduled").await;
         let timed = policy(&released, "timed").await;
         let is_done = scheduled["enabled"] == true && timed["default"]["variant"] == "on";

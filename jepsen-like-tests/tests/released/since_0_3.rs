@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::common::{open, unpack};
 use super::mock::Mock;
-use super::{Released, WITHIN};
+use super::{DEADLINE, Released};
 
 /// The recorder names objects after where the data directory has them.
 pub(super) const PLACES: [&str; 2] = ["in-snapshot", "in-log"];
@@ -215,7 +215,7 @@ pub(super) async fn its_webhook_queues_are_delivered_once_a_receiver_accepts_the
 
     for queued in queue["items"].as_array().unwrap() {
         let id = queued["id"].as_str().unwrap();
-        let delivered = until(id, WITHIN, async || {
+        let delivered = until(id, DEADLINE, async || {
             let mut requests = receiver.received().into_iter();
             let found = requests.find(|request| request.headers()["webhook-id"] == id);
             found.ok_or("not delivered".to_owned())
@@ -257,7 +257,7 @@ pub(super) async fn its_sink_continues_from_the_checkpoint(commit: &'static str)
     let events = json!({"events": [{"id": "new", "subject_key": "user-1", "metric": "errors"}]});
     let post = Call::post(format!("{LOSSY}/events"), &events);
     assert_eq!(released.send("token", post).await.json()["accepted"], 1);
-    let delivered = until("no lag", WITHIN, async || {
+    let delivered = until("no lag", DEADLINE, async || {
         let status = released.get(&format!("{LOSSY}/events/status")).await;
         let sink = find(&status["sinks"], "name", "archive");
         (sink["lag"] == 0).then_some(()).ok_or(sink.to_string())

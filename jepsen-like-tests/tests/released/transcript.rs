@@ -5,7 +5,7 @@ use jepsen_like_tests::until;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Released, WITHIN, v0_2, v0_3, v0_4};
+use super::{DEADLINE, Released, v0_2, v0_3, v0_4};
 
 /// One line of `transcripts/NAME.jsonl`.
 #[derive(Deserialize)]
@@ -43,7 +43,7 @@ impl Released {
     pub(super) async fn replay(&self, name: &str) {
         for (index, exchange) in self.transcript(name).iter().enumerate() {
             let outcome = match exchange.method.as_str() {
-                "GET" => until("the recorded response", WITHIN, || self.repeat(exchange))
+                "GET" => until("the recorded response", DEADLINE, || self.repeat(exchange))
                     .await
                     .map_err(|why| why.to_string()),
                 _ => self.repeat(exchange).await,

@@ -4,12 +4,12 @@ use jepsen_like_tests::http1::Call;
 use pennon_client::Subject;
 use serde_json::Value;
 
-use super::{Released, WITHIN};
+use super::{DEADLINE, Released};
 
 const COMMIT: &str = "51d35dc";
 
 async fn assert_items(released: &Released, path: &str, file: &str) {
-    let anonymous = Call::get(path).to(&released.address, WITHIN).await;
+    let anonymous = Call::get(path).to(&released.address, DEADLINE).await;
     assert_eq!(anonymous.unwrap().status, 401);
     let recorded: Value = serde_json::from_str(&released.text(file)).unwrap();
     assert!(recorded["items"].as_array().unwrap().len() > 10);

@@ -12,7 +12,7 @@ use super::common::{LATER, unpack};
 use super::mock::Mock;
 use super::since_0_3::{PLACES, assert_history, find, from_each_source};
 use super::transcript::Exchange;
-use super::{Released, WITHIN};
+use super::{DEADLINE, Released};
 
 pub(super) const COMMIT: &str = "d991aeac";
 const COMPAT: &str = "/v1/environments/compat";
@@ -87,7 +87,7 @@ async fn act(released: &Released, path: String) {
 
 /// Repeats a GET until its response meets a condition.
 async fn get_when(released: &Released, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
-    let response = until(path, WITHIN, async || match released.get(path).await {
+    let response = until(path, DEADLINE, async || match released.get(path).await {
         body if is_met(&body) => Ok(body),
         body => Err(body.to_string()),
     });

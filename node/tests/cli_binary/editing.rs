@@ -171,7 +171,7 @@ async fn reported_usage_survives_a_restart_and_a_silent_client_makes_it_unknown(
         (stale(&node, "--unused 30d", "key") == json!(["idle"])).then_some(())
     });
     node.run("clients -e a").prints("shop");
-    drop(client);
+    client.close().await;
     let node = node.restart();
     assert_eq!(stale(&node, "--unused 30d", "status"), json!(["unknown"]));
     assert_eq!(stale(&node, "--unused 1ms", "status")[2], "unused");

@@ -11,13 +11,17 @@ use tempfile::TempDir;
 
 /// Waits until a condition holds and returns what it gave.
 pub(crate) fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
-    let end = Instant::now() + DEADLINE;
+    let began = Instant::now();
     loop {
         if let Some(found) = condition() {
             return found;
         }
-        assert!(Instant::now() < end, "not within {DEADLINE:?}: {what}");
-        std::thread::sleep(Duration::from_millis(20));
+        let waited = began.elapsed();
+        assert!(waited < DEADLINE, "not within {DEADLINE:?}: {what}");
+        // Many conditions start a process, so a long wait polls less often.
+        std::thread::sleep(
+            (waited / 5).clamp(Duration::from_millis(5), Duration::from_millis(500)),
+        );
     }
 }
 

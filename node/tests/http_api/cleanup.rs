@@ -129,7 +129,7 @@ async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
     let has_aged = async {
         for key in ["cart", "tested"] {
             while item(&admin, "1ms", key).await["usage"] != "unused" {
-                tokio::task::yield_now().await;
+                tokio::time::sleep(std::time::Duration::from_millis(10)).await;
             }
         }
     };

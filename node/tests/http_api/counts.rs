@@ -4,7 +4,7 @@ use pennon_client::admin::NewToken;
 use serde_json::{Value, json};
 
 use crate::guards::{admin, issue};
-use crate::support::{Api, PATIENCE, Reply, flag, furnished, serving};
+use crate::support::{Api, PATIENCE, Reply, clock, flag, furnished, serving};
 
 const PROD: &str = "/v1/environments/prod";
 
@@ -245,7 +245,7 @@ async fn a_bulk_read_only_warns() {
 async fn a_scheduled_archive_is_held_if_the_flag_was_read_meanwhile() {
     let (node, api) = with_pay().await;
     protect(&api, true).await;
-    let at = crate::support::now() + jiff::SignedDuration::from_secs(3);
+    let at = clock().timestamp() + jiff::SignedDuration::from_secs(3);
     let key = write_pay(&api, &format!("?at={at}"), archived).await.json["pending"].take();
     report(&api, "shop", "pay", "variant", "on").await;
     let pending = format!("/v1/pending-changes/{}", key.as_str().unwrap());

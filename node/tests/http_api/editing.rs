@@ -104,7 +104,7 @@ async fn the_usage_period_is_not_cut_to_the_timeout_of_the_caller() {
     };
     let is_older_than_the_timeout = async {
         while usage("1ms").await != json!(["unused", "on"]) {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
         }
     };
     let aged = tokio::time::timeout(PATIENCE, is_older_than_the_timeout);

@@ -306,6 +306,8 @@ async fn evictions_from_before_a_rollout_do_not_hold_it() {
         if status().await["evicted"] != 0 {
             break;
         }
+        // Stays below the node's rate limit.
+        tokio::time::sleep(Duration::from_millis(500)).await;
     }
     assert_ne!(status().await["evicted"], 0);
     let mut rollout = Rollout::start(&admin, json!({"kind": "conversion"}), &[5, 10, 100]).await;

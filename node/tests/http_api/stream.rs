@@ -502,7 +502,7 @@ async fn a_connection_is_switched_to_frames_and_takes_receipts() {
     bare.tell(&receipt(version.get() + 1_000)).await;
     let waited = tokio::time::timeout(PATIENCE, async {
         while known(&api).await != [("shop".to_owned(), version.get())] {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
     waited.await.expect("the receipt arrives");
@@ -545,7 +545,7 @@ async fn a_receipt_that_comes_with_the_request_is_taken() {
     io.flush().await.unwrap();
     let waited = tokio::time::timeout(PATIENCE, async {
         while known(&api).await != [("shop".to_owned(), 1)] {
-            tokio::task::yield_now().await;
+            tokio::time::sleep(Duration::from_millis(10)).await;
         }
     });
     waited.await.expect("the receipt arrives");

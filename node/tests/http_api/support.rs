@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, StatusCode};
@@ -20,11 +20,17 @@ use serde_json::{Value, json};
 /// Longest wait for anything in these tests. Their time is paused, and advances only when every task waits.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Tokio's clock, starting at the real time of day, which clients put on their events.
+/// Tokio's clock for nodes and clients, starting at the real time of day.
 #[derive(Clone, Debug)]
-struct PausedClock {
+pub(crate) struct PausedClock {
     tokio: TokioClock,
     start: jiff::Timestamp,
+}
+
+impl PausedClock {
+    pub(crate) fn timestamp(&self) -> jiff::Timestamp {
+        self.start + self.monotonic()
+    }
 }
 
 impl Clock for PausedClock {
@@ -33,18 +39,26 @@ impl Clock for PausedClock {
     }
 
     fn unix_ms(&self) -> u64 {
-        (self.start + self.monotonic()).as_millisecond() as u64
+        self.timestamp().as_millisecond() as u64
     }
 }
 
-thread_local! {
-    /// Shared by the nodes of a test, which has a thread to itself.
-    static CLOCK: PausedClock = PausedClock { tokio: TokioClock::start(), start: jiff::Timestamp::now() };
+impl pennon_client::Clock for PausedClock {
+    fn now(&self) -> Duration {
+        self.monotonic()
+    }
+
+    fn time_of_day(&self) -> Option<SystemTime> {
+        Some(self.timestamp().into())
+    }
 }
 
-/// The time of day on this test's nodes.
-pub(crate) fn now() -> jiff::Timestamp {
-    CLOCK.with(|clock| clock.start + clock.monotonic())
+/// The clock of this test, which has a thread to itself.
+pub(crate) fn clock() -> PausedClock {
+    thread_local! {
+        static CLOCK: PausedClock = PausedClock { tokio: TokioClock::start(), start: jiff::Timestamp::now() };
+    }
+    CLOCK.with(PausedClock::clone)
 }
 
 /// Options with times short enough for tests.
@@ -66,7 +80,7 @@ pub(crate) fn options(name: &str) -> NodeOptions {
 pub(crate) async fn start(network: &MemoryNetwork, options: NodeOptions, seed: u64) -> Node {
     let surroundings = Surroundings {
         storage: Storage::Memory(Arc::new(MemoryDisk::new())),
-        clock: Arc::new(CLOCK.with(PausedClock::clone)),
+        clock: Arc::new(clock()),
         connect: Arc::new(network.clone()),
         seed,
         api: Box::new(network.listen(&format!("{}:api", options.name))),

@@ -7,7 +7,7 @@ use pennon_node::server::{Node, NodeOptions};
 use serde_json::{Value, json};
 
 use crate::experiments::{EVENTS, POLICY, PROD, TRIAL, begin, column, define, results, send};
-use crate::support::{Api, PATIENCE, Reply, furnished, options, serving, start};
+use crate::support::{Api, PATIENCE, Reply, clock, furnished, options, serving, start};
 
 async fn defined() -> (Node, Api) {
     let (node, api) = furnished().await;
@@ -23,7 +23,7 @@ async fn running(more: Value) -> (Node, Api) {
 }
 
 fn ago(seconds: u64) -> String {
-    (crate::support::now() - Duration::from_secs(seconds)).to_string()
+    (clock().timestamp() - Duration::from_secs(seconds)).to_string()
 }
 
 /// Exposures of these subjects; the even ones see `off`.
@@ -243,7 +243,7 @@ async fn outcomes_count_after_the_stop_of_a_one_time_treatment() {
 async fn a_scheduled_stop_sums_when_it_runs() {
     let (node, api) = running(json!({"metrics": ["spend"]})).await;
     send(&api, &exposures(0..10, json!({}))).await;
-    let at = crate::support::now() + Duration::from_secs(3);
+    let at = clock().timestamp() + Duration::from_secs(3);
     let path = format!("{TRIAL}:stop?late=5s&at={at}");
     assert_eq!(api.send("POST", &path, &[], None).await.status, 202);
     send(&api, &exposures(10..310, json!({"at": ago(0)}))).await;
@@ -390,7 +390,7 @@ async fn final_sums_in_the_request_of_a_stop_are_computed_again() {
         {"op": "put", "kind": "policy", "environment": "prod", "key": "f", "value": serving("off")},
     ]);
     send(&api, &exposures(0..4, json!({}))).await;
-    let at = crate::support::now() + Duration::from_secs(3);
+    let at = clock().timestamp() + Duration::from_secs(3);
     assert_eq!(
         api.post(&format!("/v1/changes?at={at}"), writes)
             .await

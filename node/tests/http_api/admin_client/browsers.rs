@@ -7,11 +7,12 @@ use pennon_client::{Client, Polling, Subject};
 use serde_json::{Value, json};
 
 use super::Wires;
-use crate::support::{Api, PATIENCE, flag, furnished, serving};
+use crate::support::{Api, PATIENCE, clock, flag, furnished, serving};
 
 async fn connect(api: &Api, polling: Polling) -> Client {
     let wires = Arc::new(Wires(api.network().clone()));
     let builder = Client::builder(["http://n1"])
+        .clock(clock())
         .connector(wires)
         .environment("prod");
     builder.polling(polling).connect().await.unwrap()

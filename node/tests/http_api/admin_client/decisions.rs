@@ -8,7 +8,7 @@ use pennon_node::net::MemoryNetwork;
 use serde_json::{Value, json};
 
 use super::{Wires, admin_of};
-use crate::support::{PATIENCE, furnished};
+use crate::support::{PATIENCE, clock, furnished};
 
 /// An evaluation of a list, as the node says it.
 fn evaluated(one: &Evaluation) -> Value {
@@ -190,6 +190,7 @@ async fn a_snapshot_is_whole_and_a_client_begins_with_it() {
     // Where no node can be reached, a client begins with it.
     let silent = Arc::new(Wires(MemoryNetwork::new()));
     let flags = Client::builder(["http://n9"])
+        .clock(clock())
         .connector(silent)
         .environment("prod");
     let flags = flags.bootstrap(all.into_bytes()).start().unwrap();
@@ -223,6 +224,7 @@ async fn a_bundled_snapshot_has_the_flags_of_later_state_formats() {
     let oldest = admin.snapshot_in_format("prod", None, 1).await;
     for (snapshot, is_on) in [(Ok(newest), true), (pinned, true), (oldest, false)] {
         let flags = Client::builder(["http://n9"])
+            .clock(clock())
             .connector(Arc::new(Wires(MemoryNetwork::new())))
             .environment("prod");
         let flags = flags

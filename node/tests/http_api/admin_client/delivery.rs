@@ -10,7 +10,7 @@ use pennon_client::{Client, Version};
 use serde_json::{Value, json};
 
 use super::{Wires, admin_of};
-use crate::support::{PATIENCE, flag, furnished};
+use crate::support::{PATIENCE, clock, flag, furnished};
 
 /// What a delivery says, as the node says it.
 fn said(delivery: &Delivery) -> Value {
@@ -187,7 +187,9 @@ async fn who_looks_at_a_status_sees_what_clients_have_now() {
     let clients: Vec<Client> = (0..8)
         .map(|seed| {
             let wires = Arc::new(Wires(api.network().clone()));
-            let client = Client::builder(["http://n1"]).connector(wires);
+            let client = Client::builder(["http://n1"])
+                .clock(clock())
+                .connector(wires);
             client.environment("prod").seed(seed).start().unwrap()
         })
         .collect();

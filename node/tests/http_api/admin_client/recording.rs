@@ -8,7 +8,7 @@ use pennon_node::server::Node;
 use serde_json::{Value, json};
 
 use super::Wires;
-use crate::support::{Api, PATIENCE, flag, furnished};
+use crate::support::{Api, PATIENCE, clock, flag, furnished};
 
 const PROD: &str = "/v1/environments/prod";
 
@@ -37,7 +37,9 @@ async fn experiment_by_org(experiment: Value) -> (Node, Api) {
 
 async fn connect(api: &Api, polling: Polling, exposures: Exposures) -> Client {
     let wires = Arc::new(Wires(api.network().clone()));
-    let builder = Client::builder(["http://n1"]).connector(wires);
+    let builder = Client::builder(["http://n1"])
+        .clock(clock())
+        .connector(wires);
     let builder = builder.environment("prod").polling(polling);
     builder.exposures(exposures).connect().await.unwrap()
 }
@@ -182,7 +184,9 @@ async fn a_client_that_starts_from_a_snapshot_of_an_older_format_gets_the_breakd
     assert!(!older.contains("breakdowns"), "{older}");
 
     let wires = Arc::new(Wires(api.network().clone()));
-    let builder = Client::builder(["http://n1"]).connector(wires);
+    let builder = Client::builder(["http://n1"])
+        .clock(clock())
+        .connector(wires);
     let client = builder.environment("prod").bootstrap(older.into_bytes());
     let client = client.start().unwrap();
     let confirmed = async {

@@ -7,7 +7,7 @@ use pennon_client::admin::{Collection, NewToken};
 use pennon_client::{Client, Subject};
 
 use super::{Wires, admin_as, admin_of, segment, until};
-use crate::support::{PATIENCE, furnished};
+use crate::support::{PATIENCE, clock, furnished};
 
 #[tokio::test(start_paused = true)]
 async fn a_client_whose_token_is_revoked_keeps_its_flags_and_says_why() {
@@ -31,6 +31,7 @@ async fn a_client_whose_token_is_revoked_keeps_its_flags_and_says_why() {
     admin.create_token(&shop).await.unwrap();
     let wires = Arc::new(Wires(api.network().clone()));
     let flags = Client::builder(["http://n1"])
+        .clock(clock())
         .connector(wires)
         .environment("prod")
         .token(shop.text().to_owned());
