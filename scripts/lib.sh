@@ -18,15 +18,15 @@ with_lints() (
 )
 
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
-# another profile. Naming a test gives the features of `cargo test --workspace`, so its build is reused.
+# an optimized profile. Naming a test gives the features of `cargo test --workspace`, so its build is reused.
 build() {
-    local profile=${PENNON_PROFILE:-test} selection=(--workspace --bin pennon "${@/#/--bin=}")
-    built=$target/$profile
-    if [ "$profile" = test ]; then
-        built=$target/debug
-        selection+=(--test cli_binary)
+    local cargo=(cargo build --quiet --locked --workspace --bin pennon "${@/#/--bin=}")
+    built=$target/${PENNON_PROFILE:-debug}
+    if [ -n "${PENNON_PROFILE:-}" ]; then
+        "${cargo[@]}" --profile "$PENNON_PROFILE"
+    else
+        with_lints "${cargo[@]}" --test cli_binary
     fi
-    with_lints cargo build --quiet --locked --profile "$profile" "${selection[@]}"
     export PENNON_BIN=$built/pennon
 }
 

@@ -4,7 +4,7 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-test('create flags, target one while it is off, and roll it out', async ({ page, ui, cluster }) => {
+test('create flags, target one while it is off, and roll it out', { tag: '@core' }, async ({ page, ui, cluster }) => {
   await page.goto(cluster.url);
   await ui.fill('Key', 'staging');
   await ui.save();
@@ -177,7 +177,7 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'STATIC' });
 });
 
-test('follow a change to clients, and archive a flag that none uses', async ({ page, ui, cluster }) => {
+test('follow a change to clients, and archive a flag that none uses', { tag: '@core' }, async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'search', BOOLEAN));
   const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);

@@ -12,7 +12,7 @@ const pendingChanges = async (cluster) => (await cluster.call('pending-changes')
 
 const startRollout = (cluster) => cluster.call('environments/staging/flags/checkout:rollout', { variant: 'on', steps: [10, 35, 100], every_seconds: 3600 });
 
-test('a hold is quoted wherever the flag is shown, and only the switch lifts it', async ({ page, ui, cluster }) => {
+test('a hold is quoted wherever the flag is shown, and only the switch lifts it', { tag: '@core' }, async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', ON));
   const dialog = page.getByRole('dialog');
@@ -175,7 +175,7 @@ test('a note is a hint, not a warning', async ({ page, ui, cluster }) => {
   await ui.inspect('note');
 });
 
-test('ten tabs follow a kill switch', async ({ page, context, ui, cluster }) => {
+test('ten tabs follow a kill switch', { tag: '@core' }, async ({ page, context, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', ON));
   await ui.open('flags/checkout/test');

@@ -15,7 +15,7 @@ import { signIn, test } from './sign-in.js';
 const tokenOf = (page) => page.evaluate(() => localStorage.getItem('pennon-session:/console/'));
 const statusOf = async (address, token) => (await fetch(`http://${address}/v1/session`, { headers: { authorization: `Bearer ${token}` } })).status;
 
-test('one person requests a change, and only another approves it', async ({ page, ui, cluster, browser, provider }) => {
+test('one person requests a change, and only another approves it', { tag: '@core' }, async ({ page, ui, cluster, browser, provider }) => {
   await cluster.furnish();
   await cluster.write(put('environment', 'production', { require_approval: true }));
   await page.goto(`${cluster.url}/console/`);
@@ -90,7 +90,7 @@ test('all tabs share a sign-in and its end, but not a typed token', async ({ pag
   await typed.sees('alice@example.com');
 });
 
-test('forged sign-ins and requests from other sites are refused', async ({ page, ui, cluster, provider }) => {
+test('forged sign-ins and requests from other sites are refused', { tag: '@core' }, async ({ page, ui, cluster, provider }) => {
   await cluster.furnish();
   await signIn(page, cluster, 'guest');
   await ui.sees('no group of guest@example.com has a role');

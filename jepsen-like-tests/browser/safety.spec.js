@@ -5,7 +5,7 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-test('a draft survives a conflict, navigation and a lost quorum, and keeps a kill switch', async ({ page, ui, cluster }) => {
+test('a draft survives a conflict, navigation and a lost quorum, and keeps a kill switch', { tag: '@core' }, async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await ui.open('flags/checkout/targeting');
   await ui.choose('Serve', 'A percentage rollout');

@@ -25,7 +25,7 @@ def parse(arguments: list[str], table: list[Step]) -> argparse.Namespace:
     parser.add_argument("names", nargs="*", metavar="STEP", help="see --list")
     for option, text in {
         "--list": "show the steps and their commands, and run nothing",
-        "--quick": "format, lint and test only the changed crates",
+        "--quick": "format, lint and test only the changed crates, clients and console",
         "--full": "also run the slow checks that a release must pass",
         "--no-tests": "leave out `cargo test --workspace`",
         "--install": "install missing tools; needs Debian, root and micromamba",
@@ -52,14 +52,14 @@ def select(table: list[Step], options: argparse.Namespace) -> list[Step]:
     if options.install:
         names.add("install-tools")
     if options.no_tests:
-        names -= {"build-tests", "tests"}
+        names.discard("tests")
     # Backwards, because a step needs only earlier ones. Each script builds what it runs, so a
     # single step does without the whole build.
     for step in reversed(table):
         if step.name in names:
             names |= set(step.needs.split()) - {"build"}
     return [
-        dataclasses.replace(step, command=options.test_command)
+        dataclasses.replace(step, command=f"with_lints {options.test_command}")
         if step.name == "tests" and options.test_command
         else step
         for step in table

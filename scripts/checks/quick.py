@@ -13,12 +13,22 @@ from checks.runner import Lane, Step
 Package = dict[str, Any]
 MANIFESTS = ("Cargo.toml", "pyproject.toml", "package.json", "go.mod", "pom.xml")
 OTHER_LANGUAGES = (".py", ".js", ".mjs", ".ts", ".css", ".html", ".md", ".patch")
-# What adds features to libraries in `cargo test --workspace`, cheapest first.
-FEATURE_SOURCES = (
-    "--package=pennon-shared-build",
-    "--package=pennon-node",
-    "--features=pennon-client/openfeature",
+# The sources of each client, by its name in the `sdks` suite. Two of them wrap Rust crates.
+SUITE = (
+    "client/conformance",
+    "jepsen-like-tests/suites/sdks",
+    "jepsen-like-tests/suites/rig",
+    "docs/examples",
 )
+RUST_CORE = ("evaluator/src", "client/core/src")
+CLIENTS = {
+    "python": ("client/python", "client/src", *RUST_CORE, *SUITE),
+    "node": ("client/js", *RUST_CORE, *SUITE),
+    "golang": ("client/go", *SUITE),
+    "java": ("client/java", *SUITE),
+}
+PORTS = ("client/go", "client/java", "client/conformance")
+CONSOLE = ("node/server/src/console", "jepsen-like-tests/browser")
 
 
 def output(*command: str) -> str:
@@ -29,10 +39,14 @@ def output(*command: str) -> str:
 
 
 def default_base() -> str:
-    """Where this branch left main. On main, that is the last commit."""
+    """Where this branch left main, or main left its origin."""
     references = ["refs/heads/main", "refs/remotes/origin/main"]
     found = output("git", "for-each-ref", "--format=%(refname)", *references).split()
-    return output("git", "merge-base", "HEAD", *found)[:12] if found else "HEAD"
+    return (
+        output("git", "merge-base", "--octopus", "HEAD", *found)[:12]
+        if found
+        else "HEAD"
+    )
 
 
 def changed_files(base: str) -> list[Path]:
@@ -56,44 +70,38 @@ def owner(file: Path, packages: list[Package]) -> Package | None:
     return None
 
 
-def libraries(selection: list[str]) -> set[str]:
-    """Each crate with the features that `selection` gives it; none if cargo refuses the selection."""
-    command = ["cargo", "tree", "--locked", "--prefix=none", "--format={p} {f}"]
-    done = subprocess.run(
-        command + selection, capture_output=True, text=True, check=False
-    )
-    return {line.removesuffix("(*)").strip() for line in done.stdout.splitlines()}
+def crate_steps(crates: list[Package]) -> list[Step]:
+    """Lints all targets of these crates, and runs their tests."""
+    # Without shared-build, the libraries would get other features and be compiled again.
+    names = {"pennon-shared-build", *(crate["name"] for crate in crates)}
+    selection = " ".join(f"--package={name}" for name in sorted(names))
+    test = f"with_lints cargo test --locked {selection}"
+    return [
+        Step("build-tests", Lane.MAIN, f"{test} --all-targets --no-run"),
+        Step("tests", Lane.MAIN, f"{test} --no-fail-fast", needs="build-tests"),
+    ]
 
 
-def package_options(names: list[str]) -> list[str]:
-    """Selects these crates, and as little else as gives all libraries the workspace's features.
+def suite_steps(files: list[Path]) -> list[Step]:
+    """All tests of the clients and the console that these files belong to."""
 
-    With other features, cargo would compile the libraries again.
-    """
-    workspace = libraries(["--workspace"])
-    selection = [f"--package={name}" for name in names]
-    for option in FEATURE_SOURCES:
-        if option not in selection:
-            selection.append(option)
-        if (found := libraries(selection)) and found <= workspace:
-            return selection
-    print("Selecting the workspace: these crates alone would get other features.")
-    return ["--workspace"]
+    def touches(folders: tuple[str, ...]) -> bool:
+        sources = (file for file in files if file.suffix != ".md")
+        return any(file.is_relative_to(one) for file in sources for one in folders)
 
-
-def test_command(crates: list[Package], selection: str) -> str:
-    """Names each target, so that the other selected crates add few tests."""
-    targets = [target for crate in crates for target in crate["targets"]]
-    options = set()
-    for target in targets:
-        kind = target["kind"][0]
-        if target["test"]:
-            options.add("--lib" if "lib" in kind else f"--{kind}={target['name']}")
-    runs = [" ".join(sorted(options))] if options else []
-    if any(target["doctest"] for target in targets):
-        runs.append("--doc")
-    cargo = f"cargo test --locked --no-fail-fast {selection}"
-    return " && ".join(f"{cargo} {run}" for run in runs)
+    steps = []
+    if clients := [name for name, folders in CLIENTS.items() if touches(folders)]:
+        wanted = " or ".join(f'client(name="{name}")' for name in clients)
+        markers = f"not chaos and (not client or {wanted})"
+        command = f"scripts/suite sdks -n 3 -m '{markers}'; scripts/lint python sdks"
+        steps.append(Step("sdks", Lane.MAIN, command, tools="chromium go mvn npm"))
+    if touches(PORTS):
+        steps.append(Step("ports", Lane.MAIN, "scripts/ports", tools="go mvn"))
+    if touches(CONSOLE):
+        steps.append(
+            Step("console", Lane.MAIN, "scripts/console", tools="chromium npm")
+        )
+    return steps
 
 
 def plan(since: str | None) -> tuple[list[Step], list[str]]:
@@ -108,17 +116,15 @@ def plan(since: str | None) -> tuple[list[Step], list[str]]:
 
     steps = []
     left_out = [
-        f"{file}: --quick does not cover it" for file in owners if not owners[file]
+        f"{file}: --quick does not cover it"
+        for file in owners
+        if not owners[file] and not suite_steps([file])
     ]
     if rust := [str(file) for file in owners if file.suffix == ".rs" and file.exists()]:
         steps.append(
             Step("format", Lane.SIDE, f"scripts/format-check {shlex.join(rust)}")
         )
     if crates:
-        selection = " ".join(package_options(names))
-        clippy = f"cargo clippy --locked --all-targets {selection} -- -D warnings"
-        steps.append(Step("clippy", Lane.MAIN, f"use_lint_target; {clippy}"))
-        if command := test_command(crates, selection):
-            steps.append(Step("tests", Lane.MAIN, command))
-        left_out.append("the tests of other crates, and the suites: run scripts/check")
-    return steps, left_out
+        steps += crate_steps(crates)
+        left_out.append("the tests of other crates: run scripts/check")
+    return steps + suite_steps(list(owners)), left_out

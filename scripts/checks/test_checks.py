@@ -3,6 +3,7 @@
 import contextlib
 import io
 import os
+import re
 import select
 import tempfile
 import unittest
@@ -88,3 +89,22 @@ class Checks(unittest.TestCase):
         }.items():
             found = quick.owner(Path(file), packages)
             self.assertEqual(found and found["name"], expected, file)
+
+    def test_a_change_selects_the_suites_of_its_client_or_the_console(self) -> None:
+        for file, expected in {
+            "client/go/flags.go": "sdks golang ports",
+            "client/js/src/web/index.ts": "sdks node",
+            "client/core/src/lib.rs": "sdks python node",
+            "node/server/src/console/app.js": "console",
+            "client/go/README.md": "",
+            "raft-store/src/lib.rs": "",
+        }.items():
+            found = []
+            for step in quick.suite_steps([Path(file)]):
+                found += [step.name, *re.findall(r'name="(\w+)"', step.command)]
+            self.assertEqual(" ".join(found), expected, file)
+
+    def test_the_folders_that_select_suites_exist(self) -> None:
+        for folders in (*quick.CLIENTS.values(), quick.PORTS, quick.CONSOLE):
+            for folder in folders:
+                self.assertTrue(Path(folder).is_dir(), folder)

@@ -41,7 +41,13 @@ KNOWN_BREAKS = {
     ("0.1.0", "pennon_raft_store::command::ObjectKind"),
     ("0.1.0", "pennon_raft_store::command::ObjectKind::ALL"),
 }
-PLANTED_ADDITIONS = ("GainsVariant::New", "GainsField::new", "GainsTrait::method", "New", "Exported")
+PLANTED_ADDITIONS = (
+    "GainsVariant::New",
+    "GainsField::new",
+    "GainsTrait::method",
+    "New",
+    "Exported",
+)
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 
 
@@ -388,7 +394,9 @@ def additions(released: Api, files: list[Path]) -> set[str]:
 
 
 def check(files: list[Path]) -> None:
-    lists = sorted(HERE.glob("*.txt"), key=lambda file: [int(n) for n in file.stem.split(".")])
+    lists = sorted(
+        HERE.glob("*.txt"), key=lambda file: [int(n) for n in file.stem.split(".")]
+    )
     if not lists:
         sys.exit(f"error: {HERE} has no list of a released API")
     count = 0

@@ -152,6 +152,17 @@ CLIENTS = {
 }
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """Marks the tests of a single client, by their `connect` parameter or their file's name."""
+    by_file = {"python": "python", "node": "node", "web": "node", "go": "golang"}
+    for item in items:
+        parameters = item.callspec.params if hasattr(item, "callspec") else {}
+        topic = item.path.stem.split("_")[1]
+        if name := parameters.get("connect") or by_file.get(topic):
+            item.add_marker(pytest.mark.client(name=name))
+
+
 @pytest.fixture
 def client_types():
     return CLIENTS

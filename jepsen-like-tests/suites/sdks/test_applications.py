@@ -2,6 +2,7 @@
 
 import contextlib
 
+import pytest
 from rig.cluster import Cluster
 from rig.documents import OFF, ON, when
 from rig.processes import Server, free_addresses, until
@@ -109,6 +110,7 @@ def test_edits_of_a_large_segment_arrive(cluster, connect, tmp_path):
     assert served == [True, False, True]
 
 
+@pytest.mark.core
 def test_a_delivered_kill_switch_counts_every_language(tmp_path, client_types):
     with Cluster(tmp_path, size=3) as cluster, contextlib.ExitStack() as stack:
         cluster.flag("a", when("email", "matches", r"^\w+@example\.com$"))

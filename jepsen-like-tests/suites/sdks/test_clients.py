@@ -16,6 +16,7 @@ from rig.processes import free_addresses, until
 from rig.relay import relay
 
 
+@pytest.mark.core
 def test_changes_arrive_and_are_acknowledged(cluster, connect):
     cluster.flag("a")
     client = connect(cluster.urls)
@@ -29,6 +30,7 @@ def test_changes_arrive_and_are_acknowledged(cluster, connect):
         client.wait_for(10**6, 0)
 
 
+@pytest.mark.core
 def test_failover(tmp_path, connect):
     with Cluster(tmp_path, size=3) as cluster:
         cluster.flag("a")
@@ -41,6 +43,7 @@ def test_failover(tmp_path, connect):
         assert client.status()["endpoint"] != first
 
 
+@pytest.mark.core
 def test_a_relay_is_preferred_to_its_fallback(cluster, connect):
     cluster.flag("a")
     token = cluster.token("server")
@@ -76,6 +79,7 @@ def test_startup_beside_silent_nodes(tmp_path, connect, polling):
         until(lambda: not client.is_enabled("a", "u"))
 
 
+@pytest.mark.core
 def test_an_outage_is_stale_and_a_restart_reads_the_cache(cluster, connect, tmp_path):
     cluster.write(put("environment", "production", {"staleness_bound_ms": 1000}))
     cluster.flag("a")
@@ -126,6 +130,7 @@ def test_polling(cluster, connect):
     assert client.is_enabled("b", "u")
 
 
+@pytest.mark.core
 def test_events_and_usage_are_sent_once(cluster, connect):
     cluster.flag("tracked", track=True)
     cluster.flag("plain")

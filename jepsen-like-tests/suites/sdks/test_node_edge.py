@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+import pytest
 from rig.cluster import Cluster
 from rig.documents import OFF, put
 from rig.processes import WORK, Server, free_addresses, run, until
@@ -56,6 +57,7 @@ def worker(cluster: Cluster, *options: str) -> Iterator[Callable[[str], Any]]:
         yield get
 
 
+@pytest.mark.core
 def test_a_worker_follows_changes_and_sends_events(cluster: Cluster) -> None:
     cluster.write(put("environment", "production", {"staleness_bound_ms": 1000}))
     cluster.flag("a")
@@ -103,6 +105,7 @@ def test_the_application_can_pass_the_module(cluster: Cluster) -> None:
         until(lambda: get("/a/u").get("value"))
 
 
+@pytest.mark.core
 def test_in_node(cluster: Cluster) -> None:
     cluster.write(put("environment", "production", {"staleness_bound_ms": 300_000}))
     cluster.flag("a")

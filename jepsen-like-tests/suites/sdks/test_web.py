@@ -12,7 +12,16 @@ from rig.processes import ROOT, WORK, free_addresses, run, until
 GHERKIN = ROOT / "client/conformance/openfeature.json"
 
 
-def test_pages_in_chromium(tmp_path):
+@pytest.mark.parametrize(
+    "names",
+    [
+        pytest.param(
+            "kill switch|a disable during an outage", id="core", marks=pytest.mark.core
+        ),
+        pytest.param(".", id="all"),
+    ],
+)
+def test_pages_in_chromium(tmp_path, names):
     # To a browser, localhost is another site than the nodes' 127.0.0.1.
     port = free_addresses(1)[0].split(":")[1]
     options = f"--cors-origin http://localhost:{port}"
@@ -33,7 +42,15 @@ def test_pages_in_chromium(tmp_path):
             "GHERKIN": str(GHERKIN),
         }
         script = WORK / "sdks/browser.test.mjs"
-        print(run("node", script, env=os.environ | variables, timeout=900).stdout)
+        command = [
+            "node",
+            "--test-reporter=tap",
+            f"--test-name-pattern={names}",
+            script,
+        ]
+        report = run(*command, env=os.environ | variables, timeout=900).stdout
+        print(report)
+        assert "# pass 0" not in report
 
 
 @pytest.mark.parametrize("polling", ["never", "only"])
