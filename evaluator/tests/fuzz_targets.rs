@@ -22,7 +22,7 @@ use targets::{Seen, TARGETS, Target};
 
 /// The longest time for one input. Most take microseconds; building a regular expression that is
 /// almost too large takes a second or two without optimisation.
-const DEADLINE: Duration = Duration::from_secs(60);
+const DEADLINE: Duration = Duration::from_secs(180);
 
 /// Names a file with an input that is to be run alone.
 const ONE_INPUT: &str = "PENNON_FUZZ_INPUT";

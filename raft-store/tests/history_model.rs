@@ -595,7 +595,7 @@ fn a_producer_waits_while_the_writer_is_held_up() {
             // In the queue and in the hand of the writer thread.
             let began = std::time::Instant::now();
             while taken.load(Ordering::Acquire) < 4 {
-                assert!(began.elapsed().as_secs() < 60, "timed out");
+                assert!(began.elapsed() < crate::DEADLINE, "timed out");
                 std::thread::yield_now();
             }
             for _ in 0..2_000 {
@@ -876,7 +876,7 @@ fn what_waits_for_space_is_read_like_the_rest() {
             disk.set_capacity(None);
             let began = std::time::Instant::now();
             while sled.drain().is_err() {
-                assert!(began.elapsed().as_secs() < 60, "timed out");
+                assert!(began.elapsed() < crate::DEADLINE, "timed out");
                 std::thread::yield_now();
             }
         }

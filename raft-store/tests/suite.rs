@@ -12,3 +12,6 @@ mod frozen_directories;
 mod history_damage;
 mod history_model;
 mod snapshot_files;
+
+/// The longest real time that a test waits. It equals the deadline of the harness in `jepsen-like-tests`.
+const DEADLINE: std::time::Duration = std::time::Duration::from_secs(180);

@@ -64,7 +64,7 @@ async fn a_cache_of_another_application_is_not_read() {
     stream.send(&snapshot_message(0, 4));
     let began = std::time::Instant::now();
     while shop.status().cache.unwrap().saved.is_none() {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     for (application, since) in [(Some("shop"), Some(4)), (Some("bank"), None), (None, None)] {

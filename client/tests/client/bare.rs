@@ -57,7 +57,7 @@ async fn frames_come_by_the_connection_itself_and_receipts_go_back_by_it() {
     let told = |client: &Client| client.status().acknowledged;
     let began = std::time::Instant::now();
     while told(&client) != Some(version(5)) {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         node.send(&[heartbeat(5)]).await;
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -118,7 +118,7 @@ async fn a_node_that_refuses_or_is_not_there_is_offered_the_switch_again() {
     let client = start(&net);
     let began = std::time::Instant::now();
     while client.status().counters.failures == 0 {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     net.door("n1:1", Door::Open);
@@ -132,7 +132,7 @@ async fn a_node_that_refuses_or_is_not_there_is_offered_the_switch_again() {
     stream.send(&hello("A", Intent::Full, 4));
     let began = std::time::Instant::now();
     while !client.status().is_connected() {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     stream.cut();

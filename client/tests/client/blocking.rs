@@ -8,8 +8,6 @@ use pennon_evaluator::wire::Intent;
 use crate::common::net::{Net, hello};
 use crate::common::states::{delta_message, snapshot_message, version};
 
-const PATIENCE: Duration = Duration::from_secs(30);
-
 #[test]
 fn a_blocking_client_connects_waits_and_closes() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -27,7 +25,10 @@ fn a_blocking_client_connects_waits_and_closes() {
     });
     let builder = |environment| Client::builder([&url]).environment(environment);
     let flags = builder("production").connect_blocking().unwrap();
-    assert_eq!(flags.wait_for(version(5), PATIENCE).unwrap(), version(5));
+    assert_eq!(
+        flags.wait_for(version(5), crate::DEADLINE).unwrap(),
+        version(5)
+    );
     assert!(flags.is_enabled("dark", &Subject::new("u")));
     // Also from inside another runtime.
     let late = runtime.block_on(async { flags.wait_for(version(6), Duration::from_millis(1)) });
@@ -36,7 +37,7 @@ fn a_blocking_client_connects_waits_and_closes() {
     runtime.block_on(node).unwrap();
     assert!(
         !flags
-            .wait_for(version(6), PATIENCE)
+            .wait_for(version(6), crate::DEADLINE)
             .unwrap_err()
             .is_timeout()
     );

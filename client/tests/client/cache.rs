@@ -37,7 +37,7 @@ async fn saved(client: &Client, at: u64) {
     let cache = || client.status().cache.unwrap();
     let began = std::time::Instant::now();
     while cache().saved != Some(version(at)) {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
@@ -47,7 +47,7 @@ async fn unlocked(file: &Path) {
     let lock = std::fs::File::open(format!("{}.lock", file.display())).unwrap();
     let began = std::time::Instant::now();
     while lock.try_lock().is_err() {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }

@@ -26,3 +26,6 @@ mod testing;
 mod tls;
 mod tokens;
 mod usage;
+
+/// The longest real time that a test waits. It equals the deadline of the harness in `jepsen-like-tests`.
+const DEADLINE: std::time::Duration = std::time::Duration::from_secs(180);

@@ -96,7 +96,7 @@ async fn behind_a_proxy_that_holds_streams_back_the_client_polls_and_is_fresh() 
     for at in [5, 6, 8] {
         let began = std::time::Instant::now();
         while client.version() != Some(version(at)) {
-            assert!(began.elapsed().as_secs() < 60, "timed out");
+            assert!(began.elapsed() < crate::DEADLINE, "timed out");
             tokio::select! {
                 stream = node(&mut requests, at) => held_back.extend(stream),
                 () = tokio::time::sleep(Duration::from_millis(100)) => {}
@@ -211,7 +211,7 @@ async fn an_answer_that_cannot_be_trusted_is_none() {
         let client = builder(&net).polling(Polling::Only).start().unwrap();
         let began = std::time::Instant::now();
         while client.status().counters.failures == 0 {
-            assert!(began.elapsed().as_secs() < 60, "timed out");
+            assert!(began.elapsed() < crate::DEADLINE, "timed out");
             let request = requests.recv().await.unwrap();
             request.json(200, headers, &body.to_string());
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -234,7 +234,7 @@ async fn a_node_of_another_cluster_is_asked_for_everything() {
     let mut held_back = Vec::new();
     let began = std::time::Instant::now();
     while client.version() == Some(version(2)) {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::select! {
             stream = node(&mut requests, 7) => held_back.extend(stream),
             () = tokio::time::sleep(Duration::from_millis(100)) => {}
@@ -258,7 +258,7 @@ async fn what_a_poll_brings_is_acknowledged_and_what_it_does_not_is_not() {
         assert!(node(&mut requests, at).await.is_none());
         let began = std::time::Instant::now();
         loop {
-            assert!(began.elapsed().as_secs() < 60, "timed out");
+            assert!(began.elapsed() < crate::DEADLINE, "timed out");
             tokio::select! {
                 biased;
                 receipt = receipts.recv() => {

@@ -106,7 +106,7 @@ async fn a_node_that_takes_no_receipts_goes_on_being_streamed_from() {
     // This one is read and never answered; the next is cut.
     let began = std::time::Instant::now();
     let unanswered = loop {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::select! {
             receipt = receipts.recv() => break receipt.unwrap(),
             () = tokio::time::sleep(Duration::from_secs(1)) => stream.send(&heartbeat(5)),
@@ -115,7 +115,7 @@ async fn a_node_that_takes_no_receipts_goes_on_being_streamed_from() {
     assert_eq!(unanswered.receipt().1, 5);
     let began = std::time::Instant::now();
     let cut = loop {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         tokio::select! {
             receipt = receipts.recv() => break receipt.unwrap(),
             () = tokio::time::sleep(Duration::from_secs(1)) => stream.send(&heartbeat(5)),

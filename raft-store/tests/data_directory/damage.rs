@@ -19,7 +19,7 @@ const DIRS: [&str; 4] = ["", "hard", "log", "snapshots"];
 /// Among the strangers.
 const ANOTHER_NODE: usize = 1;
 /// Real time, on a machine that does other things as well.
-const HANG: Duration = Duration::from_secs(30);
+const HANG: Duration = Duration::from_secs(180);
 
 /// Files that are damaged.
 pub(crate) struct Subject {

@@ -235,7 +235,7 @@ fn append_waits_when_the_queue_is_full_and_goes_on() {
         });
         let began = std::time::Instant::now();
         while !started.load(Ordering::SeqCst) {
-            assert!(began.elapsed().as_secs() < 60, "timed out");
+            assert!(began.elapsed() < crate::DEADLINE, "timed out");
             std::thread::yield_now();
         }
         // Time enough for a call that does not wait. Other calls are not held up.
@@ -426,7 +426,7 @@ fn the_idle_seal_comes_by_itself_and_carries_the_commit_index() {
     let syncs = disk.gate.syncs.load(Ordering::SeqCst);
     let began = std::time::Instant::now();
     let image = loop {
-        assert!(began.elapsed().as_secs() < 60, "timed out");
+        assert!(began.elapsed() < crate::DEADLINE, "timed out");
         disk.gate
             .until(|gate| gate.syncs.load(Ordering::SeqCst) >= syncs);
         let image = disk.inner.crash_synced();

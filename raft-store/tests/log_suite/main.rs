@@ -17,3 +17,6 @@ mod damage;
 mod kill;
 mod model;
 mod space;
+
+/// The longest real time that a test waits. It equals the deadline of the harness in `jepsen-like-tests`.
+const DEADLINE: std::time::Duration = std::time::Duration::from_secs(180);

@@ -400,3 +400,25 @@ impl Connector for Steps {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+    use crate::remote::connection::ConnectionArgs;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_address_gets_a_third_of_the_timeout() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", silent.local_addr().unwrap());
+        let command = ConnectionArgs::augment_args(clap::Command::new("pennon"));
+        let matches = command.get_matches_from(["pennon", "--url", &url, "--timeout", "9s"]);
+        let connection = ConnectionArgs::from_arg_matches(&matches).unwrap();
+
+        let began = Instant::now();
+        let seen = look(&connection.asking().unwrap(), None).await.unwrap();
+        assert!(seen.given[0].place.node.is_err());
+        assert_eq!(began.elapsed().as_secs(), 3);
+    }
+}
