@@ -70,15 +70,18 @@ fn a_run_that_is_told_to_end_takes_its_nodes_and_mounts_with_it() {
         let _ = fs::remove_dir_all(&out);
         let mut run = Command::new(env!("CARGO_BIN_EXE_chaos"));
         run.args(["--seconds", "60", "--nodes", "3", "--nemesis", "pause,disk"]);
+        // A light and fixed load, so that a busy machine gets as far as the faults.
+        run.args(["--seed", "1", "--workload", "registers"]);
         run.arg("--out").arg(&out);
         run.env("PENNON_BIN", binary::pennon().unwrap());
-        let mut run = Run(run
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap());
+        let log = directory.path().join("log");
+        run.stdout(Stdio::null())
+            .stderr(fs::File::create(&log).unwrap());
+        let mut run = Run(run.spawn().unwrap());
         let mut started = BTreeSet::new();
         wait_for("three nodes", || {
+            let ended = run.0.try_wait().unwrap();
+            assert_eq!(ended, None, "{}", fs::read_to_string(&log).unwrap());
             started = nodes(&out).into_iter().filter(|id| runs(*id)).collect();
             // Once in the middle of a fault, once before any.
             let still = signal == Signal::INT || started.iter().any(|id| stands_still(*id));

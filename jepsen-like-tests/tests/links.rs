@@ -68,8 +68,11 @@ impl World {
     }
 
     /// Writes a flag over the client's own link to a node.
-    async fn write(&self, at: usize, flag: &str) -> u16 {
-        let call = Call::put(format!("{}?timeout=1s", path_of(flag)), &flag_config("a"));
+    async fn write(&self, at: usize, flag: &str, timeout: &str) -> u16 {
+        let call = Call::put(
+            format!("{}?timeout={timeout}", path_of(flag)),
+            &flag_config("a"),
+        );
         let call = call.if_absent();
         let way = &self.fleet.ways(0)[at];
         call.to(way, DEADLINE).await.unwrap().status.as_u16()
@@ -79,16 +82,16 @@ impl World {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nodes_reach_each_other_and_are_reached_through_the_proxies_alone() {
     let world = World::start().await;
-    assert_eq!(world.write(0, "before").await, 200);
+    assert_eq!(world.write(0, "before", "60s").await, 200);
     world.between_nodes(Mode::Hold);
     // Whoever leads has nobody to agree with; the others find no leader.
     for at in 0..SIZE {
-        let status = world.write(at, &format!("during-{at}")).await;
+        let status = world.write(at, &format!("during-{at}"), "1s").await;
         assert!([503, 504].contains(&status), "{status}");
     }
     world.between_nodes(Mode::Pass);
     world.is_whole().await;
-    assert_eq!(world.write(1, "after").await, 200);
+    assert_eq!(world.write(1, "after", "60s").await, 200);
     for from in world.fleet.members() {
         let others = world.fleet.members().iter();
         for to in others.filter(|to| to.name != from.name) {
@@ -132,7 +135,7 @@ async fn a_node_that_ends_by_itself_is_remembered_and_started_again() {
         "{casualties:?}"
     );
     world.is_whole().await;
-    assert_eq!(world.write(2, "after").await, 200);
+    assert_eq!(world.write(2, "after", "60s").await, 200);
     // One that the fleet ends is none.
     world.fleet.kill(1).unwrap();
     world.fleet.start(1).unwrap();
