@@ -90,13 +90,13 @@ def suite_steps(files: list[Path]) -> list[Step]:
         return any(file.is_relative_to(one) for file in sources for one in folders)
 
     steps = []
+    if touches(PORTS):
+        steps.append(Step("ports", Lane.MAIN, "scripts/ports", tools="go mvn"))
     if clients := [name for name, folders in CLIENTS.items() if touches(folders)]:
         wanted = " or ".join(f'client(name="{name}")' for name in clients)
         markers = f"not chaos and (not client or {wanted})"
         command = f"scripts/suite sdks -n 3 -m '{markers}'; scripts/lint python sdks"
         steps.append(Step("sdks", Lane.MAIN, command, tools="chromium go mvn npm"))
-    if touches(PORTS):
-        steps.append(Step("ports", Lane.MAIN, "scripts/ports", tools="go mvn"))
     if touches(CONSOLE):
         steps.append(
             Step("console", Lane.MAIN, "scripts/console", tools="chromium npm")
@@ -116,7 +116,7 @@ def plan(since: str | None) -> tuple[list[Step], list[str]]:
 
     steps = []
     left_out = [
-        f"{file}: --quick does not cover it"
+        f"{file}: --quick does not cover it; run scripts/check"
         for file in owners
         if not owners[file] and not suite_steps([file])
     ]
@@ -126,5 +126,7 @@ def plan(since: str | None) -> tuple[list[Step], list[str]]:
         )
     if crates:
         steps += crate_steps(crates)
-        left_out.append("the tests of other crates: run scripts/check")
+        left_out.append("public-api, and the tests of other crates: run scripts/check")
+    if not owners:
+        left_out.append("everything: no file changed; to check commits, use --since")
     return steps + suite_steps(list(owners)), left_out

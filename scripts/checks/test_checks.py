@@ -92,7 +92,7 @@ class Checks(unittest.TestCase):
 
     def test_a_change_selects_the_suites_of_its_client_or_the_console(self) -> None:
         for file, expected in {
-            "client/go/flags.go": "sdks golang ports",
+            "client/go/flags.go": "ports sdks golang",
             "client/js/src/web/index.ts": "sdks node",
             "client/core/src/lib.rs": "sdks python node",
             "node/server/src/console/app.js": "console",
