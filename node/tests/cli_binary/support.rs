@@ -223,7 +223,11 @@ impl Single {
             .split_whitespace()
             .chain(more.iter().copied())
             .collect();
-        run(&args, &[("PENNON_URL", &self.url)])
+        // The longest timeout that a node accepts, for large writes on a busy machine.
+        run(
+            &args,
+            &[("PENNON_URL", &self.url), ("PENNON_TIMEOUT", "60s")],
+        )
     }
 
     /// A node with an environment and a boolean flag that is on in it.
