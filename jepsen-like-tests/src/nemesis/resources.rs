@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use rand::RngExt;
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
+#[cfg(target_os = "linux")]
+use rustix::process::prlimit;
+use rustix::process::{Pid, Resource, Rlimit, getrlimit};
 
 use super::fleet::{Claim, Fleet, LOOK_MAX, State};
 use super::{Act, Kind, TARGET_MAX};
@@ -111,6 +113,12 @@ pub(super) async fn opened(act: &Act, fleet: &Fleet, at: usize) -> Result<()> {
         act.rest(LOOK).await;
     }
     Ok(())
+}
+
+/// Only Linux can limit another process. The node's tests need this crate to compile elsewhere too.
+#[cfg(not(target_os = "linux"))]
+fn prlimit(_: Option<Pid>, _: Resource, _: Rlimit) -> rustix::io::Result<Rlimit> {
+    Err(rustix::io::Errno::NOSYS)
 }
 
 /// Lets a node open no more files than it has, and shows that it does not answer new connections.
