@@ -32,9 +32,10 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-import", "evaluator"),
     ("pennon-editing", "evaluator raft-store client import"),
     ("pennon-analysis", "evaluator raft-store client editing"),
+    ("pennon-cluster", "evaluator raft-store client editing"),
     (
         "pennon-server",
-        "evaluator raft-store client client-core import editing analysis",
+        "evaluator raft-store client client-core import editing analysis cluster",
     ),
     (
         "pennon-cli",
@@ -59,6 +60,7 @@ const NODE_CRATES: &[&str] = &[
     "node/import",
     "node/editing",
     "node/analysis",
+    "node/cluster",
     "node/server",
     "node/cli",
     "node",
@@ -85,7 +87,7 @@ const TIME_OF_DAY: [(&str, &str); 34] = [
     ("node/cli/src/input/values.rs", "resolves relative times"),
     ("node/cli/src/commands/projects.rs", "the same"),
     (
-        "node/server/src/clock/agreed.rs",
+        "node/cluster/src/clock/agreed.rs",
         "checks it against the voters",
     ),
     (
@@ -125,17 +127,17 @@ const TIME_OF_DAY: [(&str, &str); 34] = [
         "node/server/src/exposures/sharing.rs",
         "timestamps events that have no time",
     ),
-    ("node/server/src/clock.rs", "hands it in"),
-    ("node/server/src/auth.rs", "expires tokens"),
+    ("node/cluster/src/clock.rs", "hands it in"),
+    ("node/cluster/src/auth.rs", "expires tokens"),
     (
         "node/cli/src/commands/token.rs",
         "turns --expires into a time",
     ),
     (
-        "node/server/src/store/writer.rs",
+        "node/cluster/src/store/writer.rs",
         "stamps entries, for people",
     ),
-    ("node/server/src/store/writer/large.rs", "the same"),
+    ("node/cluster/src/store/writer/large.rs", "the same"),
     (
         "node/server/src/streams/hub.rs",
         "a number that differs from one start to the next; the propagation metric",
@@ -162,7 +164,7 @@ const TIME_OF_DAY: [(&str, &str); 34] = [
         "has a second recovery begin beyond the first one's versions",
     ),
     (
-        "node/server/src/net/tls.rs",
+        "node/cluster/src/net/tls.rs",
         "sees whether a certificate is valid",
     ),
     (

@@ -220,6 +220,7 @@ fn top_level_modules_form_no_cycle() {
         "client/core",
         "client",
         "node/editing",
+        "node/cluster",
         "node/server",
         "jepsen-like-tests",
     ] {

@@ -13,34 +13,30 @@
 #[macro_use(build)]
 extern crate pennon_evaluator;
 
-pub mod auth;
 #[doc(hidden)]
 pub mod broken;
-pub mod clock;
-mod cluster;
 pub mod core;
 pub mod exposures;
 pub mod http;
 mod metrics;
-pub mod net;
-mod offload;
 pub mod oidc;
-pub mod outbound;
-pub mod peer;
+#[cfg(test)]
+mod peer_vectors;
 mod plane;
+pub mod protocol;
 pub mod relay;
 pub mod releases;
 pub mod server;
 pub mod settings;
 pub mod sinks;
-mod store;
 mod streams;
 mod usage;
-mod usage_ledger;
+pub mod usage_ledger;
 mod webhook_queues;
 
-pub use cluster::{bootstrap as formation, membership, status as overview};
-pub use net::tls;
-pub use store::verify;
-pub use store::{read_index as confirm, space, writer};
+pub use pennon_cluster::cluster::{bootstrap as formation, membership, status as overview};
+pub use pennon_cluster::net::tls;
+pub use pennon_cluster::store::verify;
+pub use pennon_cluster::store::{read_index as confirm, space, writer};
+pub use pennon_cluster::{auth, clock, net, outbound, peer};
 pub use streams::{delivery, hub};

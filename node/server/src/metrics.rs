@@ -20,9 +20,9 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use crate::peer::messages::{SpaceReport, Stalls};
-use crate::store::replica::Replica;
 use crate::webhook_queues::queue::QueueHealth;
+use pennon_cluster::peer::messages::{SpaceReport, Stalls};
+use pennon_cluster::store::replica::Replica;
 
 /// What [`Metrics::text`] gives, without its parameters.
 pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text";

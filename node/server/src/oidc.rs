@@ -32,8 +32,8 @@ use self::config::Config;
 use self::roles::Roles;
 pub(crate) use self::roles::write_roles;
 use self::tokens::TokenClient;
-use crate::net::BoxFuture;
-use crate::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
 
 const REQUEST_MAX: Duration = Duration::from_secs(4);
 const RESPONSE_LEN_MAX: usize = 1 << 20;

@@ -73,7 +73,7 @@ impl ReadResult {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) struct Series {
+pub struct Series {
     /// Empty for bulk reads and lost ones.
     pub(crate) flag: String,
     pub(crate) result: ReadResult,
@@ -234,7 +234,7 @@ pub(crate) type Known = BTreeMap<u64, u64>;
 
 /// What a member has that the caller lacks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LedgerNews {
+pub struct LedgerNews {
     pub(crate) updates: Vec<Update>,
     pub(crate) has_more: bool,
     /// What the member has.

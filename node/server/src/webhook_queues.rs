@@ -29,8 +29,11 @@ use tokio::time::{Instant, sleep};
 
 use self::queue::{Effect, Queue, QueueCommand, QueueEvent, QueueHealth};
 use crate::exposures::sharing::Sharing;
-use crate::peer::PeerError;
-use crate::peer::calls::WebhookQueueCall;
+use pennon_cluster::peer::PeerError;
+
+pennon_cluster::calls! {
+    "webhook-queue", Bulk: WebhookQueueCall { json: String } -> String;
+}
 
 const SYNC_INTERVAL: Duration = Duration::from_millis(500);
 const COPY_WAIT: Duration = Duration::from_secs(1);

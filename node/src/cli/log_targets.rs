@@ -24,6 +24,9 @@ const ALIASES: &[(&str, &str, &str)] = &[
     ("raft_store", "state_machine", "consensus::state_machine"),
 ];
 
+/// The crates whose modules log as those of `pennon_node`.
+const CRATES: &[&str] = &["cluster", "server"];
+
 /// One filter directive, with an alias replaced by the current module path.
 pub(crate) fn resolve(directive: &str) -> String {
     let resolved = ALIASES.iter().find_map(|(name, alias, current)| {
@@ -31,11 +34,14 @@ pub(crate) fn resolve(directive: &str) -> String {
         Some(format!("pennon_{name}::{current}{rest}"))
     });
     let directive = resolved.unwrap_or_else(|| directive.to_owned());
-    // `pennon_node` stands for the server's crate too.
-    match directive.strip_prefix("pennon_node") {
-        Some(rest) => format!("{directive},pennon_server{rest}"),
-        None => directive,
-    }
+    let rest = ["pennon_node", "pennon_server"]
+        .iter()
+        .find_map(|name| directive.strip_prefix(name));
+    let Some(rest) = rest else {
+        return directive;
+    };
+    let others = CRATES.iter().map(|name| format!(",pennon_{name}{rest}"));
+    format!("{directive}{}", String::from_iter(others))
 }
 
 /// Writes JSON log lines with the released `target` of the server's modules. It gets one whole line per write.
@@ -44,8 +50,11 @@ pub(crate) struct ReleasedTargets<W>(pub(crate) W);
 impl<W: Write> Write for ReleasedTargets<W> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // Quotes inside a message are escaped, so this matches only the field.
-        let released = String::from_utf8_lossy(line)
-            .replace(r#""target":"pennon_server::"#, r#""target":"pennon_node::"#);
+        let mut released = String::from_utf8_lossy(line).into_owned();
+        for name in CRATES {
+            let field = format!(r#""target":"pennon_{name}::"#);
+            released = released.replace(&field, r#""target":"pennon_node::"#);
+        }
         self.0.write_all(released.as_bytes())?;
         Ok(line.len())
     }
@@ -64,17 +73,20 @@ mod tests {
         let message = r#""target":"pennon_server::x"#;
         let line = |target| serde_json::json!({"message": message, "target": target}).to_string();
         let mut log = ReleasedTargets(Vec::new());
-        log.write_all(line("pennon_server::net").as_bytes())
+        log.write_all(line("pennon_cluster::net").as_bytes())
             .unwrap();
         assert_eq!(log.0, line("pennon_node::net").as_bytes());
     }
 
     #[test]
     fn a_filter_for_the_node_selects_the_server() {
-        assert_eq!(
-            resolve("pennon_node=debug"),
-            "pennon_node=debug,pennon_server=debug"
-        );
+        for released in ["pennon_node=debug", "pennon_server=debug"] {
+            let resolved = resolve(released);
+            assert!(
+                resolved.contains(",pennon_cluster=debug")
+                    && resolved.contains(",pennon_server=debug")
+            );
+        }
         assert!(resolve("pennon_node::hub=off").ends_with(",pennon_server::streams::hub=off"));
     }
 

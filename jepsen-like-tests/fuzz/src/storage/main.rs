@@ -2,7 +2,7 @@
 //! history, its files, and what peers send.
 //!
 //! Left out, because they have no public entry: the answers of peers, and the bodies that nodes
-//! exchange beside consensus and events. `node/server/src/peer/vectors.rs` corrupts those bodies byte by byte.
+//! exchange beside consensus and events. `node/server/src/peer_vectors.rs` corrupts those bodies byte by byte.
 
 #![no_main]
 

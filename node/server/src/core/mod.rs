@@ -17,26 +17,26 @@ use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::cluster::failover::Failover;
-use crate::cluster::health::Probe;
-use crate::cluster::membership::{Membership, MembershipError};
-use crate::cluster::status::{ClusterView, cluster_view};
 use crate::exposures::recorder::Recorder;
 use crate::exposures::sharing::Sharing;
 use crate::exposures::{Collector, ExposureError, retention};
-use crate::peer::compat::ClientKey;
-use crate::peer::{PeerClient, Transfers};
 use crate::plane::DataPlane;
+use crate::protocol::compat::ClientKey;
 use crate::sinks::Sinks;
-pub use crate::store::read_index::ReadError;
-use crate::store::replica::{self, Replica};
-use crate::store::space::{Shortage, SpaceWatch};
-use crate::store::writer::{WriteError, Writer, write_through_leader};
 use crate::streams::delivery::{Delivery, NodePart, Tracker};
 use crate::streams::hub::{Hub, Streaming, Subscription};
 use crate::streams::roster::Roster;
 use crate::usage::Usage;
 use crate::webhook_queues::WebhookQueues;
+use pennon_cluster::cluster::failover::Failover;
+use pennon_cluster::cluster::health::Probe;
+use pennon_cluster::cluster::membership::{Membership, MembershipError};
+use pennon_cluster::cluster::status::{ClusterView, cluster_view};
+use pennon_cluster::peer::{PeerClient, Transfers};
+pub use pennon_cluster::store::read_index::ReadError;
+use pennon_cluster::store::replica::{self, Replica};
+use pennon_cluster::store::space::{Shortage, SpaceWatch};
+use pennon_cluster::store::writer::{WriteError, Writer, write_through_leader};
 
 mod peer_handler;
 pub(crate) mod results;
@@ -386,7 +386,8 @@ impl Core {
         change: &MemberChange,
         origin: pennon_raft_store::command::Origin,
     ) {
-        let Some(request) = crate::cluster::audit::request(&self.raft, member, change, origin)
+        let Some(request) =
+            pennon_cluster::cluster::audit::request(&self.raft, member, change, origin)
         else {
             return;
         };

@@ -12,11 +12,14 @@ use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
-use crate::net::BoxFuture;
-use crate::peer::calls::*;
-use crate::peer::messages::WriteReply;
-use crate::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
-use crate::store::writer::{Writer, Written};
+use crate::exposures::calls::*;
+use crate::protocol::calls::*;
+use crate::webhook_queues::WebhookQueueCall;
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::calls::*;
+use pennon_cluster::peer::messages::WriteReply;
+use pennon_cluster::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
+use pennon_cluster::store::writer::{Writer, Written};
 
 /// The longest that a member waits for another.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -129,7 +132,7 @@ async fn status(core: &Core, _: StatusCall) -> Served<StatusCall> {
 }
 
 async fn vitals(core: &Core, call: VitalsCall) -> Served<VitalsCall> {
-    Ok(Some(core.sharing.vitals().await).filter(|_| call.node == core.node()))
+    Ok(Some(core.membership.events.vitals().await).filter(|_| call.node == core.node()))
 }
 
 async fn stalls(core: &Core, _: StallsCall) -> Served<StallsCall> {

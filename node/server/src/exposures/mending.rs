@@ -12,7 +12,7 @@ use pennon_raft_store::raft::MemberStatus;
 use super::progress::Progress;
 use super::quorum::is_majority;
 use super::sharing::Sharing;
-use crate::clock::Clock;
+use pennon_cluster::clock::Clock;
 
 /// Sets damaged files aside when there are other voters to copy from. Their intact events are kept. Returns whether it did.
 pub(super) fn replace_damaged(here: &Sharing, members: &[MemberStatus]) -> bool {

@@ -20,8 +20,9 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::Clock;
+use pennon_cluster::clock::Clock;
 
+pub mod calls;
 pub(crate) mod catalog;
 pub(crate) mod json;
 mod mending;

@@ -15,8 +15,8 @@ use tokio::time::{Instant, sleep};
 
 use super::json::SUBJECT_LEN_MAX;
 use super::sharing::Sharing;
-use crate::clock::Clock;
-use crate::net::BoxFuture;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::net::BoxFuture;
 
 const QUEUE_LEN_MAX: usize = 100_000;
 /// The number of exposures that are remembered to suppress repeats.

@@ -12,7 +12,7 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{EventRetention, StoredValue};
 
 use super::sharing::Sharing;
-use crate::clock::Clock;
+use pennon_cluster::clock::Clock;
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 /// Covers a 60-day experiment and its analysis.

@@ -25,14 +25,18 @@ use super::retention::{self, Retention};
 use super::reuse::{self, Taken};
 use super::scrub::Scrub;
 use super::{Collector, ExposureError, mending};
-use crate::clock::Clock;
-use crate::clock::agreed::AgreedClock;
-use crate::peer::PeerClient;
-use crate::peer::calls::{
-    Call, EvictedCall, HoldCall, HoldEventsCall, MissedCall, OfferCall, OldCountsCall,
+use crate::exposures::calls::{
+    EvictedCall, Held, HoldCall, HoldEventsCall, Missed, MissedCall, OfferCall, OldCounts,
+    OldCountsCall,
 };
-use crate::peer::messages::{EventCopy, Held, Missed, OldCounts, Vitals};
-use crate::store::read_index::Confirm;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::clock::agreed::AgreedClock;
+use pennon_cluster::cluster::health::EventHealth;
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::PeerClient;
+use pennon_cluster::peer::calls::Call;
+use pennon_cluster::peer::messages::{EventCopy, Vitals};
+use pennon_cluster::store::read_index::Confirm;
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -90,38 +94,6 @@ impl Sharing {
             .filter(|member| member.vote.counts())
             .map(|member| member.id)
             .collect()
-    }
-
-    /// How far this node has copied the events that were accepted without it. A store that has failed holds none.
-    pub(crate) fn copied(&self) -> EventCopy {
-        match self.exposures.complaint() {
-            None => self.progress.borrow().report(),
-            Some(_) => EventCopy::Percent(0),
-        }
-    }
-
-    /// This node's vitals, after a moment's wait for the copy to complete.
-    pub(crate) async fn vitals(&self) -> Vitals {
-        let mut progress = self.progress.subscribe();
-        let complete = progress.wait_for(|now| now.report() == EventCopy::Complete);
-        let _ = tokio::time::timeout(FIRST_ROUND_MAX, complete).await;
-        Vitals {
-            events: self.copied(),
-            has_own_events: self.store().is_ok_and(|store| !store.lacks_events()),
-            skew_ms: self.clock.skew_ms(),
-        }
-    }
-
-    /// Those of any member; `None` without an answer.
-    pub(crate) async fn vitals_of(
-        &self,
-        member: &MemberStatus,
-        deadline: Instant,
-    ) -> Option<Vitals> {
-        match member.id == self.node {
-            true => Some(self.vitals().await),
-            false => self.peers.vitals(member, deadline).await,
-        }
     }
 
     /// Whether a peer has every event that it has acknowledged; `None` without an answer. Ask after reading its store:
@@ -476,6 +448,33 @@ impl Sharing {
             }
         }
         Some(())
+    }
+}
+
+impl EventHealth for Sharing {
+    /// A store that has failed holds none.
+    fn copied(&self) -> EventCopy {
+        match self.exposures.complaint() {
+            None => self.progress.borrow().report(),
+            Some(_) => EventCopy::Percent(0),
+        }
+    }
+
+    fn vitals(&self) -> BoxFuture<'_, Vitals> {
+        Box::pin(async {
+            let mut progress = self.progress.subscribe();
+            let complete = progress.wait_for(|now| now.report() == EventCopy::Complete);
+            let _ = tokio::time::timeout(FIRST_ROUND_MAX, complete).await;
+            Vitals {
+                events: self.copied(),
+                has_own_events: self.store().is_ok_and(|store| !store.lacks_events()),
+                skew_ms: self.clock.skew_ms(),
+            }
+        })
+    }
+
+    fn refusals(&self) -> Option<(u64, String)> {
+        self.exposures.refusals.streak()
     }
 }
 

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tokio_util::sync::CancellationToken;
 
-use crate::auth::AdminTokens;
 use crate::core::Core;
 use crate::metrics::Metrics;
 use crate::oidc::Provider;
-use crate::peer::upstream::Upstream;
 use crate::plane::DataPlane;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::peer::upstream::Upstream;
 
 mod framework;
 mod handlers;

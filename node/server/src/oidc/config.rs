@@ -11,7 +11,7 @@ use pennon_evaluator::EnvironmentKey;
 use serde::Deserialize;
 
 use super::roles::Roles;
-use crate::outbound::{OutboundError, toml_error};
+use pennon_cluster::outbound::{OutboundError, toml_error};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::claims::Claims;
 use super::config::Config;
-use crate::outbound::excerpt;
+use pennon_cluster::outbound::excerpt;
 
 /// By environment, or `*`.
 pub(crate) type Roles = BTreeMap<String, Granted>;

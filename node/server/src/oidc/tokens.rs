@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::config::Config;
-use crate::outbound::OutboundError;
+use pennon_cluster::outbound::OutboundError;
 
 /// Reduces a discovery document to the fields in use.
 pub(super) fn used_metadata(body: &[u8]) -> Option<Vec<u8>> {

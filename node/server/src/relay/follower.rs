@@ -16,10 +16,10 @@ use super::journal::Journal;
 use super::outbox::Outbox;
 use super::reporter::Reporter;
 use crate::http::App;
-use crate::peer::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
-use crate::peer::upstream::Upstream;
 use crate::plane::DataPlane;
-use crate::store::read_index::Prover;
+use crate::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
+use pennon_cluster::peer::upstream::Upstream;
+use pennon_cluster::store::read_index::Prover;
 
 /// How long a request may take at first. It doubles whenever every node has needed longer, as over a slow link.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);

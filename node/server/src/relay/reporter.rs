@@ -9,11 +9,11 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
 use super::outbox::Outbox;
-use crate::peer::relays::{REPORT_PATH, Report, Wanted};
-use crate::peer::upstream::Upstream;
 use crate::plane::DataPlane;
+use crate::protocol::relays::{REPORT_PATH, Report, Wanted};
 use crate::streams::delivery::summarize;
 use crate::streams::roster::RETENTION_DEFAULT;
+use pennon_cluster::peer::upstream::Upstream;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// While receipts are missing, what there is of them is reported after this long. The time then doubles, up to [`INTERVAL`].

@@ -24,7 +24,7 @@ use self::judge::{CanaryVerdict, Situation};
 use super::guard::{GuardVerdict, Reading};
 use super::scheduler::Entry;
 use crate::core::Core;
-use crate::peer::sessions::Reader;
+use crate::protocol::sessions::Reader;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// A reason to wait that has only changed its words is rewritten no more often.

@@ -12,7 +12,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
-use crate::outbound::{self, OutboundError, Sender, attempt, toml_error};
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, toml_error};
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// About 100,000 series.

@@ -17,10 +17,10 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::Integrations;
 use super::watcher::{is_watched, watch};
-use crate::auth::Caller;
 use crate::core::Core;
-use crate::store::writer::Written;
 use crate::usage::retirement::Retirements;
+use pennon_cluster::auth::Caller;
+use pennon_cluster::store::writer::Written;
 
 pub(super) const TICK: Duration = Duration::from_millis(200);
 const WRITE_MAX: Duration = Duration::from_secs(5);

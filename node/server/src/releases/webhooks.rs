@@ -153,7 +153,7 @@ impl Worker {
         let view = self.core.view();
         let names = view.environments().map(|key| key.as_str());
         let others = Vec::from_iter(names.filter(|name| !events::sees(&self.webhook, name)));
-        let mut events = crate::offload::in_place(|| events::of(lines, &self.webhook));
+        let mut events = pennon_cluster::offload::in_place(|| events::of(lines, &self.webhook));
         for (_, event) in &mut events {
             event.omit_source(&others);
         }

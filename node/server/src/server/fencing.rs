@@ -10,7 +10,7 @@ use pennon_raft_store::command::ClusterId;
 
 use super::{FORMATION_MAX, INTRODUCTION_PAUSE, Shared};
 use crate::core::Core;
-use crate::peer::messages::Succession;
+use pennon_cluster::peer::messages::Succession;
 
 const FILE: &str = "REPLACED";
 /// The most writes that a report names.

@@ -18,11 +18,11 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{FORMATION_MAX, Shared};
-use crate::auth::AdminTokens;
-use crate::cluster::bootstrap::{Decision, Hello, Invitation, decide};
-use crate::net::BoxFuture;
-use crate::peer::messages::Succession;
-use crate::peer::{Answering, Handler, PeerError};
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::cluster::bootstrap::{Decision, Hello, Invitation, decide};
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::messages::Succession;
+use pennon_cluster::peer::{Answering, Handler, PeerError};
 
 /// An invited node creates and syncs its log before it answers, and starts over if the request is abandoned. With a
 /// deadline shorter than that work, a cluster on a slow disk would never form.

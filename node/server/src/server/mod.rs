@@ -24,32 +24,32 @@ use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::Clock;
-use crate::clock::agreed::AgreedClock;
-use crate::cluster::failover::{self, Failover};
-use crate::cluster::membership::{self, Membership};
-use crate::cluster::{autopilot, clocks, health, upgrade};
 use crate::core::Core;
 use crate::exposures::recorder::Recorder;
 use crate::exposures::retention::{DAY, DAYS_DEFAULT};
 use crate::exposures::sharing::{self, Sharing};
 use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
-use crate::net::Connect;
-use crate::peer::{Greeter, PeerClient, Transfers};
 use crate::plane::DataPlane;
 use crate::releases::{finalizer, scheduler, webhooks};
 use crate::sinks::{Sink, Sinks};
-use crate::store::read_index::Confirm;
-use crate::store::replica::Replica;
-use crate::store::space::SpaceWatch;
-use crate::store::verify;
-use crate::store::writer::Writer;
 use crate::streams::delivery::{Rolls, Tracker, call_rolls};
 use crate::streams::hub::Hub;
 use crate::streams::roster::{self, Roster};
 use crate::usage::Usage;
 use crate::webhook_queues::WebhookQueues;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::clock::agreed::AgreedClock;
+use pennon_cluster::cluster::failover::{self, Failover};
+use pennon_cluster::cluster::membership::{self, Membership};
+use pennon_cluster::cluster::{autopilot, clocks, health, upgrade};
+use pennon_cluster::net::Connect;
+use pennon_cluster::peer::{Greeter, PeerClient, Transfers};
+use pennon_cluster::store::read_index::Confirm;
+use pennon_cluster::store::replica::Replica;
+use pennon_cluster::store::space::SpaceWatch;
+use pennon_cluster::store::verify;
+use pennon_cluster::store::writer::Writer;
 
 mod divergence;
 mod fencing;
@@ -216,7 +216,7 @@ impl Node {
                 shared.app.clone(),
                 shared.stop_serving.clone(),
             )),
-            tokio::spawn(crate::http::serve::serve_peers(
+            tokio::spawn(pennon_cluster::peer::listener::serve_peers(
                 peer,
                 shared.clone(),
                 shared.stop_serving.clone(),
@@ -648,8 +648,8 @@ impl Shared {
                 raft: raft.clone(),
                 peers: peers.clone(),
                 confirm,
-                clock: clock(),
-                sharing: sharing.clone(),
+                clock: agreed.clone(),
+                events: sharing.clone(),
                 autopilot: self.autopilot,
                 is_learner: self.options.learner,
                 successors: Mutex::default(),

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::cluster::autopilot;
-use crate::cluster::health::{Shortfall, failure_tolerance};
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
 use crate::metrics::{MemberSample, RelaySample, Sample, Source};
-use crate::peer::messages::EventCopy;
+use pennon_cluster::cluster::autopilot;
+use pennon_cluster::cluster::health::{Shortfall, failure_tolerance};
+use pennon_cluster::peer::messages::EventCopy;
 
 impl Source for Arc<App> {
     fn sample(&self) -> Sample {
@@ -45,7 +45,7 @@ impl Source for Arc<App> {
                         .iter()
                         .map(|probe| (probe.member.vote, probe.shortfall)),
                 ),
-                events_copied: match core.sharing.copied() {
+                events_copied: match core.membership.events.copied() {
                     EventCopy::Complete => 1.0,
                     EventCopy::Percent(percent) => f64::from(percent) / 100.0,
                 },

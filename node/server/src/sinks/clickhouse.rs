@@ -17,7 +17,7 @@ use pennon_raft_store::exposures::{Body, Event};
 use serde::Deserialize;
 
 use super::SinkError;
-use crate::outbound::{self, Sender};
+use pennon_cluster::outbound::{self, Sender};
 
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 

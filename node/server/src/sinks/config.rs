@@ -6,7 +6,7 @@ use std::path::Path;
 use serde::Deserialize;
 
 use super::{Destination, Sink, clickhouse, file};
-use crate::outbound::toml_error;
+use pennon_cluster::outbound::toml_error;
 
 #[cfg(not(feature = "kafka"))]
 const NO_KAFKA: &str =

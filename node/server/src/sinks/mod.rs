@@ -37,7 +37,7 @@ use self::delivery::Delivery;
 use self::ledger::Ledger;
 use crate::exposures::json;
 use crate::exposures::sharing::Sharing;
-use crate::outbound::{OutboundError as SinkError, attempt};
+use pennon_cluster::outbound::{OutboundError as SinkError, attempt};
 
 const BATCH_LEN: usize = 10_000;
 const PAUSE: Duration = Duration::from_secs(1);

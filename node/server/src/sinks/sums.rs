@@ -12,7 +12,7 @@ use super::clickhouse::{ClickHouse, RowCounts};
 use super::expected::{Expected, days};
 use super::ledger::Ledger;
 use super::{CATCH_UP_MAX, PAUSE, SinkError, Sinks};
-use crate::outbound::{attempt, explained};
+use pennon_cluster::outbound::{attempt, explained};
 
 /// How often the queries are repeated for a replica that may only be behind.
 const RETRIES: usize = 2;

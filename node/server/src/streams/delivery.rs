@@ -23,13 +23,14 @@ use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use self::inquiry::Inquiry;
-use crate::peer::compat::{ClientKey, ClientList};
-use crate::peer::messages::{Said, Tally, TallyQuery};
-use crate::peer::relays::{RELAY_PARTS, RelayPart};
-use crate::peer::{ANSWER_MAX, PeerClient};
-use crate::store::replica::{self, Replica};
+use crate::protocol::calls;
+use crate::protocol::compat::{ClientKey, ClientList};
+use crate::protocol::messages::{Said, Tally, TallyQuery};
+use crate::protocol::relays::{RELAY_PARTS, RelayPart};
 use crate::streams::hub::Hub;
 use crate::streams::roster::Reached;
+use pennon_cluster::peer::{ANSWER_MAX, PeerClient};
+use pennon_cluster::store::replica::{self, Replica};
 
 mod evaluators;
 mod inquiry;
@@ -402,7 +403,7 @@ impl Tracker {
             let applied = match member.id == self.replica.node {
                 true => Some(self.replica.at_least(version, within).await.is_ok()),
                 false => {
-                    let ask = |until| self.peers.applied(&member.member, version, until);
+                    let ask = |until| calls::applied(&self.peers, &member.member, version, until);
                     // Only a member that has answered is waited for to the end.
                     match ask(deadline - ANSWER_MAX.min(within)).await {
                         Some(false) => ask(deadline).await,

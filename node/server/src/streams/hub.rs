@@ -39,12 +39,12 @@ pub use self::cursor::{Cursor, Step};
 use self::receipts::{Receipts, Seat, Start};
 pub(crate) use self::shown::{Reads, heartbeat_of};
 pub use self::shown::{Scope, Shown};
-use crate::auth::{Caller, is_expired};
-use crate::clock::Clock;
-use crate::peer::compat::ClientKey;
-use crate::store::read_index::Confirm;
+use crate::protocol::compat::ClientKey;
 use crate::streams::json::JsonEncodings;
 use crate::streams::roster::{Attendance, Sessions};
+use pennon_cluster::auth::{Caller, is_expired};
+use pennon_cluster::clock::Clock;
+use pennon_cluster::store::read_index::Confirm;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.

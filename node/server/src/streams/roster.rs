@@ -13,10 +13,10 @@ use pennon_raft_store::machine::Machine;
 pub(crate) use self::sessions::{Attendance, Sessions};
 use self::table::Table;
 use crate::exposures::sharing::Sharing;
-pub(crate) use crate::peer::sessions::{
+pub(crate) use crate::protocol::sessions::{
     Changes, Credential, Key, Presence, Profile, RelayRun, Run, Session,
 };
-use crate::store::replica;
+use pennon_cluster::store::replica;
 
 mod exchange;
 mod sessions;

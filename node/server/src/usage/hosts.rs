@@ -10,7 +10,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::PendingChange;
 
-use crate::peer::sessions::{HostReads, Reader};
+use crate::protocol::sessions::{HostReads, Reader};
 use crate::usage_ledger::{ReadResult, Series};
 
 /// The hosts of one rollout that are kept, besides its canaries and the first of each service. The others wait for room.

@@ -22,8 +22,8 @@ use super::budget::USUAL_LEN_MAX;
 use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
 use super::route::{Permission, Route};
-use crate::auth::{Caller, is_expired};
 use crate::core::ReadError;
+use pennon_cluster::auth::{Caller, is_expired};
 
 /// The longest wait for a proof that there is no such token, or none at all.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);

@@ -21,8 +21,8 @@ use hyper_util::rt::TokioIo;
 use pennon_evaluator::wire::{FrameDecoder, PROTOCOL_FRAMES, StreamMessage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::net::{BoxedIo, Stalling};
 use crate::streams::hub::{Receiving, Streaming};
+use pennon_cluster::net::{BoxedIo, Stalling};
 
 /// The longest frame that a client sends: far more than a receipt.
 const RECEIPT_LEN_MAX: u32 = 64;

@@ -19,10 +19,10 @@ use super::parse::{self, Tags};
 use super::problem::Problem;
 use super::route;
 use super::route::{ParamKind, Permission, Route, template_names};
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::App;
 use crate::plane::DataPlane;
+use pennon_cluster::auth::Caller;
 
 /// Objects in one page of a list unless asked otherwise, and at most.
 pub(crate) const LIMIT_DEFAULT: usize = 1_000;
@@ -49,7 +49,7 @@ pub(crate) struct Call {
     pub(crate) caller: Caller,
     /// How to make the connection a stream, if that was asked for.
     pub(crate) switch: Option<Switch>,
-    pub(crate) breakage: Option<crate::net::Breakage>,
+    pub(crate) breakage: Option<pennon_cluster::net::Breakage>,
     started: Duration,
 }
 

@@ -31,7 +31,7 @@ use super::ofrep::OfrepErrors;
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
-use crate::offload;
+use pennon_cluster::offload;
 
 /// The handler of a body of this length leaves the async workers to other requests.
 const LARGE_BODY_LEN_MIN: usize = 128 << 10;
@@ -296,9 +296,9 @@ fn check_site(route: &Route, headers: &HeaderMap, cors: &CorsOrigins) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::AdminTokens;
     use crate::http::framework::route::{self, Conditions, Gives, Permission};
     use http_body_util::BodyExt;
+    use pennon_cluster::auth::AdminTokens;
     use tower::ServiceExt;
 
     const fn row(method: Verb, path: &'static str, handler: route::Handler) -> Route {

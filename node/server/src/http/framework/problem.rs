@@ -24,7 +24,7 @@ use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
 use crate::core::ReadError;
-use crate::store::writer::WriteError;
+use pennon_cluster::store::writer::WriteError;
 pub(crate) use pennon_editing::present::named;
 
 /// Seconds after which something that was refused for the moment is worth another try.

@@ -20,13 +20,13 @@ use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
-use crate::auth::Caller;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, named};
 use crate::http::framework::read::{self, Consistency};
+use pennon_cluster::auth::Caller;
 
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;

@@ -14,17 +14,17 @@ use percent_encoding::percent_decode;
 
 use super::objects::time;
 use super::receipts::{LOOK_TIME, NAMED_MAX};
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::peer::compat::ClientKey;
+use crate::protocol::compat::ClientKey;
 use crate::streams::delivery::{Delivery, Findings, Lag};
 use crate::streams::roster::{ClientState, Credential, Listed, Profile};
 use crate::usage::shortened;
+use pennon_cluster::auth::Caller;
 
 pub(crate) const SERVICE: &str = "Pennon-Service";
 pub(crate) const HOST: &str = "Pennon-Host";

@@ -27,7 +27,6 @@ use serde_json::{Map, Value, json};
 
 use super::clients::{self, Reports};
 use super::earlier::{self, Point};
-use crate::auth::Caller;
 use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -35,10 +34,11 @@ use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
-use crate::peer::compat::ClientKey;
 use crate::plane::DataPlane;
+use crate::protocol::compat::ClientKey;
 use crate::streams::roster::{Presence, Profile};
 use crate::usage_ledger::{ReadResult, Series};
+use pennon_cluster::auth::Caller;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";

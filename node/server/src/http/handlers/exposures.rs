@@ -18,7 +18,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::peer::messages::EventCopy;
+use pennon_cluster::peer::messages::EventCopy;
 
 /// One event a line.
 pub(crate) const MEDIA_TYPE_LINES: &str = "application/x-ndjson";
@@ -71,7 +71,7 @@ pub(super) async fn page<T: Serialize + 'static>(
     let (limit, voters) = (call.limit()?, core.sharing.voters());
     let is_behind = match (select, &after) {
         (Select::All, None) => !core.sharing.catch_up(CATCH_UP_MAX).await,
-        _ => core.sharing.copied() != EventCopy::Complete,
+        _ => core.membership.events.copied() != EventCopy::Complete,
     };
     let losses = Vec::from_iter(store.losses(read.key.as_str(), None).iter().map(describe));
     let is_incomplete = is_behind || !losses.is_empty();

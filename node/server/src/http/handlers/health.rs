@@ -12,7 +12,6 @@ use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{Code, Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
 
-use crate::cluster::health::{Probe, Shortfall};
 use crate::core::Core;
 use crate::http::App;
 use crate::http::framework::answer::{Answer, Decided, millis_up};
@@ -20,8 +19,9 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::metrics::CONTENT_TYPE;
-use crate::peer::messages::EventCopy;
 use crate::plane::DataPlane;
+use pennon_cluster::cluster::health::{Probe, Shortfall};
+use pennon_cluster::peer::messages::EventCopy;
 
 /// How far past the staleness bound a node still calls itself ready: readiness that flickers with
 /// every election moves clients about for nothing.
@@ -85,7 +85,7 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
         reasons.push("no leader is known".to_owned());
     }
     if purpose == "everything" && core.membership.awaits_vote() {
-        reasons.push(match core.sharing.copied() {
+        reasons.push(match core.membership.events.copied() {
             EventCopy::Percent(percent) => format!(
                 "this node awaits its vote, and {}",
                 Shortfall::Copying(percent)

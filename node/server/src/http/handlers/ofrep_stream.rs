@@ -18,13 +18,13 @@ use pennon_raft_store::machine::{Machine, Since, View};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::auth::{Caller, is_expired};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::plane::DataPlane;
+use pennon_cluster::auth::{Caller, is_expired};
 
 /// The least time between two events. Providers wait for a pause of 50 ms before they fetch.
 const GAP: Duration = Duration::from_millis(200);

@@ -15,7 +15,6 @@ use serde::Deserialize;
 
 use super::warnings::{deleted_events, readers};
 use super::{changes, earlier, evaluate, history, objects};
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -23,6 +22,7 @@ use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::{access, json};
 use crate::usage::retirement::Retirements;
+use pennon_cluster::auth::Caller;
 
 const SUBJECTS_MAX: usize = 100;
 const SAMPLE_SIZE: u32 = 10_000;

@@ -14,13 +14,13 @@ use serde_json::json;
 
 use super::preview::invalid;
 use super::{objects, write};
-use crate::auth::Caller;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
 use crate::oidc::{Person, Provider, SignInError, write_roles};
+use pennon_cluster::auth::Caller;
 
 fn answer(body: &impl Serialize) -> Answer {
     Answer::text(http::StatusCode::OK, "application/json", json::text(body))

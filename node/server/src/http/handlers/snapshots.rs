@@ -21,7 +21,6 @@ use serde_json::{Value, json};
 
 use super::clients::{self, Reports};
 use super::stream;
-use crate::auth::Caller;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::gzip;
@@ -30,6 +29,7 @@ use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::streams::json::{Base, JsonEncodings};
 use crate::streams::roster::Presence;
+use pennon_cluster::auth::Caller;
 
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {

@@ -18,11 +18,11 @@ use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, StoredValue};
 
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::usage::retirement::Retirements;
+use pennon_cluster::auth::Caller;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Larger writes are checked on a blocking thread.

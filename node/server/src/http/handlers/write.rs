@@ -22,7 +22,6 @@ use xxhash_rust::xxh3::Xxh3;
 use super::receipts;
 use super::warnings::{Review, deleted_events, evicted_events, readers};
 use super::{kill_switch, objects, pending, preview, shape, webhooks};
-use crate::auth::Caller;
 use crate::core::Core;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
@@ -30,8 +29,9 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
-use crate::store::writer::WriteError;
 use crate::usage::retirement::Retirements;
+use pennon_cluster::auth::Caller;
+use pennon_cluster::store::writer::WriteError;
 
 /// A node that was fresh this recently reaches a quorum.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);

@@ -8,7 +8,7 @@ use super::rows::{MIB, node, sdk_post};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Gives, Handler, Permission, Route};
 use crate::http::handlers::{relayed, relays};
-use crate::peer::relays::{EVENTS_PATH, FOLLOW_PATH, REPORT_PATH};
+use crate::protocol::relays::{EVENTS_PATH, FOLLOW_PATH, REPORT_PATH};
 
 const fn internal(path: &'static str, id: &'static str, gives: Gives, handler: Handler) -> Route {
     let summary = "Part of the protocol of `pennon relay`, which is not for other programs.";

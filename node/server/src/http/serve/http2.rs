@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{HEAD_MAX, Place, Places, STALL_MAX};
 use crate::http::framework::dispatch::AtConnectionLimit;
-use crate::net::{BoxedIo, Stalling};
+use pennon_cluster::net::{BoxedIo, Stalling};
 
 /// How a connection of HTTP/2 begins. No method of HTTP/1.1 does.
 pub(super) const PREFACE_START: &[u8; 3] = b"PRI";
@@ -215,7 +215,7 @@ mod tests {
 
     use super::super::{accept, serve_client};
     use super::*;
-    use crate::net::{Connect, MemoryNetwork};
+    use pennon_cluster::net::{Connect, MemoryNetwork};
 
     /// Connects to a server with two regular places and one in reserve. The task ends with the connection.
     async fn connect() -> (SendRequest<Bytes>, JoinHandle<()>) {

@@ -9,7 +9,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::fleet::{Fleet, Process};
 use super::judge::{CanaryVerdict, Situation};
-use crate::peer::sessions::{HostReads, Presence, Reader};
+use crate::protocol::sessions::{HostReads, Presence, Reader};
 
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;

@@ -2,8 +2,8 @@ use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Process};
 use super::judge::{CanaryVerdict, Situation};
-use crate::peer::sessions::Presence::{self, Closed, Left, Polling, Streaming};
-use crate::peer::sessions::{HostReads, Reader};
+use crate::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
+use crate::protocol::sessions::{HostReads, Reader};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;

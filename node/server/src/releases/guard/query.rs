@@ -82,7 +82,7 @@ pub(super) fn judge(guard: &RolloutGuard, response: &Response<Bytes>) -> Reading
             GuardVerdict::Rejected
         };
         let why = body.error.as_ref().map(String::as_bytes);
-        let why = crate::outbound::excerpt(why.unwrap_or(response.body()));
+        let why = pennon_cluster::outbound::excerpt(why.unwrap_or(response.body()));
         return Reading::new(
             name,
             verdict,

@@ -11,8 +11,8 @@ use jiff::tz::Offset;
 use pennon_evaluator::Fault;
 use pennon_raft_store::values::Webhook;
 
-use crate::outbound::{OutboundError, Sender, attempt, excerpt, redacted};
 use crate::webhook_queues::queue::SendError;
+use pennon_cluster::outbound::{OutboundError, Sender, attempt, excerpt, redacted};
 
 /// Enough of a response for an error message.
 const RESPONSE_LEN_MAX: usize = 4 << 10;

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use super::{
     Delivery, Findings, Heard, Lost, Tracker, add_substituted, left_of, merge, pages, relays, tally,
 };
-use crate::peer::compat::ClientList;
-use crate::peer::messages::TallyQuery;
-use crate::peer::relays::{RELAY_PARTS, RelayPart};
-use crate::store::replica;
+use crate::protocol::calls;
+use crate::protocol::compat::ClientList;
+use crate::protocol::messages::TallyQuery;
+use crate::protocol::relays::{RELAY_PARTS, RelayPart};
+use pennon_cluster::store::replica;
 
 pub(super) struct Inquiry<'a> {
     tracker: &'a Tracker,
@@ -194,10 +195,15 @@ impl<'a> Inquiry<'a> {
                     _ if !is_asked => None,
                     true => Some(tracker.tally(environment, version, query, deadline).await),
                     false => {
-                        tracker
-                            .peers
-                            .tally(member, environment, version, query, deadline)
-                            .await
+                        calls::tally(
+                            &tracker.peers,
+                            member,
+                            environment,
+                            version,
+                            query,
+                            deadline,
+                        )
+                        .await
                     }
                 };
                 (tally, tracker.replica.now())

@@ -8,8 +8,8 @@ use pennon_raft_store::machine::View;
 use pennon_raft_store::tail::Field;
 
 use super::Heard;
-use crate::peer::compat::{ClientKey, ClientList};
-use crate::peer::messages::{Tally, TallyQuery};
+use crate::protocol::compat::{ClientKey, ClientList};
+use crate::protocol::messages::{Tally, TallyQuery};
 
 /// In a query: the first key of the page. Without it the report is whole, as older members expect.
 pub(super) const FROM: Field<ClientKey> = Field::new("from");
@@ -83,9 +83,10 @@ mod tests {
 
     use super::super::{Delivery, Lost, merge};
     use super::*;
-    use crate::peer::calls::{Call, TallyCall};
-    use crate::peer::compat::{ClientReport, Report};
-    use crate::peer::messages::Said;
+    use crate::protocol::calls::TallyCall;
+    use crate::protocol::compat::{ClientReport, Report};
+    use crate::protocol::messages::Said;
+    use pennon_cluster::peer::calls::Call;
 
     const BOUND: u64 = 10_000;
 

@@ -7,8 +7,8 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use tokio::sync::watch;
 
 use super::{Delivery, Lag, Laggard, left_of};
-use crate::peer::compat::Report as Receipts;
-use crate::peer::relays::{Named, RelayPart, Report, Summary, Wanted};
+use crate::protocol::compat::Report as Receipts;
+use crate::protocol::relays::{Named, RelayPart, Report, Summary, Wanted};
 use crate::streams::roster::relay_label;
 
 /// A relay reports every second. After this long it is no longer waited for.
@@ -295,7 +295,7 @@ pub(super) fn add(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peer::compat::{ClientKey, ClientReport};
+    use crate::protocol::compat::{ClientKey, ClientReport};
 
     const BOUND: u64 = 10_000;
 

@@ -13,8 +13,9 @@ use tokio::time::Instant;
 
 use super::tally::{KEEPERS, keepers};
 use super::{Lost, Tracker};
-use crate::peer::compat::ClientList;
-use crate::peer::messages::Roll;
+use crate::protocol::calls;
+use crate::protocol::compat::ClientList;
+use crate::protocol::messages::Roll;
 
 /// In a bounded report: whether the member may have clients of state format 1.
 pub(super) const FORMAT_1: Field<bool> = Field::new("format_1");
@@ -159,9 +160,7 @@ impl Tracker {
         // A member that does not state it must list all its clients.
         query.all = query.tail.is_empty();
         let now = Instant::now();
-        let tally = self
-            .peers
-            .tally(member, environment, Version::ZERO, &query, now);
+        let tally = calls::tally(&self.peers, member, environment, Version::ZERO, &query, now);
         tally.await.is_none_or(|tally| {
             let stated = tally.tail.get(&FORMAT_1);
             stated.unwrap_or_else(|| tally.said.count.may_have_format_1())
@@ -211,7 +210,7 @@ pub(crate) async fn call_rolls(tracker: Weak<Tracker>) {
                 let known = tracker.rolls.generation(member.id);
                 let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
                 let deadline = Instant::now() + ROLL_CALL_MAX;
-                let roll = tracker.peers.roll(&member.member, known, deadline).await;
+                let roll = calls::roll(&tracker.peers, &member.member, known, deadline).await;
                 let is_current = roll.is_some() && keeps(member.id);
                 match roll {
                     Some(_) if !keeps(member.id) => drop(tracker.rolls.lock().remove(&member.id)),

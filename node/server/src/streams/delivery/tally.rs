@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::peer::compat::{ClientReport, Report};
+use crate::protocol::compat::{ClientReport, Report};
 
 /// How many other members keep a member's client list, to name its clients if it dies. In a cluster of five, all do.
 pub(super) const KEEPERS: usize = 4;
@@ -82,8 +82,8 @@ mod tests {
 
     use super::super::{Lost, merge};
     use super::*;
-    use crate::peer::compat::{ClientKey, ClientList};
-    use crate::peer::messages::Said;
+    use crate::protocol::compat::{ClientKey, ClientList};
+    use crate::protocol::messages::Said;
 
     const BOUND: u64 = 10_000;
 

@@ -1,6 +1,6 @@
 use super::*;
-use crate::peer::compat::{ClientReport, Report};
-use crate::peer::messages::{Present, Roll};
+use crate::protocol::compat::{ClientReport, Report};
+use crate::protocol::messages::{Present, Roll};
 
 fn e() -> EnvironmentKey {
     "e".parse().unwrap()

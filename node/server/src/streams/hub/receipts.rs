@@ -22,8 +22,8 @@ use std::time::Duration;
 use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::Notify;
 
-use crate::peer::compat::{ClientKey, ClientList, ClientReport, Report};
-pub use crate::peer::messages::{Count, Known, Present, Roll};
+use crate::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
+pub use crate::protocol::messages::{Count, Known, Present, Roll};
 
 /// How long an evaluator is remembered after it left, at least as long as it could act on what it
 /// had as if that were fresh.

@@ -19,8 +19,8 @@ use pennon_evaluator::{
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::{Since, View};
 
-use crate::store::replica;
 use crate::streams::json::JsonEncodings;
+use pennon_cluster::store::replica;
 
 /// Earlier contents of an application that are remembered, as many as the changes that a view knows: streams are not
 /// woken for what they do not need, and hear of it with the next heartbeat.

@@ -11,8 +11,8 @@ use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{sleep, timeout};
 
 use super::{Changes, Reached, Roster};
-use crate::clock::Clock;
-use crate::peer::calls::RosterCall;
+use crate::protocol::calls::RosterCall;
+use pennon_cluster::clock::Clock;
 
 const ROUND: Duration = Duration::from_secs(2);
 /// A receipt waits no longer for the members' rosters. What has arrived by then is kept.

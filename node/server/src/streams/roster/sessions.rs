@@ -7,9 +7,9 @@ use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::table::Table;
 use super::{Changes, Key, Presence, Profile, REFRESH_MS, Run, Session};
-use crate::clock::Clock;
-use crate::net::Breakage;
-use crate::peer::compat::ClientKey;
+use crate::protocol::compat::ClientKey;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::net::Breakage;
 
 /// A client that changes from polls to a stream may poll for so long after the stream began.
 const OVERLAP_MS: u64 = 30_000;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use pennon_evaluator::Version;
 
-use crate::peer::compat::ClientKey;
-use crate::peer::sessions::{Changes, Key, Presence, Run, Session};
+use crate::protocol::compat::ClientKey;
+use crate::protocol::sessions::{Changes, Key, Presence, Run, Session};
 
 /// Ended sessions that are kept at most, of those that warn and of those that do not.
 const ENDED_MAX: usize = 20_000;
@@ -182,7 +182,7 @@ mod tests {
 
     use super::Presence::*;
     use super::*;
-    use crate::peer::sessions::Profile;
+    use crate::protocol::sessions::Profile;
 
     fn key(id: &str) -> Key {
         ("e".parse().unwrap(), ClientKey::new(id, Some("1"), 2))

@@ -1,0 +1,179 @@
+//! The accept loop of the API and of peers, with its limit on connections.
+
+use std::io;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use http::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1::UpgradeableConnection;
+use hyper::service::HttpService;
+use hyper::upgrade::OnUpgrade;
+use rustix::process::{Resource, getrlimit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::{BoxedIo, Listen};
+
+/// The target that released log filters name.
+pub(crate) const LOG_TARGET: &str = "pennon_server::http::serve";
+
+/// Between two warnings about the limit.
+const WARNING_PAUSE: Duration = Duration::from_secs(60);
+
+/// Whether a connection is within the limit.
+pub enum Place {
+    /// With the listener's places, of which HTTP/2 needs one for each further request.
+    Regular(Arc<Places>),
+    Reserved {
+        /// Whether another connection waits for a place.
+        is_wanted: watch::Receiver<bool>,
+    },
+}
+
+/// The places of one listener.
+pub struct Places {
+    pub regular: Arc<Semaphore>,
+    pub reserved: Arc<Semaphore>,
+    is_wanted: watch::Sender<bool>,
+}
+
+impl Places {
+    pub async fn take(self: &Arc<Self>) -> io::Result<(Place, OwnedSemaphorePermit)> {
+        if self.regular.available_permits() + self.reserved.available_permits() == 0 {
+            self.is_wanted.send_replace(true);
+        }
+        let (place, permit) = tokio::select! {
+            biased;
+            permit = self.regular.clone().acquire_owned() => (Place::Regular(self.clone()), permit),
+            permit = self.reserved.clone().acquire_owned() => {
+                (Place::Reserved { is_wanted: self.is_wanted.subscribe() }, permit)
+            }
+        };
+        self.is_wanted.send_if_modified(std::mem::take);
+        Ok((place, permit.map_err(io::Error::other)?))
+    }
+}
+
+pub struct Share {
+    pub most: usize,
+    pub eighths: u64,
+}
+
+impl Share {
+    pub fn of(&self, files_max: Option<u64>) -> usize {
+        let part = files_max.map_or(u64::MAX, |files| files / 8 * self.eighths);
+        usize::try_from(part).map_or(self.most, |part| part.min(self.most))
+    }
+
+    pub fn now(&self) -> usize {
+        self.of(getrlimit(Resource::Nofile).current)
+    }
+}
+
+/// Longest time the other side may take nothing while there is something to send.
+pub const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// Pause after a failed accept (too many files), so that the loop does not spin.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Connections accepted before other tasks run. In a burst, heartbeats would otherwise wait behind hundreds of handshakes.
+pub const ACCEPTS_PER_TURN: u64 = 8;
+
+/// What a connection is to be once its request is answered, as far as hyper knows.
+#[derive(Clone, Default)]
+pub struct Upgrade(Arc<Mutex<Option<OnUpgrade>>>);
+
+impl Upgrade {
+    pub fn of(&self, request: &mut Request<Incoming>) {
+        let upgrade = hyper::upgrade::on(request);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(upgrade);
+    }
+
+    pub fn take(&self) -> Option<OnUpgrade> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
+}
+
+pub async fn accept<F>(
+    mut listener: Box<dyn Listen>,
+    [regular, reserved]: [usize; 2],
+    stop: CancellationToken,
+    serve: impl Fn(BoxedIo, Place, CancellationToken) -> F,
+) where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let places = Arc::new(Places {
+        regular: Arc::new(Semaphore::new(regular)),
+        reserved: Arc::new(Semaphore::new(reserved)),
+        is_wanted: watch::Sender::new(false),
+    });
+    let (tasks, mut warned) = (TaskTracker::new(), None::<tokio::time::Instant>);
+    for count in 1_u64.. {
+        let accepted = tokio::select! {
+            () = stop.cancelled() => break,
+            accepted = accept_one(&mut listener, &places) => accepted,
+        };
+        match accepted {
+            Ok((io, place, permit)) => {
+                if matches!(place, Place::Reserved { .. })
+                    && warned.is_none_or(|at| at.elapsed() > WARNING_PAUSE)
+                {
+                    warned = Some(tokio::time::Instant::now());
+                    tracing::warn!(target: LOG_TARGET,
+                        limit = regular,
+                        "the connection limit is reached; new streams are refused. Raise --max-connections and the open-file limit, or add relays"
+                    );
+                }
+                let connection = serve(io, place, stop.clone());
+                tasks.spawn(async move {
+                    connection.await;
+                    drop(permit);
+                });
+            }
+            Err(why) => {
+                tracing::warn!(target: LOG_TARGET, %why, "failed to accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+            }
+        }
+        if count.is_multiple_of(ACCEPTS_PER_TURN) {
+            tokio::task::yield_now().await;
+        }
+    }
+    drop(listener);
+    tasks.close();
+    tasks.wait().await;
+}
+
+async fn accept_one(
+    listener: &mut Box<dyn Listen>,
+    places: &Arc<Places>,
+) -> io::Result<(BoxedIo, Place, OwnedSemaphorePermit)> {
+    let (io, _from) = listener.accept().await?;
+    let (place, permit) = places.take().await?;
+    Ok((io, place, permit))
+}
+
+/// Runs a connection; on `stop` it finishes the request it is at and closes.
+pub async fn graceful<I, S, B>(
+    connection: UpgradeableConnection<I, S>,
+    stop: CancellationToken,
+) -> io::Result<()>
+where
+    I: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
+    S: HttpService<Incoming, ResBody = B>,
+    S::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+    B: http_body::Body + 'static,
+    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
+{
+    tokio::pin!(connection);
+    let served = tokio::select! {
+        served = connection.as_mut() => served,
+        () = stop.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    served.map_err(io::Error::other)
+}
