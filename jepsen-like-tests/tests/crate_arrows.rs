@@ -34,8 +34,12 @@ const ARROWS: &[(&str, &str)] = &[
     ("pennon-analysis", "evaluator raft-store client editing"),
     ("pennon-cluster", "evaluator raft-store client editing"),
     (
+        "pennon-events",
+        "evaluator raft-store client editing analysis cluster",
+    ),
+    (
         "pennon-server",
-        "evaluator raft-store client client-core import editing analysis cluster",
+        "evaluator raft-store client client-core import editing analysis cluster events",
     ),
     (
         "pennon-cli",
@@ -61,6 +65,7 @@ const NODE_CRATES: &[&str] = &[
     "node/editing",
     "node/analysis",
     "node/cluster",
+    "node/events",
     "node/server",
     "node/cli",
     "node",
@@ -124,7 +129,7 @@ const TIME_OF_DAY: [(&str, &str); 34] = [
         "supplies the times of events",
     ),
     (
-        "node/server/src/exposures/sharing.rs",
+        "node/events/src/exposures/sharing.rs",
         "timestamps events that have no time",
     ),
     ("node/cluster/src/clock.rs", "hands it in"),

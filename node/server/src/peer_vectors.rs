@@ -23,12 +23,12 @@ use pennon_raft_store::values::PendingAction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::exposures::calls::*;
 use crate::protocol::calls::*;
 use crate::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
 use crate::protocol::messages::*;
 use pennon_cluster::peer::calls::*;
 use pennon_cluster::peer::messages::*;
+use pennon_events::exposures::calls::*;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -11,13 +11,13 @@ use pennon_raft_store::raft::Blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::broken::Broken;
-use crate::exposures::recorder::Recorder;
 use crate::protocol::compat::ClientKey;
 use crate::streams::hub::{self, Hub, Streaming, Subscription};
 use crate::streams::roster::Sessions;
 use crate::usage::UsageSink;
 use pennon_cluster::clock::Clock;
 use pennon_cluster::store::read_index::{Confirm, ReadError};
+use pennon_events::exposures::recorder::Recorder;
 
 /// How long after its start a process waits for a proof before it serves its stored state.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);

@@ -22,7 +22,6 @@ use self::follower::Follower;
 use self::journal::Journal;
 use self::outbox::Outbox;
 use self::reporter::Reporter;
-use crate::exposures::recorder::Recorder;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::plane::DataPlane;
 use crate::server::store::Store;
@@ -35,6 +34,7 @@ use pennon_cluster::net::Listen;
 use pennon_cluster::offload;
 use pennon_cluster::peer::upstream::Upstream;
 use pennon_cluster::store::read_index::Confirm;
+use pennon_events::exposures::recorder::Recorder;
 
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);

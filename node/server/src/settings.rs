@@ -15,8 +15,8 @@ use pennon_editing::duration::Delay;
 use pennon_editing::limits::is_everywhere;
 use serde::Deserialize;
 
-use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use pennon_cluster::net::tls::Files;
+use pennon_events::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 
 /// Where a node listens for clients unless told otherwise.
 pub const LISTEN_DEFAULT: &str = "127.0.0.1:7400";

@@ -28,8 +28,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use self::queue::{Effect, Queue, QueueCommand, QueueEvent, QueueHealth};
-use crate::exposures::sharing::Sharing;
 use pennon_cluster::peer::PeerError;
+use pennon_events::exposures::sharing::Sharing;
 
 pennon_cluster::calls! {
     "webhook-queue", Bulk: WebhookQueueCall { json: String } -> String;

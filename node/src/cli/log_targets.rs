@@ -25,7 +25,7 @@ const ALIASES: &[(&str, &str, &str)] = &[
 ];
 
 /// The crates whose modules log as those of `pennon_node`.
-const CRATES: &[&str] = &["cluster", "server"];
+const CRATES: &[&str] = &["cluster", "events", "server"];
 
 /// One filter directive, with an alias replaced by the current module path.
 pub(crate) fn resolve(directive: &str) -> String {

@@ -17,12 +17,8 @@ use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::exposures::recorder::Recorder;
-use crate::exposures::sharing::Sharing;
-use crate::exposures::{Collector, ExposureError, retention};
 use crate::plane::DataPlane;
 use crate::protocol::compat::ClientKey;
-use crate::sinks::Sinks;
 use crate::streams::delivery::{Delivery, NodePart, Tracker};
 use crate::streams::hub::{Hub, Streaming, Subscription};
 use crate::streams::roster::Roster;
@@ -37,6 +33,10 @@ pub use pennon_cluster::store::read_index::ReadError;
 use pennon_cluster::store::replica::{self, Replica};
 use pennon_cluster::store::space::{Shortage, SpaceWatch};
 use pennon_cluster::store::writer::{WriteError, Writer, write_through_leader};
+use pennon_events::exposures::recorder::Recorder;
+use pennon_events::exposures::sharing::Sharing;
+use pennon_events::exposures::{Collector, ExposureError, retention};
+use pennon_events::sinks::Sinks;
 
 mod peer_handler;
 pub(crate) mod results;

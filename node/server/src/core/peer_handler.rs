@@ -12,7 +12,6 @@ use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
-use crate::exposures::calls::*;
 use crate::protocol::calls::*;
 use crate::webhook_queues::WebhookQueueCall;
 use pennon_cluster::net::BoxFuture;
@@ -20,6 +19,7 @@ use pennon_cluster::peer::calls::*;
 use pennon_cluster::peer::messages::WriteReply;
 use pennon_cluster::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
 use pennon_cluster::store::writer::{Writer, Written};
+use pennon_events::exposures::calls::*;
 
 /// The longest that a member waits for another.
 const WAIT_MAX: Duration = Duration::from_secs(60);

@@ -16,8 +16,8 @@ use pennon_raft_store::values::{ExperimentConfig, PhaseSums};
 use tokio::time::Instant;
 
 use super::Core;
-use crate::exposures::ExposureError;
 use pennon_cluster::clock::Clock;
+use pennon_events::exposures::ExposureError;
 
 /// How long final sums wait for ClickHouse when it is behind or unreachable.
 const PATIENCE_MS: u64 = 86_400_000;

@@ -7,15 +7,15 @@ use std::time::Duration;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::exposures::Event;
 
-use crate::exposures::rate::Rate;
-use crate::exposures::recorder::EventSink;
-use crate::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
 use crate::protocol::relays::{EVENTS_PATH, Reads, Record, Source};
 use crate::usage::UsageSink;
 use crate::usage_ledger::{ReadResult, Series};
 use pennon_cluster::clock::Clock;
 use pennon_cluster::net::BoxFuture;
 use pennon_cluster::peer::upstream::Upstream;
+use pennon_events::exposures::rate::Rate;
+use pennon_events::exposures::recorder::EventSink;
+use pennon_events::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
 
 /// The sums of one environment that wait for a report. Further ones are counted as lost.
 const SUMS_MAX: usize = 20_000;

@@ -25,14 +25,9 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
-use crate::exposures::recorder::Recorder;
-use crate::exposures::retention::{DAY, DAYS_DEFAULT};
-use crate::exposures::sharing::{self, Sharing};
-use crate::exposures::{Collector, names};
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::plane::DataPlane;
 use crate::releases::{finalizer, scheduler, webhooks};
-use crate::sinks::{Sink, Sinks};
 use crate::streams::delivery::{Rolls, Tracker, call_rolls};
 use crate::streams::hub::Hub;
 use crate::streams::roster::{self, Roster};
@@ -50,6 +45,11 @@ use pennon_cluster::store::replica::Replica;
 use pennon_cluster::store::space::SpaceWatch;
 use pennon_cluster::store::verify;
 use pennon_cluster::store::writer::Writer;
+use pennon_events::exposures::recorder::Recorder;
+use pennon_events::exposures::retention::{DAY, DAYS_DEFAULT};
+use pennon_events::exposures::sharing::{self, Sharing};
+use pennon_events::exposures::{Collector, names};
+use pennon_events::sinks::{Sink, Sinks};
 
 mod divergence;
 mod fencing;

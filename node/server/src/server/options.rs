@@ -10,14 +10,14 @@ use pennon_raft_store::log::LogOptions;
 use pennon_raft_store::raft::RaftOptions;
 
 use crate::broken::Broken;
-use crate::exposures::{HELD_DEFAULT, RATE_DEFAULT};
 use crate::oidc::Provider;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
-use crate::sinks::Sink;
 use pennon_cluster::auth::AdminTokens;
 use pennon_cluster::clock::Clock;
 use pennon_cluster::net::{Connect, Listen};
+use pennon_events::exposures::{HELD_DEFAULT, RATE_DEFAULT};
+use pennon_events::sinks::Sink;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
 #[derive(Clone, Debug)]

@@ -12,11 +12,11 @@ use pennon_raft_store::machine::Machine;
 
 pub(crate) use self::sessions::{Attendance, Sessions};
 use self::table::Table;
-use crate::exposures::sharing::Sharing;
 pub(crate) use crate::protocol::sessions::{
     Changes, Credential, Key, Presence, Profile, RelayRun, Run, Session,
 };
 use pennon_cluster::store::replica;
+use pennon_events::exposures::sharing::Sharing;
 
 mod exchange;
 mod sessions;

@@ -11,10 +11,10 @@ use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::archive::{self, Archive};
-use crate::exposures::sharing::Sharing;
 use crate::protocol::calls::UsageCountsCall;
 use crate::usage_ledger::{Counter, LedgerNews, Update};
 use pennon_cluster::clock::Clock;
+use pennon_events::exposures::sharing::Sharing;
 
 pub(crate) struct Counts {
     sharing: Arc<Sharing>,

@@ -17,11 +17,11 @@ use self::counts::Counts;
 pub(crate) use self::gathered::{Gathered, describe_readers, minute};
 use self::hosts::Hosts;
 pub(crate) use self::summary::{Selection, Summary};
-use crate::exposures::sharing::Sharing;
 use crate::protocol::calls::{HostReadsCall, UsageCall};
 use crate::protocol::sessions::{HostReads, Reader};
 use crate::usage_ledger::{ReadResult, Series, Total};
 use pennon_cluster::clock::Clock;
+use pennon_events::exposures::sharing::Sharing;
 
 mod archive;
 mod counts;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use pennon_evaluator::{Token, TokenId};
 
 use super::problem::Problem;
-use crate::exposures::rate::Rate;
+use pennon_events::exposures::rate::Rate;
 
 /// Twice the tokens that a cluster can have. More entries are those of revoked tokens.
 const ENTRIES_MAX: usize = 20_000;

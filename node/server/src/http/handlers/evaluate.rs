@@ -27,7 +27,6 @@ use serde_json::{Map, Value, json};
 
 use super::clients::{self, Reports};
 use super::earlier::{self, Point};
-use crate::exposures::recorder::Recorder;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
@@ -39,6 +38,7 @@ use crate::protocol::compat::ClientKey;
 use crate::streams::roster::{Presence, Profile};
 use crate::usage_ledger::{ReadResult, Series};
 use pennon_cluster::auth::Caller;
+use pennon_events::exposures::recorder::Recorder;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";

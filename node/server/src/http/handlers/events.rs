@@ -4,12 +4,12 @@ use pennon_client::api;
 use pennon_raft_store::exposures::Select;
 
 use super::{exposures, ingest};
-use crate::exposures::json::shown;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
+use pennon_events::exposures::json::shown;
 
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     exposures::page(

@@ -14,10 +14,6 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
 use serde_json::Value;
 
-use crate::exposures::ExposureError;
-use crate::exposures::catalog::Catalog;
-use crate::exposures::json::{EventRejection, Parsed, Parser};
-use crate::exposures::reuse::{Reuse, Taken};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -25,6 +21,10 @@ use crate::http::framework::parse::duration;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read;
 use crate::http::framework::route::WAIT_DEFAULT;
+use pennon_events::exposures::ExposureError;
+use pennon_events::exposures::catalog::Catalog;
+use pennon_events::exposures::json::{EventRejection, Parsed, Parser};
+use pennon_events::exposures::reuse::{Reuse, Taken};
 
 /// The time since a client first sent the same events.
 pub(crate) const TRIED_FOR: &str = "Pennon-Tried-For";

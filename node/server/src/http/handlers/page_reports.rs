@@ -18,13 +18,13 @@ use super::ingest::{self, Batch, Origin};
 use super::objects::time;
 use super::openfeature;
 use super::preview::invalid;
-use crate::exposures::names;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::Consistency;
 use crate::usage_ledger::{ReadResult, Series};
+use pennon_events::exposures::names;
 
 /// Separates the id of a read from the number of one of its exposures.
 const ID_SEPARATOR: char = '.';

@@ -20,7 +20,6 @@ use super::clients::{self, Reports};
 use super::objects::time;
 use super::preview::invalid;
 use crate::core::Core;
-use crate::exposures::recorder::EventSink;
 use crate::http::framework::access;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -31,6 +30,7 @@ use crate::protocol::sessions::RelayRun;
 use crate::streams::hub::heartbeat_of;
 use crate::streams::roster::RELAY_PREFIX;
 use crate::usage::shortened;
+use pennon_events::exposures::recorder::EventSink;
 
 pub(crate) const MEDIA_TYPE: &str = "application/octet-stream";
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);

@@ -58,19 +58,19 @@ const PAGE_LEN: usize = 1_000;
 
 /// Replicates exposures between nodes.
 pub struct Sharing {
-    pub(crate) node: u64,
-    pub(crate) raft: Raft,
-    pub(crate) peers: PeerClient,
-    pub(crate) confirm: Confirm,
-    pub(crate) clock: Arc<AgreedClock>,
-    pub(crate) blocking: Blocking,
-    pub(crate) exposures: Collector,
-    pub(crate) progress: watch::Sender<Progress>,
+    pub node: u64,
+    pub raft: Raft,
+    pub peers: PeerClient,
+    pub confirm: Confirm,
+    pub clock: Arc<AgreedClock>,
+    pub blocking: Blocking,
+    pub exposures: Collector,
+    pub progress: watch::Sender<Progress>,
 }
 
 impl Sharing {
     /// The store, with the formats that the cluster's feature level allows.
-    pub(crate) fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
+    pub fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
         let store = self.exposures.store()?;
         let level = self.raft.view().level();
         if level >= EXPERIMENTS {
@@ -88,7 +88,7 @@ impl Sharing {
     }
 
     /// The voters, on which cursors keep a place.
-    pub(crate) fn voters(&self) -> Vec<u64> {
+    pub fn voters(&self) -> Vec<u64> {
         let members = self.raft.status().members.into_iter();
         members
             .filter(|member| member.vote.counts())
@@ -127,17 +127,14 @@ impl Sharing {
     }
 
     /// The store, without the events that an environment had before it was deleted.
-    pub(crate) async fn store_of(
-        &self,
-        environment: &str,
-    ) -> Result<Arc<Exposures>, ExposureError> {
+    pub async fn store_of(&self, environment: &str) -> Result<Arc<Exposures>, ExposureError> {
         let store = self.store()?;
         self.begin_epochs(&store, vec![environment.into()]).await?;
         Ok(store)
     }
 
     /// Runs blocking work on the store; `None` while it is unusable.
-    pub(crate) async fn with_store<T: Send + 'static>(
+    pub async fn with_store<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Exposures) -> Option<T> + Send + 'static,
     ) -> Option<T> {
@@ -274,7 +271,7 @@ impl Sharing {
     }
 
     /// Holds events that another node took.
-    pub(crate) async fn hold_events(&self, mut events: Vec<(Option<u64>, Event)>) -> Held {
+    pub async fn hold_events(&self, mut events: Vec<(Option<u64>, Event)>) -> Held {
         let Ok(store) = self.exposures.store() else {
             return Held::Not;
         };
@@ -293,7 +290,7 @@ impl Sharing {
         .await
     }
 
-    pub(crate) async fn hold(&self, batch: Input) -> Held {
+    pub async fn hold(&self, batch: Input) -> Held {
         match self.exposures.submit(batch).await {
             Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => Held::All,
             Err(ExposureError::Busy(_)) => Held::Busy,
@@ -302,7 +299,7 @@ impl Sharing {
     }
 
     /// What this node took after a place; none while it cannot tell.
-    pub(crate) async fn exposures_after(&self, from: Place) -> Option<Missed> {
+    pub async fn exposures_after(&self, from: Place) -> Option<Missed> {
         let store = self.exposures.store().ok()?;
         let read = self.blocking.run(move || {
             let page = store.page(from, None, PAGE_LEN).ok()?;
@@ -320,13 +317,13 @@ impl Sharing {
     }
 
     /// The counts of what this node does not hold any more; none while it cannot tell.
-    pub(crate) async fn old_exposures(&self) -> Option<OldCounts> {
+    pub async fn old_exposures(&self) -> Option<OldCounts> {
         self.with_store(|store| Some(store.old_counts()).filter(|_| !store.is_isolated()))
             .await
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
-    pub(crate) async fn ask_exposures<A>(
+    pub async fn ask_exposures<A>(
         &self,
         to: &Member,
         call: impl Call<Response = Option<A>>,
@@ -385,7 +382,7 @@ impl Sharing {
 
     /// Copies from a majority of the voters, so that this node has every event accepted before the call. Returns
     /// whether that succeeded in time. A voter that has lost events does not count.
-    pub(crate) async fn catch_up(&self, within: Duration) -> bool {
+    pub async fn catch_up(&self, within: Duration) -> bool {
         let (members, deadline) = (self.raft.status().members, Instant::now() + within);
         if let Ok(store) = self.store()
             && self
@@ -480,7 +477,7 @@ impl EventHealth for Sharing {
 
 /// Copies what others took, for ever. Voters copy from every member; learners, of which there may be many, from
 /// voters.
-pub(crate) async fn copy(sharing: Weak<Sharing>) {
+pub async fn copy(sharing: Weak<Sharing>) {
     let (mut heard, mut pause) = (BTreeSet::new(), PAUSE_FIRST);
     let mut retention = Retention::default();
     let mut refill = mending::Refill::default();

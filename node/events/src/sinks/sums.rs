@@ -21,7 +21,7 @@ const PROBE_MAX: Duration = Duration::from_secs(2);
 
 impl Sinks {
     /// Sums a phase in ClickHouse; `None` if the environment has no such sink.
-    pub(crate) async fn sums(
+    pub async fn sums(
         &self,
         store: &Arc<Exposures>,
         query: &Query,

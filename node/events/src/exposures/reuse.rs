@@ -3,7 +3,7 @@
 use pennon_raft_store::exposures::{Body, Event, Exposures, Stored};
 
 /// What came of a client's event.
-pub(crate) type Taken = Result<Stored, Reuse>;
+pub type Taken = Result<Stored, Reuse>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Reuse {

@@ -23,17 +23,17 @@ const VALUE_MAX: f64 = 1e15;
 pub(crate) const VERSION_BY_TIME: u64 = u64::MAX;
 
 /// The id as sent, and the event or why it is rejected.
-pub(crate) type Parsed = (String, Result<Event, EventRejection>);
+pub type Parsed = (String, Result<Event, EventRejection>);
 
 /// Why one event is not stored.
 #[derive(Debug, PartialEq)]
-pub(crate) struct EventRejection {
-    pub(crate) code: Code,
-    pub(crate) detail: String,
+pub struct EventRejection {
+    pub code: Code,
+    pub detail: String,
 }
 
 impl EventRejection {
-    pub(crate) fn new(code: Code, detail: impl Into<String>) -> Self {
+    pub fn new(code: Code, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         Self { code, detail }
     }
@@ -47,13 +47,13 @@ impl<T: Into<String>> From<T> for EventRejection {
 }
 
 /// Parses the events of one request.
-pub(crate) struct Parser {
-    pub(crate) environment: SmolStr,
-    pub(crate) now_ms: u64,
+pub struct Parser {
+    pub environment: SmolStr,
+    pub now_ms: u64,
     /// The default for exposures without a version.
-    pub(crate) version: Version,
+    pub version: Version,
     /// The rules of `/exposures`: no outcomes, `version` is required, and `at` may be any text.
-    pub(crate) exposures_only: bool,
+    pub exposures_only: bool,
 }
 
 #[derive(Default, Deserialize)]
@@ -75,7 +75,7 @@ struct Fields {
 
 impl Parser {
     /// Returns `None` if the body is not a batch. An outcome without a value has NaN, until its metric is known.
-    pub(crate) fn batch(&self, body: &[u8]) -> Option<Vec<Parsed>> {
+    pub fn batch(&self, body: &[u8]) -> Option<Vec<Parsed>> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
         struct Batch<'a> {
@@ -277,7 +277,7 @@ fn quote_non_finite(mut rest: &str) -> String {
 }
 
 /// An event as exports and sinks show it.
-pub(crate) fn shown(event: &Event) -> api::Event {
+pub fn shown(event: &Event) -> api::Event {
     let some = |text: &str| Some(text.to_owned());
     let mut shown = match &event.body {
         Body::Exposure {

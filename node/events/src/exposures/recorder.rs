@@ -25,7 +25,7 @@ const GATHER_TIME: Duration = Duration::from_millis(200);
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
 /// Where the exposures go.
-pub(crate) trait EventSink: Send + Sync {
+pub trait EventSink: Send + Sync {
     /// The time of day.
     fn time_ms(&self) -> u64;
 
@@ -58,7 +58,7 @@ impl EventSink for Sharing {
     }
 }
 
-pub(crate) struct Recorder {
+pub struct Recorder {
     sink: Arc<dyn EventSink>,
     clock: Arc<dyn Clock>,
     node: u64,
@@ -92,12 +92,7 @@ impl State {
 }
 
 impl Recorder {
-    pub(crate) fn new(
-        sink: Arc<dyn EventSink>,
-        clock: Arc<dyn Clock>,
-        node: u64,
-        run: u64,
-    ) -> Self {
+    pub fn new(sink: Arc<dyn EventSink>, clock: Arc<dyn Clock>, node: u64, run: u64) -> Self {
         Self {
             sink,
             clock,
@@ -114,12 +109,12 @@ impl Recorder {
     }
 
     /// The number of exposures lost to a full queue, the browser rate limit or a rejection.
-    pub(crate) fn dropped(&self) -> u64 {
+    pub fn dropped(&self) -> u64 {
         self.state().dropped
     }
 
     /// Queues the exposures that are due for a decision and its prerequisites. The subject must have its time set.
-    pub(crate) fn record(
+    pub fn record(
         &self,
         snapshot: &Snapshot,
         decision: Decision,
@@ -194,7 +189,7 @@ impl Recorder {
     }
 
     /// Stores what is queued now, retrying until a majority holds it. Cancelling it loses nothing.
-    pub(crate) async fn flush(&self) {
+    pub async fn flush(&self) {
         let mut attempt = self.attempt.lock().await;
         let mut left = self.state().queue.len();
         while left > 0 {
@@ -212,7 +207,7 @@ impl Recorder {
         }
     }
 
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         loop {
             self.queued.notified().await;
             sleep(GATHER_TIME).await;

@@ -10,11 +10,7 @@ use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, Metric, MetricKind, StoredValue};
 
-pub(crate) fn flag_state(
-    view: &Machine,
-    environment: &EnvironmentKey,
-    flag: &str,
-) -> Option<FlagState> {
+pub fn flag_state(view: &Machine, environment: &EnvironmentKey, flag: &str) -> Option<FlagState> {
     let compiled = view
         .compiled(environment)?
         .state(&StateKey::flag(&flag.parse().ok()?))?;
@@ -25,7 +21,7 @@ pub(crate) fn flag_state(
 }
 
 /// Whether a flag has this variant and this experiment.
-pub(crate) fn has(state: &FlagState, variant: &str, experiment: Option<&str>) -> bool {
+pub fn has(state: &FlagState, variant: &str, experiment: Option<&str>) -> bool {
     state.variants.iter().any(|one| *one.name == *variant)
         && experiment.is_none_or(|key| state.experiments().any(|(_, one)| one.key.as_str() == key))
 }
@@ -82,7 +78,7 @@ pub(super) fn unknown_event(view: &Machine, name: &str) -> String {
     }
 }
 
-pub(crate) fn is_configured(view: &Machine, event: &Event) -> bool {
+pub fn is_configured(view: &Machine, event: &Event) -> bool {
     match &event.body {
         Body::Outcome { metric, .. } => {
             own_metric(view, metric).is_some() || needs_by_event(view).contains_key(metric.as_str())

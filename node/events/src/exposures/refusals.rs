@@ -9,7 +9,7 @@ use tokio::time::Instant;
 const RECENT: Duration = Duration::from_secs(15);
 
 #[derive(Default)]
-pub(crate) struct Refusals(Mutex<Option<Streak>>);
+pub struct Refusals(Mutex<Option<Streak>>);
 
 struct Streak {
     first: Instant,

@@ -12,7 +12,7 @@ use pennon_cluster::peer::messages::EventCopy;
 
 /// What this node has read since it started.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// By member: how far its store was read, and where that ends.
     places: BTreeMap<u64, (u64, u64)>,
     /// The members that were read to the end.
@@ -46,7 +46,7 @@ impl Progress {
         self.is_complete = is_majority(members, &self.finished) && !is_reading;
     }
 
-    pub(crate) fn report(&self) -> EventCopy {
+    pub fn report(&self) -> EventCopy {
         let (read, all) = self
             .places
             .values()

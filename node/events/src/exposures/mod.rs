@@ -23,19 +23,19 @@ use tokio_util::sync::CancellationToken;
 use pennon_cluster::clock::Clock;
 
 pub mod calls;
-pub(crate) mod catalog;
-pub(crate) mod json;
+pub mod catalog;
+pub mod json;
 mod mending;
-pub(crate) mod names;
-pub(crate) mod progress;
+pub mod names;
+pub mod progress;
 mod quorum;
-pub(crate) mod rate;
-pub(crate) mod recorder;
+pub mod rate;
+pub mod recorder;
 mod refusals;
-pub(crate) mod retention;
-pub(crate) mod reuse;
+pub mod retention;
+pub mod reuse;
 mod scrub;
-pub(crate) mod sharing;
+pub mod sharing;
 
 use rate::Rate;
 
@@ -46,7 +46,7 @@ pub const RATE_DEFAULT: u32 = 20_000;
 pub const HELD_DEFAULT: u64 = 5_000_000;
 
 /// The browser tokens of an environment, which are public, get this fraction of the rate.
-pub(crate) const BROWSER_DIVISOR: u32 = 20;
+pub const BROWSER_DIVISOR: u32 = 20;
 
 /// Requests of clients that are worked on at once.
 const REQUESTS_MAX: usize = 16;
@@ -100,13 +100,13 @@ pub struct Collector {
     requests: Semaphore,
     /// Whether a majority said which period it is.
     ready: watch::Sender<bool>,
-    pub(crate) refusals: refusals::Refusals,
+    pub refusals: refusals::Refusals,
 }
 
 impl Collector {
     /// Opens the store in the background, and takes up to `rate` events a second from then on. `open` is told how often it
     /// was called before.
-    pub(crate) fn start(
+    pub fn start(
         open: impl Fn(u64) -> io::Result<Exposures> + Clone + Send + 'static,
         rate: u32,
         blocking: Blocking,
@@ -165,13 +165,13 @@ impl Collector {
     }
 
     /// Waits until the store is open, or has failed to open.
-    pub(crate) async fn opened(&self) {
+    pub async fn opened(&self) {
         // Fails only without a sender, and `self` is one.
         let _ = self.store.subscribe().wait_for(Option::is_some).await;
     }
 
     /// What is wrong with the store, in one sentence.
-    pub(crate) fn complaint(&self) -> Option<String> {
+    pub fn complaint(&self) -> Option<String> {
         match self.store.borrow().as_ref()? {
             Ok(store) => store.failed().or_else(|| store.damage()),
             Err(why) => Some(why.clone()),
@@ -188,7 +188,7 @@ impl Collector {
     ///
     /// # Errors
     /// `Busy` when there are too many.
-    pub(crate) fn admit(
+    pub fn admit(
         &self,
         environment: &str,
         now: Duration,
@@ -200,7 +200,7 @@ impl Collector {
     }
 
     /// Admits and counts events from the browser tokens of an environment.
-    pub(crate) fn admit_browser(
+    pub fn admit_browser(
         &self,
         environment: &str,
         events: usize,
@@ -231,7 +231,7 @@ impl Collector {
     }
 
     /// Counts what was let in, whatever became of it.
-    pub(crate) fn count(&self, environment: &str, events: usize, now: Duration) {
+    pub fn count(&self, environment: &str, events: usize, now: Duration) {
         self.with_rate(environment, |rate| rate.count(events.max(1), now));
     }
 

@@ -14,9 +14,9 @@ use pennon_raft_store::values::{EventRetention, StoredValue};
 use super::sharing::Sharing;
 use pennon_cluster::clock::Clock;
 
-pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub const DAY: Duration = Duration::from_secs(86_400);
 /// Covers a 60-day experiment and its analysis.
-pub(crate) const DAYS_DEFAULT: u32 = 90;
+pub const DAYS_DEFAULT: u32 = 90;
 
 /// Remembers how many evictions were logged per environment.
 #[derive(Default)]
@@ -92,7 +92,7 @@ pub(super) fn begin_epochs(
 }
 
 /// The reasons for which an environment rejects events, or has lately lost some.
-pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warning> {
+pub fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warning> {
     let mut found = Vec::new();
     let is_recent = |loss: &Loss| {
         loss.cause == LossCause::BrowserBudget
@@ -130,7 +130,7 @@ pub(crate) fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec
 }
 
 /// Warns if the size limit evicts events before their age does, or soon will.
-pub(crate) fn warning(environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
+pub fn warning(environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
     let Usage {
         retained,
         evicted,

@@ -8,14 +8,14 @@ const AHEAD_MAX: Duration = Duration::from_secs(1);
 /// Lets so many through a second. They are counted after they were let in, because only then somebody knows how
 /// many they were; who comes next waits for that.
 #[derive(Debug)]
-pub(crate) struct Rate {
+pub struct Rate {
     each: Duration,
     /// The moment by which everything let in so far has had its time.
     busy_until: Duration,
 }
 
 impl Rate {
-    pub(crate) fn new(per_second: u32) -> Self {
+    pub fn new(per_second: u32) -> Self {
         Self {
             each: Duration::from_secs(1) / per_second.max(1),
             busy_until: Duration::ZERO,
@@ -23,7 +23,7 @@ impl Rate {
     }
 
     /// Whether more may come; if not, after how long.
-    pub(crate) fn admit(&self, now: Duration) -> Result<(), Duration> {
+    pub fn admit(&self, now: Duration) -> Result<(), Duration> {
         match self.busy_until.saturating_sub(now + AHEAD_MAX) {
             Duration::ZERO => Ok(()),
             wait => Err(wait),
@@ -31,7 +31,7 @@ impl Rate {
     }
 
     /// Counts what was let in.
-    pub(crate) fn count(&mut self, events: usize, now: Duration) {
+    pub fn count(&mut self, events: usize, now: Duration) {
         let events = u32::try_from(events).unwrap_or(u32::MAX);
         self.busy_until = self.busy_until.max(now) + self.each * events;
     }

@@ -98,7 +98,7 @@ struct Progress {
     error: Option<String>,
 }
 
-pub(crate) struct Sinks {
+pub struct Sinks {
     sharing: Arc<Sharing>,
     sinks: Arc<[Sink]>,
     progress: Mutex<BTreeMap<String, Progress>>,
@@ -107,7 +107,7 @@ pub(crate) struct Sinks {
 }
 
 impl Sinks {
-    pub(crate) fn new(sharing: Arc<Sharing>, sinks: Arc<[Sink]>) -> Self {
+    pub fn new(sharing: Arc<Sharing>, sinks: Arc<[Sink]>) -> Self {
         Self {
             sharing,
             sinks,
@@ -121,7 +121,7 @@ impl Sinks {
     }
 
     /// Runs each sink on its own, so that one outage does not delay the others.
-    pub(crate) async fn run(self: Arc<Self>) {
+    pub async fn run(self: Arc<Self>) {
         join_all(self.sinks.iter().map(|sink| async {
             let mut auditors = BTreeMap::new();
             loop {
@@ -333,7 +333,7 @@ impl Sinks {
         seen.error = error;
     }
 
-    pub(crate) fn status(&self, store: &Exposures, environment: &str) -> Vec<api::SinkStatus> {
+    pub fn status(&self, store: &Exposures, environment: &str) -> Vec<api::SinkStatus> {
         // Events that the nodes have lost may never have been delivered.
         let losses = store.losses(environment, None).into_iter();
         let losses = losses.filter(|loss| loss.cause != LossCause::BrowserBudget);
@@ -370,7 +370,7 @@ impl Sinks {
         })
     }
 
-    pub(crate) fn has_clickhouse(&self, environment: &str) -> bool {
+    pub fn has_clickhouse(&self, environment: &str) -> bool {
         self.clickhouse(environment).is_some()
     }
 }

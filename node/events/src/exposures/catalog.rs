@@ -15,7 +15,7 @@ use super::json::VERSION_BY_TIME;
 use super::names;
 
 /// What the events of one request may name.
-pub(crate) struct Catalog<'a> {
+pub struct Catalog<'a> {
     view: View,
     environment: &'a EnvironmentKey,
     from_browser: bool,
@@ -30,7 +30,7 @@ pub(crate) struct Catalog<'a> {
 }
 
 impl<'a> Catalog<'a> {
-    pub(crate) fn new(
+    pub fn new(
         view: View,
         environment: &'a EnvironmentKey,
         from_browser: bool,
@@ -50,7 +50,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// Gives an event that has passed [`Catalog::check`] its defaults, and records whether it is from a browser.
-    pub(crate) fn complete(&mut self, event: &mut Event) {
+    pub fn complete(&mut self, event: &mut Event) {
         if self.from_browser {
             event.set_from_browser();
         }
@@ -92,7 +92,7 @@ impl<'a> Catalog<'a> {
     }
 
     /// Says why an event is rejected.
-    pub(crate) fn check(&mut self, event: &Event) -> Result<(), EventRejection> {
+    pub fn check(&mut self, event: &Event) -> Result<(), EventRejection> {
         match &event.body {
             Body::Outcome {
                 metric: name,
