@@ -38,8 +38,12 @@ const ARROWS: &[(&str, &str)] = &[
         "evaluator raft-store client editing analysis cluster",
     ),
     (
+        "pennon-fleet",
+        "evaluator raft-store client editing cluster",
+    ),
+    (
         "pennon-server",
-        "evaluator raft-store client client-core import editing analysis cluster events",
+        "evaluator raft-store client client-core import editing analysis cluster events fleet",
     ),
     (
         "pennon-cli",
@@ -66,6 +70,7 @@ const NODE_CRATES: &[&str] = &[
     "node/analysis",
     "node/cluster",
     "node/events",
+    "node/fleet",
     "node/server",
     "node/cli",
     "node",
@@ -81,12 +86,13 @@ const OWNED: [(&str, &[&str]); 3] = [
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may
 /// rest on it; above all not how old a state is (I5).
-const TIME_OF_DAY: [(&str, &str); 34] = [
+const TIME_OF_DAY: &[(&str, &str)] = &[
+    ("node/fleet/src/context.rs", "dates counts and the roster"),
     ("node/cli/src/commands/events.rs", "stamps an erasure"),
     ("node/server/src/plane.rs", "supplies $now"),
     ("node/server/src/relay/outbox.rs", "timestamps exposures"),
     (
-        "node/server/src/streams/roster/sessions.rs",
+        "node/fleet/src/roster/sessions.rs",
         "says when a client was seen",
     ),
     ("node/cli/src/input/values.rs", "resolves relative times"),
@@ -144,7 +150,7 @@ const TIME_OF_DAY: [(&str, &str); 34] = [
     ),
     ("node/cluster/src/store/writer/large.rs", "the same"),
     (
-        "node/server/src/streams/hub.rs",
+        "node/fleet/src/streams/hub.rs",
         "a number that differs from one start to the next; the propagation metric",
     ),
     ("node/cli/src/commands/watch.rs", "shows it"),
@@ -455,8 +461,8 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
             }
         }
     }
-    let allowed = TIME_OF_DAY.map(|(file, _)| file.to_owned());
-    assert_eq!(read_in, BTreeSet::from(allowed));
+    let allowed = TIME_OF_DAY.iter().map(|(file, _)| (*file).to_owned());
+    assert_eq!(read_in, BTreeSet::from_iter(allowed));
 }
 
 #[test]

@@ -221,6 +221,7 @@ fn top_level_modules_form_no_cycle() {
         "client",
         "node/editing",
         "node/cluster",
+        "node/fleet",
         "node/server",
         "jepsen-like-tests",
     ] {

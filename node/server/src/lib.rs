@@ -17,19 +17,16 @@ extern crate pennon_evaluator;
 pub mod broken;
 pub mod core;
 pub mod http;
+pub mod hub;
 mod metrics;
 pub mod oidc;
 #[cfg(test)]
 mod peer_vectors;
 mod plane;
-pub mod protocol;
 pub mod relay;
 pub mod releases;
 pub mod server;
 pub mod settings;
-mod streams;
-mod usage;
-pub mod usage_ledger;
 mod webhook_queues;
 
 pub use pennon_cluster::cluster::{bootstrap as formation, membership, status as overview};
@@ -38,4 +35,4 @@ pub use pennon_cluster::store::verify;
 pub use pennon_cluster::store::{read_index as confirm, space, writer};
 pub use pennon_cluster::{auth, clock, net, outbound, peer};
 pub use pennon_events::{exposures, sinks};
-pub use streams::{delivery, hub};
+pub use pennon_fleet::streams::delivery;

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api::EventStatus;
+use pennon_cluster::peer::messages::{SpaceReport, Stalls};
+use pennon_cluster::store::replica::Replica;
 use pennon_editing::limits::WRITE_MAX;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::raft::{MemberStatus, Role};
@@ -21,8 +23,6 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 use crate::webhook_queues::queue::QueueHealth;
-use pennon_cluster::peer::messages::{SpaceReport, Stalls};
-use pennon_cluster::store::replica::Replica;
 
 /// What [`Metrics::text`] gives, without its parameters.
 pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text";

@@ -23,6 +23,8 @@ use openidconnect::{
     PkceCodeChallenge, RedirectUrl,
 };
 use pennon_client::api;
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
 use serde_json::Value;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
@@ -32,8 +34,6 @@ use self::config::Config;
 use self::roles::Roles;
 pub(crate) use self::roles::write_roles;
 use self::tokens::TokenClient;
-use pennon_cluster::net::BoxFuture;
-use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt, explained};
 
 const REQUEST_MAX: Duration = Duration::from_secs(4);
 const RESPONSE_LEN_MAX: usize = 1 << 20;

@@ -8,7 +8,13 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
+use pennon_cluster::peer::calls::*;
+use pennon_cluster::peer::messages::*;
 use pennon_evaluator::{Digest, EnvironmentKey, MemberAction, MemberEdit, Version};
+use pennon_events::exposures::calls::*;
+use pennon_fleet::protocol::calls::*;
+use pennon_fleet::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
+use pennon_fleet::protocol::messages::*;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
@@ -22,13 +28,6 @@ use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::PendingAction;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-
-use crate::protocol::calls::*;
-use crate::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
-use crate::protocol::messages::*;
-use pennon_cluster::peer::calls::*;
-use pennon_cluster::peer::messages::*;
-use pennon_events::exposures::calls::*;
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -166,9 +165,9 @@ fn pieces_stalls_and_successions_are_frozen() {
 /// Their parts are also stored.
 #[test]
 fn counts_and_rosters_are_frozen() {
-    use crate::protocol::sessions::{Changes, Credential, Presence, Profile, Run, Session};
-    use crate::usage_ledger::LedgerNews;
-    use crate::usage_ledger::{Counter, ReadResult, Series, Total};
+    use pennon_fleet::protocol::sessions::{Changes, Credential, Presence, Profile, Run, Session};
+    use pennon_fleet::usage_ledger::LedgerNews;
+    use pennon_fleet::usage_ledger::{Counter, ReadResult, Series, Total};
 
     let environment: EnvironmentKey = "prod".parse().unwrap();
     let mut counter = Counter::new(7, "n1".into(), 60_000);
@@ -198,11 +197,11 @@ fn counts_and_rosters_are_frozen() {
 
     let rollout = "production-7".into();
     frozen("host-reads", &(cluster(), HostReadsCall { rollout }));
-    let reader = crate::protocol::sessions::Reader {
+    let reader = pennon_fleet::protocol::sessions::Reader {
         service: "shop".into(),
         host: "web-1".into(),
     };
-    let reads = crate::protocol::sessions::HostReads {
+    let reads = pennon_fleet::protocol::sessions::HostReads {
         read_ms: 3,
         served_ms: 2,
         wrong_type_ms: 1,
@@ -279,7 +278,7 @@ fn updates_for_relays_are_frozen() {
         "states": [change],
         "flags": {"f": r#"{"tags":[],"server_only":false}"#},
     });
-    let update = crate::protocol::relays::Update {
+    let update = pennon_fleet::protocol::relays::Update {
         excerpt: serde_json::from_value(excerpt).unwrap(),
         fresh_ms: Some(-5),
         wanted: [(environment(), v(8))].into(),

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use pennon_cluster::clock::Clock;
+use pennon_cluster::store::read_index::{Confirm, ReadError};
 use pennon_evaluator::{EnvironmentKey, Snapshot, Version};
+use pennon_events::exposures::recorder::Recorder;
+use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::roster::Sessions;
+use pennon_fleet::streams::hub::{self, Hub, Streaming, Subscription};
+use pennon_fleet::usage::UsageSink;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::Blocking;
 use tokio_util::sync::CancellationToken;
 
 use crate::broken::Broken;
-use crate::protocol::compat::ClientKey;
-use crate::streams::hub::{self, Hub, Streaming, Subscription};
-use crate::streams::roster::Sessions;
-use crate::usage::UsageSink;
-use pennon_cluster::clock::Clock;
-use pennon_cluster::store::read_index::{Confirm, ReadError};
-use pennon_events::exposures::recorder::Recorder;
 
 /// How long after its start a process waits for a proof before it serves its stored state.
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);

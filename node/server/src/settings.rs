@@ -11,12 +11,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use pennon_cluster::net::tls::Files;
 use pennon_editing::duration::Delay;
 use pennon_editing::limits::is_everywhere;
-use serde::Deserialize;
-
-use pennon_cluster::net::tls::Files;
 use pennon_events::exposures::{HELD_DEFAULT, RATE_DEFAULT};
+use serde::Deserialize;
 
 /// Where a node listens for clients unless told otherwise.
 pub const LISTEN_DEFAULT: &str = "127.0.0.1:7400";

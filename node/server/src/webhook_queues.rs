@@ -16,6 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use pennon_cluster::peer::PeerError;
+use pennon_events::exposures::sharing::Sharing;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::exposures::Checkpoint;
@@ -28,8 +30,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use self::queue::{Effect, Queue, QueueCommand, QueueEvent, QueueHealth};
-use pennon_cluster::peer::PeerError;
-use pennon_events::exposures::sharing::Sharing;
 
 pennon_cluster::calls! {
     "webhook-queue", Bulk: WebhookQueueCall { json: String } -> String;

@@ -10,6 +10,7 @@ const ALIASES: &[(&str, &str, &str)] = &[
     ("node", "hub", "streams::hub"),
     ("node", "membership", "cluster::membership"),
     ("node", "space", "store::space"),
+    ("node", "streams::roster", "roster"),
     ("node", "succession", "cluster::failover"),
     ("node", "tls", "net::tls"),
     ("node", "upgrade", "cluster::upgrade"),
@@ -25,7 +26,7 @@ const ALIASES: &[(&str, &str, &str)] = &[
 ];
 
 /// The crates whose modules log as those of `pennon_node`.
-const CRATES: &[&str] = &["cluster", "events", "server"];
+const CRATES: &[&str] = &["cluster", "events", "fleet", "server"];
 
 /// One filter directive, with an alias replaced by the current module path.
 pub(crate) fn resolve(directive: &str) -> String {
@@ -87,7 +88,7 @@ mod tests {
                     && resolved.contains(",pennon_server=debug")
             );
         }
-        assert!(resolve("pennon_node::hub=off").ends_with(",pennon_server::streams::hub=off"));
+        assert!(resolve("pennon_node::hub=off").contains(",pennon_fleet::streams::hub=off"));
     }
 
     #[test]

@@ -312,8 +312,9 @@ pub fn shown(event: &Event) -> api::Event {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn an_invalid_exposure_names_its_field() {

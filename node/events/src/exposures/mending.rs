@@ -6,13 +6,13 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use pennon_cluster::clock::Clock;
 use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::raft::MemberStatus;
 
 use super::progress::Progress;
 use super::quorum::is_majority;
 use super::sharing::Sharing;
-use pennon_cluster::clock::Clock;
 
 /// Sets damaged files aside when there are other voters to copy from. Their intact events are kept. Returns whether it did.
 pub(super) fn replace_damaged(here: &Sharing, members: &[MemberStatus]) -> bool {

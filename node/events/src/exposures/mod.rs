@@ -13,14 +13,13 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pennon_cluster::clock::Clock;
 use pennon_raft_store::disk::is_out_of_files;
 use pennon_raft_store::exposures::{Exposures, Input, Stored};
 use pennon_raft_store::raft::Blocking;
 use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
-
-use pennon_cluster::clock::Clock;
 
 pub mod calls;
 pub mod catalog;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_cluster::peer::messages::EventCopy;
 use pennon_raft_store::raft::MemberStatus;
 
 use super::quorum::is_majority;
-use pennon_cluster::peer::messages::EventCopy;
 
 /// What this node has read since it started.
 #[derive(Debug, Default)]

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use foldhash::HashSet;
 use pennon_client::EXPOSURE_WINDOW;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::net::BoxFuture;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Decision, Snapshot, Subject};
 use pennon_raft_store::exposures::{Body, Context, Event};
@@ -15,8 +17,6 @@ use tokio::time::{Instant, sleep};
 
 use super::json::SUBJECT_LEN_MAX;
 use super::sharing::Sharing;
-use pennon_cluster::clock::Clock;
-use pennon_cluster::net::BoxFuture;
 
 const QUEUE_LEN_MAX: usize = 100_000;
 /// The number of exposures that are remembered to suppress repeats.

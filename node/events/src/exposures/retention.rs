@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
+use pennon_cluster::clock::Clock;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
@@ -12,7 +13,6 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{EventRetention, StoredValue};
 
 use super::sharing::Sharing;
-use pennon_cluster::clock::Clock;
 
 pub const DAY: Duration = Duration::from_secs(86_400);
 /// Covers a 60-day experiment and its analysis.

@@ -11,6 +11,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use pennon_cluster::clock::Clock;
+use pennon_cluster::clock::agreed::AgreedClock;
+use pennon_cluster::cluster::health::EventHealth;
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::PeerClient;
+use pennon_cluster::peer::calls::Call;
+use pennon_cluster::peer::messages::{EventCopy, Vitals};
+use pennon_cluster::store::read_index::Confirm;
 use pennon_raft_store::exposures::{
     Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
 };
@@ -29,14 +37,6 @@ use crate::exposures::calls::{
     EvictedCall, Held, HoldCall, HoldEventsCall, Missed, MissedCall, OfferCall, OldCounts,
     OldCountsCall,
 };
-use pennon_cluster::clock::Clock;
-use pennon_cluster::clock::agreed::AgreedClock;
-use pennon_cluster::cluster::health::EventHealth;
-use pennon_cluster::net::BoxFuture;
-use pennon_cluster::peer::PeerClient;
-use pennon_cluster::peer::calls::Call;
-use pennon_cluster::peer::messages::{EventCopy, Vitals};
-use pennon_cluster::store::read_index::Confirm;
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -323,7 +323,7 @@ impl Sharing {
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
-    pub async fn ask_exposures<A>(
+    pub(crate) async fn ask_exposures<A>(
         &self,
         to: &Member,
         call: impl Call<Response = Option<A>>,

@@ -13,11 +13,11 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Uri};
 use pennon_analysis::erased::Erased;
 use pennon_analysis::sums::DAY_MS;
+use pennon_cluster::outbound::{self, Sender};
 use pennon_raft_store::exposures::{Body, Event};
 use serde::Deserialize;
 
 use super::SinkError;
-use pennon_cluster::outbound::{self, Sender};
 
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use pennon_cluster::outbound::toml_error;
 use serde::Deserialize;
 
 use super::{Destination, Sink, clickhouse, file};
-use pennon_cluster::outbound::toml_error;
 
 #[cfg(not(feature = "kafka"))]
 const NO_KAFKA: &str =

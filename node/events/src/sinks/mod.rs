@@ -25,6 +25,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_analysis::erased::Erased;
 use pennon_client::api;
+use pennon_cluster::outbound::{OutboundError as SinkError, attempt};
 use pennon_raft_store::exposures::{Checkpoint, Event, Exposures, LossCause};
 use pennon_raft_store::raft::Role;
 use serde::Serialize;
@@ -37,7 +38,6 @@ use self::delivery::Delivery;
 use self::ledger::Ledger;
 use crate::exposures::json;
 use crate::exposures::sharing::Sharing;
-use pennon_cluster::outbound::{OutboundError as SinkError, attempt};
 
 const BATCH_LEN: usize = 10_000;
 const PAUSE: Duration = Duration::from_secs(1);

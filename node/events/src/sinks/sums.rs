@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pennon_analysis::query::Query;
 use pennon_analysis::sums::{Summed, describe};
+use pennon_cluster::outbound::{attempt, explained};
 use pennon_raft_store::exposures::Exposures;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -12,7 +13,6 @@ use super::clickhouse::{ClickHouse, RowCounts};
 use super::expected::{Expected, days};
 use super::ledger::Ledger;
 use super::{CATCH_UP_MAX, PAUSE, SinkError, Sinks};
-use pennon_cluster::outbound::{attempt, explained};
 
 /// How often the queries are repeated for a replica that may only be behind.
 const RETRIES: usize = 2;

@@ -6,7 +6,24 @@ use std::time::Duration;
 
 use pennon_analysis::index::Indexes;
 use pennon_client::api::{EventStatus, SinkStatus};
+use pennon_cluster::cluster::failover::Failover;
+use pennon_cluster::cluster::health::Probe;
+use pennon_cluster::cluster::membership::{Membership, MembershipError};
+use pennon_cluster::cluster::status::{ClusterView, cluster_view};
+use pennon_cluster::peer::{PeerClient, Transfers};
+pub use pennon_cluster::store::read_index::ReadError;
+use pennon_cluster::store::replica::{self, Replica};
+use pennon_cluster::store::space::{Shortage, SpaceWatch};
+use pennon_cluster::store::writer::{WriteError, Writer, write_through_leader};
 use pennon_evaluator::{Code, Environment, EnvironmentKey, Snapshot, Version};
+use pennon_events::exposures::recorder::Recorder;
+use pennon_events::exposures::sharing::Sharing;
+use pennon_events::exposures::{Collector, ExposureError, retention};
+use pennon_events::sinks::Sinks;
+use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::roster::Roster;
+use pennon_fleet::streams::delivery::{Delivery, NodePart, Tracker};
+use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
 use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
@@ -17,26 +34,9 @@ use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::hub::{Hub, Streaming, Subscription};
 use crate::plane::DataPlane;
-use crate::protocol::compat::ClientKey;
-use crate::streams::delivery::{Delivery, NodePart, Tracker};
-use crate::streams::hub::{Hub, Streaming, Subscription};
-use crate::streams::roster::Roster;
-use crate::usage::Usage;
 use crate::webhook_queues::WebhookQueues;
-use pennon_cluster::cluster::failover::Failover;
-use pennon_cluster::cluster::health::Probe;
-use pennon_cluster::cluster::membership::{Membership, MembershipError};
-use pennon_cluster::cluster::status::{ClusterView, cluster_view};
-use pennon_cluster::peer::{PeerClient, Transfers};
-pub use pennon_cluster::store::read_index::ReadError;
-use pennon_cluster::store::replica::{self, Replica};
-use pennon_cluster::store::space::{Shortage, SpaceWatch};
-use pennon_cluster::store::writer::{WriteError, Writer, write_through_leader};
-use pennon_events::exposures::recorder::Recorder;
-use pennon_events::exposures::sharing::Sharing;
-use pennon_events::exposures::{Collector, ExposureError, retention};
-use pennon_events::sinks::Sinks;
 
 mod peer_handler;
 pub(crate) mod results;
@@ -52,7 +52,7 @@ pub struct Core {
     pub(crate) peers: PeerClient,
     pub(crate) transfers: Transfers,
     pub(crate) plane: Arc<DataPlane>,
-    pub(crate) hub: Arc<Hub>,
+    pub(crate) hub: Hub,
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) failover: Arc<Failover>,

@@ -5,6 +5,13 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::StatusCode;
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::calls::*;
+use pennon_cluster::peer::messages::WriteReply;
+use pennon_cluster::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
+use pennon_cluster::store::writer::{Writer, Written};
+use pennon_events::exposures::calls::*;
+use pennon_fleet::protocol::calls::*;
 use pennon_raft_store::command::{ClusterId, Origin};
 use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
@@ -12,14 +19,7 @@ use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
 use super::Core;
-use crate::protocol::calls::*;
 use crate::webhook_queues::WebhookQueueCall;
-use pennon_cluster::net::BoxFuture;
-use pennon_cluster::peer::calls::*;
-use pennon_cluster::peer::messages::WriteReply;
-use pennon_cluster::peer::{Handler, PeerStatus, Reply, Transfers, bad_request};
-use pennon_cluster::store::writer::{Writer, Written};
-use pennon_events::exposures::calls::*;
 
 /// The longest that a member waits for another.
 const WAIT_MAX: Duration = Duration::from_secs(60);

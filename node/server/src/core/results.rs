@@ -8,6 +8,8 @@ use pennon_analysis::index::Index;
 use pennon_analysis::local;
 use pennon_analysis::query::{Query, Selection, final_ms};
 use pennon_analysis::sums::{Summed, time};
+use pennon_cluster::clock::Clock;
+use pennon_events::exposures::ExposureError;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::level::{ANALYSIS, PAUSES};
@@ -16,8 +18,6 @@ use pennon_raft_store::values::{ExperimentConfig, PhaseSums};
 use tokio::time::Instant;
 
 use super::Core;
-use pennon_cluster::clock::Clock;
-use pennon_events::exposures::ExposureError;
 
 /// How long final sums wait for ClickHouse when it is behind or unreachable.
 const PATIENCE_MS: u64 = 86_400_000;

@@ -3,6 +3,8 @@
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::peer::upstream::Upstream;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
@@ -11,8 +13,6 @@ use crate::oidc::Provider;
 use crate::plane::DataPlane;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
-use pennon_cluster::auth::AdminTokens;
-use pennon_cluster::peer::upstream::Upstream;
 
 mod framework;
 mod handlers;

@@ -16,6 +16,9 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use pennon_cluster::net::listener::{Place, Places, STALL_MAX, Share, Upgrade, accept, graceful};
+use pennon_cluster::net::{BoxedIo, Listen, Stalling};
+use pennon_fleet::streams::hub::Streaming;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
@@ -23,9 +26,6 @@ use tower::ServiceExt;
 use crate::http::App;
 use crate::http::framework::bare::{self, Switch};
 use crate::http::framework::dispatch::AtConnectionLimit;
-use crate::streams::hub::Streaming;
-use pennon_cluster::net::listener::{Place, Places, STALL_MAX, Share, Upgrade, accept, graceful};
-use pennon_cluster::net::{BoxedIo, Listen, Stalling};
 
 /// Open connections to the API at most; a few more get one request each. Of the files that this process may open they take
 /// three quarters at most: without any left, no log and no snapshot can be written.
@@ -197,12 +197,12 @@ async fn received(
 #[cfg(test)]
 mod tests {
     use axum::routing::get;
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-    use super::*;
     use pennon_cluster::net::listener::ACCEPTS_PER_TURN;
     use pennon_cluster::net::{Connect, MemoryNetwork};
     use pennon_cluster::peer::listener::PEER_CONNECTIONS_MAX;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
 
     /// Serves with one regular and two reserved connections, and opens so many that send nothing.
     async fn with_idle_connections(count: usize) -> (MemoryNetwork, Vec<BoxedIo>) {

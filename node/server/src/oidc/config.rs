@@ -7,11 +7,11 @@ use std::time::Duration;
 use openidconnect::core::{CoreClientAuthMethod, CoreProviderMetadata};
 use openidconnect::url::{Host, Url};
 use openidconnect::{AuthType, ClientId, IssuerUrl, Scope};
+use pennon_cluster::outbound::{OutboundError, toml_error};
 use pennon_evaluator::EnvironmentKey;
 use serde::Deserialize;
 
 use super::roles::Roles;
-use pennon_cluster::outbound::{OutboundError, toml_error};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_cluster::outbound::excerpt;
 use pennon_evaluator::{LimitedRole, TokenRole};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::claims::Claims;
 use super::config::Config;
-use pennon_cluster::outbound::excerpt;
 
 /// By environment, or `*`.
 pub(crate) type Roles = BTreeMap<String, Granted>;

@@ -11,11 +11,11 @@ use openidconnect::core::{
 use openidconnect::url::form_urlencoded::{Serializer, byte_serialize};
 use openidconnect::{AuthType, HttpRequest, JsonWebKey, JwsSigningAlgorithm, Nonce};
 use pennon_client::api;
+use pennon_cluster::outbound::OutboundError;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::config::Config;
-use pennon_cluster::outbound::OutboundError;
 
 /// Reduces a discovery document to the fields in use.
 pub(super) fn used_metadata(body: &[u8]) -> Option<Vec<u8>> {

@@ -6,7 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flate2::read::GzDecoder;
+use pennon_cluster::peer::upstream::Upstream;
+use pennon_cluster::store::read_index::Prover;
 use pennon_evaluator::Version;
+use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
 use pennon_raft_store::codec::{self, BODY_LEN_MAX};
 use pennon_raft_store::machine::{Excerpt, View};
 use tokio::sync::{Mutex, watch};
@@ -17,9 +20,6 @@ use super::outbox::Outbox;
 use super::reporter::Reporter;
 use crate::http::App;
 use crate::plane::DataPlane;
-use crate::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
-use pennon_cluster::peer::upstream::Upstream;
-use pennon_cluster::store::read_index::Prover;
 
 /// How long a request may take at first. It doubles whenever every node has needed longer, as over a slow link.
 const TIMEOUT_MIN: Duration = Duration::from_secs(3);

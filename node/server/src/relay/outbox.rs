@@ -4,18 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
-use pennon_evaluator::EnvironmentKey;
-use pennon_raft_store::exposures::Event;
-
-use crate::protocol::relays::{EVENTS_PATH, Reads, Record, Source};
-use crate::usage::UsageSink;
-use crate::usage_ledger::{ReadResult, Series};
 use pennon_cluster::clock::Clock;
 use pennon_cluster::net::BoxFuture;
 use pennon_cluster::peer::upstream::Upstream;
+use pennon_evaluator::EnvironmentKey;
 use pennon_events::exposures::rate::Rate;
 use pennon_events::exposures::recorder::EventSink;
 use pennon_events::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
+use pennon_fleet::protocol::relays::{EVENTS_PATH, Reads, Record, Source};
+use pennon_fleet::usage::UsageSink;
+use pennon_fleet::usage_ledger::{ReadResult, Series};
+use pennon_raft_store::exposures::Event;
 
 /// The sums of one environment that wait for a report. Further ones are counted as lost.
 const SUMS_MAX: usize = 20_000;
@@ -156,7 +155,7 @@ impl UsageSink for Outbox {
                 .iter()
                 .take(room)
                 .cloned()
-                .map(crate::usage::shortened),
+                .map(pennon_fleet::usage::shortened),
         );
     }
 

@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use pennon_cluster::peer::upstream::Upstream;
 use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_fleet::protocol::relays::{REPORT_PATH, Report, Wanted};
+use pennon_fleet::roster::RETENTION_DEFAULT;
+use pennon_fleet::streams::delivery::summarize;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
 use super::outbox::Outbox;
 use crate::plane::DataPlane;
-use crate::protocol::relays::{REPORT_PATH, Report, Wanted};
-use crate::streams::delivery::summarize;
-use crate::streams::roster::RETENTION_DEFAULT;
-use pennon_cluster::peer::upstream::Upstream;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// While receipts are missing, what there is of them is reported after this long. The time then doubles, up to [`INTERVAL`].

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
+use pennon_fleet::protocol::sessions::Reader;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
     Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState,
@@ -24,7 +25,6 @@ use self::judge::{CanaryVerdict, Situation};
 use super::guard::{GuardVerdict, Reading};
 use super::scheduler::Entry;
 use crate::core::Core;
-use crate::protocol::sessions::Reader;
 
 const ROUND: Duration = Duration::from_secs(1);
 /// A reason to wait that has only changed its words is rewritten no more often.

@@ -9,10 +9,9 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, Uri};
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, toml_error};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-
-use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, toml_error};
 
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// About 100,000 series.

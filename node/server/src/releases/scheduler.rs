@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_cluster::auth::Caller;
+use pennon_cluster::store::writer::Written;
 use pennon_evaluator::{Token, Version};
+use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -18,9 +21,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Integrations;
 use super::watcher::{is_watched, watch};
 use crate::core::Core;
-use crate::usage::retirement::Retirements;
-use pennon_cluster::auth::Caller;
-use pennon_cluster::store::writer::Written;
 
 pub(super) const TICK: Duration = Duration::from_millis(200);
 const WRITE_MAX: Duration = Duration::from_secs(5);

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
+use pennon_cluster::cluster::health::Probe;
 use pennon_raft_store::exposures::{Loss, LossCause};
 
 use super::Shared;
 use crate::core::Core;
-use pennon_cluster::cluster::health::Probe;
 
 const FILE: &str = "DIVERGED";
 /// How long peers get to copy this node's events, and the record that some may be lost.

@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use pennon_cluster::peer::messages::Succession;
 use pennon_raft_store::command::ClusterId;
 
 use super::{FORMATION_MAX, INTRODUCTION_PAUSE, Shared};
 use crate::core::Core;
-use pennon_cluster::peer::messages::Succession;
 
 const FILE: &str = "REPLACED";
 /// The most writes that a report names.

@@ -10,6 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::cluster::bootstrap::{Decision, Hello, Invitation, decide};
+use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::messages::Succession;
+use pennon_cluster::peer::{Answering, Handler, PeerError};
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::identity::Identity;
 use pennon_raft_store::log::OpenError;
@@ -18,11 +23,6 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 
 use super::{FORMATION_MAX, Shared};
-use pennon_cluster::auth::AdminTokens;
-use pennon_cluster::cluster::bootstrap::{Decision, Hello, Invitation, decide};
-use pennon_cluster::net::BoxFuture;
-use pennon_cluster::peer::messages::Succession;
-use pennon_cluster::peer::{Answering, Handler, PeerError};
 
 /// An invited node creates and syncs its log before it answers, and starts over if the request is abandoned. With a
 /// deadline shorter than that work, a cluster on a slow disk would never form.

@@ -12,27 +12,6 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use pennon_raft_store::changes::Changes;
-use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::disk::Space;
-use pennon_raft_store::exposures::ExposureOptions;
-use pennon_raft_store::identity::Identity;
-use pennon_raft_store::log::{LogOptions, OnWrite};
-use pennon_raft_store::raft::{Member, Raft, RaftParts};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
-use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
-
-use crate::core::Core;
-use crate::http::{AllowedHosts, App, CorsOrigins};
-use crate::plane::DataPlane;
-use crate::releases::{finalizer, scheduler, webhooks};
-use crate::streams::delivery::{Rolls, Tracker, call_rolls};
-use crate::streams::hub::Hub;
-use crate::streams::roster::{self, Roster};
-use crate::usage::Usage;
-use crate::webhook_queues::WebhookQueues;
 use pennon_cluster::clock::Clock;
 use pennon_cluster::clock::agreed::AgreedClock;
 use pennon_cluster::cluster::failover::{self, Failover};
@@ -50,6 +29,28 @@ use pennon_events::exposures::retention::{DAY, DAYS_DEFAULT};
 use pennon_events::exposures::sharing::{self, Sharing};
 use pennon_events::exposures::{Collector, names};
 use pennon_events::sinks::{Sink, Sinks};
+use pennon_fleet::context::NodeContext;
+use pennon_fleet::roster::{self, Roster};
+use pennon_fleet::streams::delivery::{Rolls, Tracker, call_rolls};
+use pennon_fleet::streams::hub::Hub;
+use pennon_fleet::usage::Usage;
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::disk::Space;
+use pennon_raft_store::exposures::ExposureOptions;
+use pennon_raft_store::identity::Identity;
+use pennon_raft_store::log::{LogOptions, OnWrite};
+use pennon_raft_store::raft::{Member, Raft, RaftParts};
+use rand::SeedableRng;
+use rand::rngs::StdRng;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::core::Core;
+use crate::http::{AllowedHosts, App, CorsOrigins};
+use crate::plane::DataPlane;
+use crate::releases::{finalizer, scheduler, webhooks};
+use crate::webhook_queues::WebhookQueues;
 
 mod divergence;
 mod fencing;
@@ -612,9 +613,18 @@ impl Shared {
         let name = &self.options.name;
         // A simulation may start a node with the same seed again.
         let run = self.seed ^ sharing.time_ms();
-        let usage = Arc::new(Usage::new(sharing.clone(), name.clone(), run));
+        let context = Arc::new(NodeContext {
+            node,
+            raft: raft.clone(),
+            peers: peers.clone(),
+            confirm: confirm.clone(),
+            clock: clock(),
+            blocking,
+            store: Box::new(store::EventStore(sharing.clone())),
+        });
+        let usage = Arc::new(Usage::new(context.clone(), name.clone(), run));
         let roster = Arc::new(Roster::new(
-            sharing.clone(),
+            context,
             name.clone(),
             run,
             self.client_retention,
@@ -670,7 +680,7 @@ impl Shared {
             failover: Arc::new(failover),
             raft: raft.clone(),
             replica,
-            hub,
+            hub: crate::hub::Hub(hub),
             complaint,
             writer,
             space,

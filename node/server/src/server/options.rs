@@ -4,6 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::clock::Clock;
+use pennon_cluster::net::{Connect, Listen};
+use pennon_events::exposures::{HELD_DEFAULT, RATE_DEFAULT};
+use pennon_events::sinks::Sink;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::level::Features;
 use pennon_raft_store::log::LogOptions;
@@ -13,11 +18,6 @@ use crate::broken::Broken;
 use crate::oidc::Provider;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
-use pennon_cluster::auth::AdminTokens;
-use pennon_cluster::clock::Clock;
-use pennon_cluster::net::{Connect, Listen};
-use pennon_events::exposures::{HELD_DEFAULT, RATE_DEFAULT};
-use pennon_events::sinks::Sink;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
 #[derive(Clone, Debug)]

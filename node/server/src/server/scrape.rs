@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::http::App;
-use crate::http::health::{self, PURPOSES};
-use crate::metrics::{MemberSample, RelaySample, Sample, Source};
 use pennon_cluster::cluster::autopilot;
 use pennon_cluster::cluster::health::{Shortfall, failure_tolerance};
 use pennon_cluster::peer::messages::EventCopy;
+
+use crate::http::App;
+use crate::http::health::{self, PURPOSES};
+use crate::metrics::{MemberSample, RelaySample, Sample, Source};
 
 impl Source for Arc<App> {
     fn sample(&self) -> Sample {

@@ -4,6 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_cluster::net::BoxFuture;
+use pennon_events::exposures::sharing::Sharing;
+use pennon_fleet::context::RecordStore;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::directory;
 use pennon_raft_store::disk::{Disk, RealDisk, Space};
@@ -168,4 +171,18 @@ pub(super) async fn identify(
         .blocking
         .run(move || directory::identify(disk.as_ref(), &name, fresh));
     found.await.map_err(NodeError::new)?.map_err(NodeError::new)
+}
+
+/// The roster and the counts are kept in the files of the events.
+pub(super) struct EventStore(pub(super) Arc<Sharing>);
+
+impl RecordStore for EventStore {
+    fn get(&self) -> Option<Arc<Exposures>> {
+        // A failure of the store is the node's health error.
+        self.0.store().ok()
+    }
+
+    fn opened(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.0.exposures.opened())
+    }
 }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use http::header::AUTHORIZATION;
 use pennon_client::api;
+use pennon_cluster::auth::{Caller, is_expired};
 use pennon_evaluator::{Token, TokenId, TokenKind, TokenRole};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
@@ -23,7 +24,6 @@ use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
 use super::route::{Permission, Route};
 use crate::core::ReadError;
-use pennon_cluster::auth::{Caller, is_expired};
 
 /// The longest wait for a proof that there is no such token, or none at all.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);

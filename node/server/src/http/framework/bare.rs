@@ -18,11 +18,10 @@ use http::{HeaderMap, HeaderName, Request};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use pennon_evaluator::wire::{FrameDecoder, PROTOCOL_FRAMES, StreamMessage};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-use crate::streams::hub::{Receiving, Streaming};
 use pennon_cluster::net::{BoxedIo, Stalling};
+use pennon_evaluator::wire::{FrameDecoder, PROTOCOL_FRAMES, StreamMessage};
+use pennon_fleet::streams::hub::{Receiving, Streaming};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The longest frame that a client sends: far more than a receipt.
 const RECEIPT_LEN_MAX: u32 = 64;
@@ -129,8 +128,9 @@ impl Receipts {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use http::HeaderValue;
+
+    use super::*;
 
     #[test]
     fn frames_are_asked_for_by_name_among_others_and_in_both_headers() {

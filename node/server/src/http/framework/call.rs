@@ -11,6 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::HeaderMap;
 use http::header::{IF_MATCH, IF_NONE_MATCH};
+use pennon_cluster::auth::Caller;
 use pennon_evaluator::{EnvironmentKey, FlagKey, KeyError, Version};
 use pennon_raft_store::command::Expected;
 
@@ -22,7 +23,6 @@ use super::route::{ParamKind, Permission, Route, template_names};
 use crate::core::Core;
 use crate::http::App;
 use crate::plane::DataPlane;
-use pennon_cluster::auth::Caller;
 
 /// Objects in one page of a list unless asked otherwise, and at most.
 pub(crate) const LIMIT_DEFAULT: usize = 1_000;

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use http::header::{ALLOW, CONTENT_LENGTH, HeaderValue};
 use http::{HeaderMap, Method, StatusCode};
+use pennon_cluster::offload;
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 
 use super::access;
@@ -31,7 +32,6 @@ use super::ofrep::OfrepErrors;
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
-use pennon_cluster::offload;
 
 /// The handler of a body of this length leaves the async workers to other requests.
 const LARGE_BODY_LEN_MIN: usize = 128 << 10;
@@ -295,11 +295,12 @@ fn check_site(route: &Route, headers: &HeaderMap, cors: &CorsOrigins) -> Result<
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::http::framework::route::{self, Conditions, Gives, Permission};
     use http_body_util::BodyExt;
     use pennon_cluster::auth::AdminTokens;
     use tower::ServiceExt;
+
+    use super::*;
+    use crate::http::framework::route::{self, Conditions, Gives, Permission};
 
     const fn row(method: Verb, path: &'static str, handler: route::Handler) -> Route {
         Route {

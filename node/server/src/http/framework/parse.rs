@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES};
+use pennon_fleet::streams::hub::Encoding;
 use pennon_raft_store::command::Expected;
-
-use crate::streams::hub::Encoding;
 
 /// Decodes percent-encoding; refuses what is cut, not hexadecimal or not UTF-8.
 pub(crate) fn percent_decoded(text: &str) -> Result<String, String> {

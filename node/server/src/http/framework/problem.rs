@@ -16,6 +16,8 @@ use std::time::Duration;
 use http::StatusCode;
 use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use pennon_client::{api, compat};
+use pennon_cluster::store::writer::WriteError;
+pub(crate) use pennon_editing::present::named;
 use pennon_evaluator::{Code, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
 use pennon_raft_store::plan::Rejection;
@@ -24,8 +26,6 @@ use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Decided};
 use crate::core::ReadError;
-use pennon_cluster::store::writer::WriteError;
-pub(crate) use pennon_editing::present::named;
 
 /// Seconds after which something that was refused for the moment is worth another try.
 const RETRY_AFTER_S: u32 = 1;

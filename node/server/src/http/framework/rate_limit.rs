@@ -5,9 +5,9 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use pennon_evaluator::{Token, TokenId};
+use pennon_events::exposures::rate::Rate;
 
 use super::problem::Problem;
-use pennon_events::exposures::rate::Rate;
 
 /// Twice the tokens that a cluster can have. More entries are those of revoked tokens.
 const ENTRIES_MAX: usize = 20_000;

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 pub(crate) use pennon_client::api::Verb;
 use pennon_client::api::{Operation, ops};
-
+use pennon_cluster::net::BoxFuture;
 use pennon_editing::kinds::KindSpec;
 
 use super::answer::Answer;
 use super::call::Call;
 use super::problem::{Problem, Slug};
-use pennon_cluster::net::BoxFuture;
 
 /// How long a read waits for freshness unless asked otherwise.
 pub(crate) const WAIT_DEFAULT: Duration = Duration::from_secs(5);

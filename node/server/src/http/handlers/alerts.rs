@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use pennon_client::api::{self, AlertResult, NotifiedAlert};
 use pennon_evaluator::{EnvironmentKey, Fault};
+use pennon_fleet::usage::shortened;
+use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::level::CANARIES;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -17,8 +19,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
-use crate::usage::shortened;
-use crate::usage_ledger::{ReadResult, Series};
 
 const FLAG_LABEL: &str = "pennon_flag";
 /// Grafana sends these with the labels of a rule that it could not evaluate.

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use std::io;
 
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::earlier::concerns;
 use pennon_editing::present::{diff, title};
 use pennon_evaluator::{EnvironmentKey, Version};
@@ -26,7 +27,6 @@ use crate::http::framework::json;
 use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, named};
 use crate::http::framework::read::{self, Consistency};
-use pennon_cluster::auth::Caller;
 
 /// Changes that one request looks at, and the rest of the last version among them.
 pub(crate) const SCAN_MAX: usize = 10_000;

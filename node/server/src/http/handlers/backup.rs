@@ -349,8 +349,9 @@ fn objects(body: &str) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::{Value, json};
+
+    use super::*;
 
     fn objects(body: Value) -> Result<BTreeMap<ObjectId, Arc<str>>, Vec<Fault>> {
         super::objects(&body.to_string())

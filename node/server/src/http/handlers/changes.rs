@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pennon_client::api;
 use pennon_editing::projects;
 use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::json_kind;
 use pennon_evaluator::{EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal, WriteResult};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, WRITES_MAX};
@@ -24,7 +25,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json::{self, Size};
 use crate::http::framework::problem::{Problem, Slug, named};
 use crate::http::framework::read::{self, Consistency};
-use pennon_evaluator::json_kind;
 
 /// Faults named in one answer at most.
 const FAULTS_MAX: usize = 100;
@@ -481,8 +481,9 @@ impl<'a> Item<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     fn pointers(body: Value) -> Vec<String> {
         change_set(&body.to_string())

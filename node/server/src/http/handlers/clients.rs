@@ -5,9 +5,14 @@ use std::time::Duration;
 
 use http::header::USER_AGENT;
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::stored;
 use pennon_evaluator::wire::HEADER_USAGE;
 use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::roster::{ClientState, Credential, Listed, Profile};
+use pennon_fleet::streams::delivery::{Delivery, Findings, Lag};
+use pennon_fleet::usage::shortened;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use percent_encoding::percent_decode;
@@ -20,11 +25,6 @@ use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::protocol::compat::ClientKey;
-use crate::streams::delivery::{Delivery, Findings, Lag};
-use crate::streams::roster::{ClientState, Credential, Listed, Profile};
-use crate::usage::shortened;
-use pennon_cluster::auth::Caller;
 
 pub(crate) const SERVICE: &str = "Pennon-Service";
 pub(crate) const HOST: &str = "Pennon-Host";

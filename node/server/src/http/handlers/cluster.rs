@@ -4,9 +4,10 @@
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_cluster::cluster::membership::{MembershipError, refusal};
+use pennon_cluster::cluster::status::MemberView;
 use pennon_editing::version::release;
 use pennon_evaluator::{Code, Digest, Version};
-
 use pennon_raft_store::raft::{MemberChange, MemberStatus};
 
 use super::preview;
@@ -16,8 +17,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
-use pennon_cluster::cluster::membership::{MembershipError, refusal};
-use pennon_cluster::cluster::status::MemberView;
 
 /// Longest wait for a member's answer.
 const MEMBERS_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -108,8 +108,9 @@ fn guarded(media_type: &'static str, text: &str) -> Answer {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::collections::BTreeSet;
+
+    use super::*;
 
     #[test]
     fn every_file_of_the_page_is_served() {

@@ -9,6 +9,10 @@ use pennon_client::api;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
+use pennon_fleet::roster::ClientState;
+use pennon_fleet::usage::retirement::is_served;
+use pennon_fleet::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
+use pennon_fleet::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
@@ -23,10 +27,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use crate::streams::roster::ClientState;
-use crate::usage::retirement::is_served;
-use crate::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
-use crate::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());

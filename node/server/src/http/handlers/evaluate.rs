@@ -12,12 +12,17 @@
 //! to its own default; `detail` says what is missing.
 
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::host_values::{Ignored, well_formed};
 use pennon_editing::present::explanation;
 use pennon_evaluator::{
     Decision, EnvironmentKey, Evaluation, Fault, FlagKey, Freshness, Limits, NOW, OnStale, Reason,
     SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
 };
+use pennon_events::exposures::recorder::Recorder;
+use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::roster::{Presence, Profile};
+use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::rebuilt;
@@ -34,11 +39,6 @@ use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::Permission;
 use crate::http::framework::{json, parse};
 use crate::plane::DataPlane;
-use crate::protocol::compat::ClientKey;
-use crate::streams::roster::{Presence, Profile};
-use crate::usage_ledger::{ReadResult, Series};
-use pennon_cluster::auth::Caller;
-use pennon_events::exposures::recorder::Recorder;
 
 /// Set to `false`, it suppresses the exposure of an evaluation.
 pub(crate) const RECORD: &str = "Pennon-Record";

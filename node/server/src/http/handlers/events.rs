@@ -1,6 +1,7 @@
 //! Exports exposures and outcomes, and reports on their storage.
 
 use pennon_client::api;
+use pennon_events::exposures::json::shown;
 use pennon_raft_store::exposures::Select;
 
 use super::{exposures, ingest};
@@ -9,7 +10,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use pennon_events::exposures::json::shown;
 
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     exposures::page(

@@ -7,6 +7,7 @@ use http::StatusCode;
 use pennon_analysis::erased::Erased;
 use pennon_analysis::sums::describe;
 use pennon_client::api;
+use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
 use pennon_raft_store::exposures::{Counted, Cursor, Event, EventPage, Exposures, Select};
 use serde::Serialize;
@@ -18,7 +19,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
-use pennon_cluster::peer::messages::EventCopy;
 
 /// One event a line.
 pub(crate) const MEDIA_TYPE_LINES: &str = "application/x-ndjson";

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_cluster::cluster::health::{Probe, Shortfall};
+use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{Code, Environment, Freshness, judge};
 use pennon_raft_store::machine::View;
@@ -20,8 +22,6 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::metrics::CONTENT_TYPE;
 use crate::plane::DataPlane;
-use pennon_cluster::cluster::health::{Probe, Shortfall};
-use pennon_cluster::peer::messages::EventCopy;
 
 /// How far past the staleness bound a node still calls itself ready: readiness that flickers with
 /// every election moves clients about for nothing.

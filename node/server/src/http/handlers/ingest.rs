@@ -10,6 +10,10 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Fault, json_kind};
+use pennon_events::exposures::ExposureError;
+use pennon_events::exposures::catalog::Catalog;
+use pennon_events::exposures::json::{EventRejection, Parsed, Parser};
+use pennon_events::exposures::reuse::{Reuse, Taken};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
 use serde_json::Value;
@@ -21,10 +25,6 @@ use crate::http::framework::parse::duration;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read;
 use crate::http::framework::route::WAIT_DEFAULT;
-use pennon_events::exposures::ExposureError;
-use pennon_events::exposures::catalog::Catalog;
-use pennon_events::exposures::json::{EventRejection, Parsed, Parser};
-use pennon_events::exposures::reuse::{Reuse, Taken};
 
 /// The time since a client first sent the same events.
 pub(crate) const TRIED_FOR: &str = "Pennon-Tried-For";

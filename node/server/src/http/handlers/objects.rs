@@ -287,8 +287,9 @@ pub(crate) fn time(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use pennon_evaluator::Version;
+
+    use super::*;
 
     #[test]
     fn an_object_shows_its_value_as_it_was_written() {

@@ -11,6 +11,7 @@ use axum::body::Body;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use pennon_client::api;
+use pennon_cluster::auth::{Caller, is_expired};
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::ObjectId;
@@ -24,7 +25,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::plane::DataPlane;
-use pennon_cluster::auth::{Caller, is_expired};
 
 /// The least time between two events. Providers wait for a pause of 50 ms before they fetch.
 const GAP: Duration = Duration::from_millis(200);

@@ -9,6 +9,8 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, EnvironmentKey, Fault};
+use pennon_events::exposures::names;
+use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -23,8 +25,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::Consistency;
-use crate::usage_ledger::{ReadResult, Series};
-use pennon_events::exposures::names;
 
 /// Separates the id of a read from the number of one of its exposures.
 const ID_SEPARATOR: char = '.';

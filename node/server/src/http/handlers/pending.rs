@@ -11,6 +11,7 @@ use pennon_editing::stored;
 use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
+use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
 use pennon_raft_store::level::{GUARDS, KILL_SWITCHES};
 use pennon_raft_store::machine::View;
@@ -30,7 +31,6 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
 use crate::releases::guard::{self, GuardVerdict};
-use crate::usage::retirement::Retirements;
 
 /// How far in the past a scheduled time may be, for clocks that differ.
 pub(super) const SKEW_MAX_MS: u64 = 60_000;

@@ -2,12 +2,14 @@
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::review::Editor;
 use pennon_editing::present;
 use pennon_editing::warnings::Naming;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
+use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
@@ -21,8 +23,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::{access, json};
-use crate::usage::retirement::Retirements;
-use pennon_cluster::auth::Caller;
 
 const SUBJECTS_MAX: usize = 100;
 const SAMPLE_SIZE: u32 = 10_000;

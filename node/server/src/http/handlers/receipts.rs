@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_evaluator::Fault;
 use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
+use pennon_fleet::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
+use pennon_fleet::streams::hub::receipts::Known;
 use pennon_raft_store::command::{Change, ObjectId};
 use serde_json::Value;
 
@@ -23,9 +26,6 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::route::WAIT_MAX;
-use crate::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
-use crate::streams::hub::receipts::Known;
-use pennon_evaluator::Fault;
 
 /// Laggards named in one answer at most.
 pub(super) const NAMED_MAX: usize = 1_000;
@@ -345,8 +345,9 @@ fn shown_nodes(nodes: &[NodePart]) -> Vec<api::NodePart> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use serde_json::json;
+
+    use super::*;
 
     #[test]
     fn a_receipt_is_read_and_every_fault_in_it_named() {

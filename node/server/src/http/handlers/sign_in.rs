@@ -3,6 +3,7 @@
 use http::header::{CACHE_CONTROL, HeaderValue};
 use pennon_client::admin::NewToken;
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_editing::stored;
 use pennon_evaluator::{Code, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome};
@@ -20,7 +21,6 @@ use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, WAIT_DEFAULT};
 use crate::oidc::{Person, Provider, SignInError, write_roles};
-use pennon_cluster::auth::Caller;
 
 fn answer(body: &impl Serialize) -> Answer {
     Answer::text(http::StatusCode::OK, "application/json", json::text(body))

@@ -11,10 +11,13 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY};
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
 use pennon_evaluator::wire::{
     HEADER_CLUSTER, HEADER_ENCODINGS, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
 };
 use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
+use pennon_fleet::roster::Presence;
+use pennon_fleet::streams::json::{Base, JsonEncodings};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
 use serde_json::{Value, json};
@@ -27,9 +30,6 @@ use crate::http::framework::gzip;
 use crate::http::framework::parse::Tags;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
-use crate::streams::json::{Base, JsonEncodings};
-use crate::streams::roster::Presence;
-use pennon_cluster::auth::Caller;
 
 /// The newest snapshot; with `?since=V` what takes the caller from there to it.
 pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {

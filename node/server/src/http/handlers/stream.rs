@@ -23,6 +23,10 @@ use pennon_evaluator::wire::{
     HEADER_USAGE, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
+use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::streams::hub::{Encoding, Reads, Scope, Subscription};
+use pennon_fleet::streams::json::JsonEncodings;
+use pennon_raft_store::command::ObjectId;
 use tokio::time::Instant;
 
 use super::clients::{self, Reports};
@@ -32,10 +36,6 @@ use crate::http::framework::parse;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read;
 use crate::plane::DataPlane;
-use crate::protocol::compat::ClientKey;
-use crate::streams::hub::{Encoding, Reads, Scope, Subscription};
-use crate::streams::json::JsonEncodings;
-use pennon_raft_store::command::ObjectId;
 
 /// The longest id of a client, in bytes.
 pub(crate) const CLIENT_LEN_MAX: usize = 256;

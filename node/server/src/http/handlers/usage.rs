@@ -9,6 +9,8 @@ use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy};
+use pennon_fleet::roster::ClientState;
+use pennon_fleet::usage::{Gathered, REPORT_DELAY_MS, Selection};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
@@ -20,8 +22,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, Read};
-use crate::streams::roster::ClientState;
-use crate::usage::{Gathered, REPORT_DELAY_MS, Selection};
 
 const PERIOD_DEFAULT: Duration = Duration::from_hours(30 * 24);
 pub(crate) const PERIOD_MAX: Duration = Duration::from_hours(3_650 * 24);

@@ -7,11 +7,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_cluster::auth::Caller;
 use pennon_editing::lint;
 use pennon_editing::warnings::consequences;
 use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version, document};
+use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::machine::View;
@@ -21,8 +23,6 @@ use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, Stored
 use crate::core::Core;
 use crate::http::framework::call::Call;
 use crate::http::framework::problem::{Problem, Slug};
-use crate::usage::retirement::Retirements;
-use pennon_cluster::auth::Caller;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Larger writes are checked on a blocking thread.

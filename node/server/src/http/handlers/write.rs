@@ -8,8 +8,11 @@
 use std::time::Duration;
 
 use pennon_client::api;
+use pennon_cluster::auth::Caller;
+use pennon_cluster::store::writer::WriteError;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Token, TokenRole, Version};
+use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{
     Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
@@ -29,9 +32,6 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::route::{TIMEOUT_DEFAULT, TIMEOUT_MAX};
-use crate::usage::retirement::Retirements;
-use pennon_cluster::auth::Caller;
-use pennon_cluster::store::writer::WriteError;
 
 /// A node that was fresh this recently reaches a quorum.
 const QUORUM_AGE_MAX: Duration = Duration::from_secs(2);

@@ -10,8 +10,14 @@ use std::sync::OnceLock;
 
 use http::StatusCode;
 use http::header::LOCATION;
+use pennon_evaluator::Setting;
+use pennon_evaluator::wire::{
+    HEADER_CLUSTER, HEADER_NEEDS_UPGRADE, HEADER_STALENESS_BOUND_MS, MEDIA_TYPE_EVENTS,
+    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+};
 use serde_json::{Map, Value, json};
 
+pub use self::schemas::json_schema;
 use self::schemas::reference;
 use crate::http::framework::answer::{Answer, STAMPS};
 use crate::http::framework::call::{self, Call};
@@ -25,13 +31,6 @@ use crate::http::handlers::exposures::MEDIA_TYPE_LINES;
 use crate::http::handlers::ingest::TRIED_FOR;
 use crate::http::handlers::write;
 use crate::http::routes::ROUTES;
-use pennon_evaluator::Setting;
-use pennon_evaluator::wire::{
-    HEADER_CLUSTER, HEADER_NEEDS_UPGRADE, HEADER_STALENESS_BOUND_MS, MEDIA_TYPE_EVENTS,
-    MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
-};
-
-pub use self::schemas::json_schema;
 
 const ABOUT: &str = "Replicated feature flags with delivery receipts and no external database.\n\nAny node accepts any \
  request; writes and linearizable reads go through the leader. Stored objects and compiled states are \

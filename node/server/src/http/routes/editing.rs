@@ -1,10 +1,11 @@
 //! The routes of previews, imports, flag usage and connected clients.
 
+use pennon_client::api::{Operation, ops};
+
 use super::params::{FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
 use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{changes, clients, counts, import, preview, usage};
-use pennon_client::api::{Operation, ops};
 
 const PERIOD: &[Param] = &[Param {
     name: "period",

@@ -1,7 +1,8 @@
 //! The routes of events and experiments.
 
-use pennon_client::api::{Operation, ops};
 use std::time::Duration;
+
+use pennon_client::api::{Operation, ops};
 
 use super::params::*;
 use super::rows::{derived, sdk_post, switch};

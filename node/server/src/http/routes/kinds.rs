@@ -1,12 +1,13 @@
 //! The routes of every object kind.
 
+use pennon_client::api::{Operation, Spec, ops};
+use pennon_editing::kinds::{Access, KindSpec};
+use pennon_raft_store::command::Kind;
+
 use super::params::*;
 use super::rows::{json, node, tagged_json};
 use crate::http::framework::route::{Body, Conditions, Handler, Permission, Route};
 use crate::http::handlers::{history, objects};
-use pennon_client::api::{Operation, Spec, ops};
-use pennon_editing::kinds::{Access, KindSpec};
-use pennon_raft_store::command::Kind;
 
 /// The path template of a generic operation for one kind.
 pub(super) fn path(kind: &KindSpec, operation: &Spec) -> String {

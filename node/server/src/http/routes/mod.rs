@@ -14,9 +14,10 @@ mod releases;
 mod rows;
 mod webhooks;
 
+use std::sync::{Arc, LazyLock};
+
 use pennon_client::api::{Operation, ops};
 use pennon_editing::kinds::KINDS;
-use std::sync::{Arc, LazyLock};
 
 use self::params::*;
 use self::rows::*;
@@ -414,9 +415,11 @@ pub(crate) fn router(app: Arc<App>) -> axum::Router {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use pennon_client::api::{Effect, ObjectName, Request, Spec, Verb};
     use std::collections::BTreeSet;
+
+    use pennon_client::api::{Effect, ObjectName, Request, Spec, Verb};
+
+    use super::*;
 
     #[test]
     fn a_method_of_a_path_is_in_the_table_once() {

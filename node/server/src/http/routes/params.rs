@@ -1,10 +1,10 @@
 //! What rows of the table have in common: query parameters, and the errors of reads and writes.
 
+use pennon_raft_store::exposures::PAGE_LEN_MAX;
+
 use crate::http::framework::call::LIMIT_MAX;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Param, ParamKind, TIMEOUT_MAX, WAIT_MAX};
-use pennon_raft_store::exposures::PAGE_LEN_MAX;
-
 use crate::http::handlers::{audit, health, receipts, stream, write};
 
 const fn param(name: &'static str, kind: ParamKind, about: &'static str) -> Param {

@@ -3,12 +3,12 @@
 use std::sync::LazyLock;
 
 use pennon_client::api::{Operation, ops};
+use pennon_fleet::protocol::relays::{EVENTS_PATH, FOLLOW_PATH, REPORT_PATH};
 
 use super::rows::{MIB, node, sdk_post};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Gives, Handler, Permission, Route};
 use crate::http::handlers::{relayed, relays};
-use crate::protocol::relays::{EVENTS_PATH, FOLLOW_PATH, REPORT_PATH};
 
 const fn internal(path: &'static str, id: &'static str, gives: Gives, handler: Handler) -> Route {
     let summary = "Part of the protocol of `pennon relay`, which is not for other programs.";

@@ -1,9 +1,10 @@
 //! The shapes of rows: what reading, writing, listing have in common whatever they are about.
 
+use pennon_client::api::Spec;
+
 use super::params::*;
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Body, Conditions, Gives, Handler, Permission, Route, Verb};
-use pennon_client::api::Spec;
 
 pub(super) const MIB: usize = 1 << 20;
 

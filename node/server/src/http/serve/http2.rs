@@ -15,13 +15,13 @@ use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use pennon_cluster::net::{BoxedIo, Stalling};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::{HEAD_MAX, Place, Places, STALL_MAX};
 use crate::http::framework::dispatch::AtConnectionLimit;
-use pennon_cluster::net::{BoxedIo, Stalling};
 
 /// How a connection of HTTP/2 begins. No method of HTTP/1.1 does.
 pub(super) const PREFACE_START: &[u8; 3] = b"PRI";
@@ -211,11 +211,11 @@ impl http_body::Body for Watched {
 mod tests {
     use axum::routing::get;
     use h2::client::SendRequest;
+    use pennon_cluster::net::{Connect, MemoryNetwork};
     use tokio::task::JoinHandle;
 
     use super::super::{accept, serve_client};
     use super::*;
-    use pennon_cluster::net::{Connect, MemoryNetwork};
 
     /// Connects to a server with two regular places and one in reserve. The task ends with the connection.
     async fn connect() -> (SendRequest<Bytes>, JoinHandle<()>) {

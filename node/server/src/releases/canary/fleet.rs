@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::protocol::sessions::{HostReads, Presence, Reader};
+use pennon_fleet::protocol::sessions::{HostReads, Presence, Reader};
 
 /// A client that closes its stream to change nodes is back within this time.
 const RECONNECT_MS: u64 = 3_000;

@@ -5,10 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Exit, Fleet, Host, wave};
-use crate::usage::REPORT_DELAY_MS;
 
 const MINUTE_MS: u64 = 60_000;
 /// A service is calm after this time without a wave, or after the interval if that is shorter.

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
+use pennon_fleet::protocol::sessions::{HostReads, Presence, Reader};
 use pennon_raft_store::values::{Canary, CanaryAction};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::fleet::{Fleet, Process};
 use super::judge::{CanaryVerdict, Situation};
-use crate::protocol::sessions::{HostReads, Presence, Reader};
 
 const SECOND: u64 = 1_000;
 const MINUTE: u64 = 60 * SECOND;

@@ -1,9 +1,9 @@
+use pennon_fleet::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
+use pennon_fleet::protocol::sessions::{HostReads, Reader};
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Process};
 use super::judge::{CanaryVerdict, Situation};
-use crate::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
-use crate::protocol::sessions::{HostReads, Reader};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;

@@ -8,11 +8,11 @@ use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{Request, Uri};
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
+use pennon_cluster::outbound::{OutboundError, Sender, attempt, excerpt, redacted};
 use pennon_evaluator::Fault;
 use pennon_raft_store::values::Webhook;
 
 use crate::webhook_queues::queue::SendError;
-use pennon_cluster::outbound::{OutboundError, Sender, attempt, excerpt, redacted};
 
 /// Enough of a response for an error message.
 const RESPONSE_LEN_MAX: usize = 4 << 10;

@@ -1,0 +1,109 @@
+//! The calls between members for receipts, the roster and usage.
+
+use std::collections::BTreeMap;
+
+use pennon_cluster::calls;
+use pennon_cluster::peer::{ANSWER_MAX, PeerClient, PeerError, left_ms};
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::exposures::LastUsed;
+use pennon_raft_store::raft::{Member, MemberStatus};
+use pennon_raft_store::tail::Tail;
+use tokio::time::Instant;
+
+use super::messages::{Roll, Said, Tally, TallyQuery};
+use super::sessions::{Changes, HostReads, Reader};
+use crate::usage_ledger::{Known, LedgerNews, Update};
+
+// Receipts.
+calls! {
+    "applied", Http: AppliedCall { version: Version, within_ms: u64 } -> bool;
+    "receipts", Http: ReceiptsCall { environment: EnvironmentKey, version: Version, within_ms: u64 } -> Said;
+    "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally where {
+        fn tail(&mut self) -> Option<&mut Tail> { Some(&mut self.query.tail) }
+        fn response_tail(tally: &mut Tally) -> Option<&mut Tail> { Some(&mut tally.tail) }
+    };
+    "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
+    /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
+    "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)>;
+    /// Who has told the peer that it reads the flag of a rollout with a canary.
+    "host-reads", Bulk: HostReadsCall { rollout: String } -> Option<BTreeMap<Reader, HostReads>>;
+}
+
+// Usage. A response of `None` means that the peer's store is unavailable.
+calls! {
+    "usage", Bulk: UsageCall { environment: EnvironmentKey } -> Option<LastUsed>;
+    "usage-counts", Bulk: UsageCountsCall { environment: EnvironmentKey, known: Known, offered: Vec<Update> }
+        -> Option<LedgerNews>;
+}
+
+/// Asks a member whether it applies a version before the deadline; `None` without an answer.
+pub async fn applied(
+    peers: &PeerClient,
+    to: &Member,
+    version: Version,
+    deadline: Instant,
+) -> Option<bool> {
+    let within_ms = left_ms(deadline);
+    let call = AppliedCall { version, within_ms };
+    peers.ask(to, call, deadline + ANSWER_MAX).await.ok()
+}
+
+/// Asks a member who has a version in an environment, after it has waited until `waits_until`.
+pub async fn receipts(
+    peers: &PeerClient,
+    to: &Member,
+    environment: &EnvironmentKey,
+    version: Version,
+    waits_until: Instant,
+) -> Option<Said> {
+    let call = ReceiptsCall {
+        environment: environment.clone(),
+        version,
+        within_ms: left_ms(waits_until),
+    };
+    peers.ask(to, call, waits_until + ANSWER_MAX).await.ok()
+}
+
+/// As [`receipts`], but the member may name only laggards and the clients in `query`.
+pub async fn tally(
+    peers: &PeerClient,
+    to: &MemberStatus,
+    environment: &EnvironmentKey,
+    version: Version,
+    query: &TallyQuery,
+    waits_until: Instant,
+) -> Option<Tally> {
+    let receipts = ReceiptsCall {
+        environment: environment.clone(),
+        version,
+        within_ms: left_ms(waits_until),
+    };
+    let call = TallyCall {
+        receipts,
+        node: to.id,
+        query: query.clone(),
+    };
+    match peers.ask(&to.member, call, waits_until + ANSWER_MAX).await {
+        Err(PeerError::NoSuchCall) => {
+            let said = self::receipts(peers, &to.member, environment, version, waits_until).await?;
+            Some(Tally {
+                said,
+                counted: None,
+                tail: Default::default(),
+                remembered: Vec::new(),
+                lost: Vec::new(),
+            })
+        }
+        tally => tally.ok(),
+    }
+}
+
+/// Asks a member who is connected to it, if that changed; `None` without an answer.
+pub async fn roll(
+    peers: &PeerClient,
+    to: &Member,
+    known: Option<u64>,
+    deadline: Instant,
+) -> Option<Option<Roll>> {
+    peers.ask(to, RollCall { known }, deadline).await.ok()
+}

@@ -1,0 +1,213 @@
+//! Clients as nodes report them to each other, and their encoding in the released messages.
+//!
+//! Released messages cannot gain fields, so newer facts are encoded as markers in older ones. Only
+//! this module writes or reads a marker.
+
+use std::sync::Arc;
+
+use pennon_evaluator::Version;
+use serde::{Deserialize, Serialize};
+
+use super::messages::{Count, Known, Present};
+
+/// Joins a client id and its instance.
+const INSTANCE_SEPARATOR: char = '\u{1f}';
+/// Ends the instance of a client that reads state format 2.
+const FORMAT_2: char = '\u{1e}';
+/// The `seen_ms` of a second entry, which older nodes merge into the first. For a key with an instance it carries
+/// [`ClientReport::unreadable`]; otherwise it marks an ended stream.
+const SECOND_ENTRY: u64 = u64::MAX;
+
+/// What a client's receipts are kept under.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ClientKey {
+    id: Arc<str>,
+    instance: Option<Arc<str>>,
+    reads_format_2: bool,
+}
+
+impl ClientKey {
+    /// Replaces marker characters in the client's text with U+FFFD.
+    pub fn new(id: &str, instance: Option<&str>, format: u8) -> Self {
+        let unmarked = |text: &str| {
+            text.replace([INSTANCE_SEPARATOR, FORMAT_2], "\u{fffd}")
+                .into()
+        };
+        Self {
+            id: unmarked(id),
+            instance: instance.map(unmarked),
+            // Without an instance, clients of any format may share the key.
+            reads_format_2: format >= 2 && instance.is_some(),
+        }
+    }
+
+    /// The key of a client that gave only its id.
+    pub fn plain(id: &str) -> Self {
+        Self::new(id, None, 1)
+    }
+
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Whether it stands for exactly one process. Otherwise every stream or poll may be a new one.
+    pub fn has_instance(&self) -> bool {
+        self.instance.is_some()
+    }
+
+    pub fn reads_format_2(&self) -> bool {
+        self.reads_format_2
+    }
+
+    fn encode(&self) -> String {
+        let Some(instance) = &self.instance else {
+            return self.id.to_string();
+        };
+        let mut text = format!("{}{INSTANCE_SEPARATOR}{instance}", self.id);
+        text.extend(self.reads_format_2.then_some(FORMAT_2));
+        text
+    }
+
+    fn decode(text: &str) -> Self {
+        let Some((id, instance)) = text.rsplit_once(INSTANCE_SEPARATOR) else {
+            return Self::plain(text);
+        };
+        match instance.strip_suffix(FORMAT_2) {
+            Some(instance) => Self::new(id, Some(instance), 2),
+            None => Self::new(id, Some(instance), 1),
+        }
+    }
+}
+
+/// What one node knows of a client; see [`Known`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClientReport {
+    pub key: ClientKey,
+    pub version: Version,
+    pub connected: bool,
+    pub seen_ms: u64,
+    /// Whether the receipt is of an ended stream without an instance, so that it must not be
+    /// credited to a stream elsewhere.
+    pub has_ended: bool,
+    /// The newest version that it applied but could not fully evaluate, or 0. Only for a key with an instance.
+    pub unreadable: Version,
+}
+
+/// What one node knows of an environment's clients; see [`Count`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    #[serde(serialize_with = "encode_clients", deserialize_with = "decode_clients")]
+    pub evaluators: Vec<ClientReport>,
+    pub unnamed: u64,
+    pub doubt_ms: Option<u64>,
+    pub bound_ms: u64,
+}
+
+impl Report {
+    /// Whether a client that is not known to read state format 2 streams, or is still within its
+    /// staleness bound. The format of a client without an id is unknown.
+    pub(crate) fn may_have_format_1(&self) -> bool {
+        let is_recent = |ms: u64| ms < self.bound_ms;
+        let mut older = self.evaluators.iter().filter(|one| !one.key.reads_format_2);
+        self.unnamed > 0
+            || self.doubt_ms.is_some_and(is_recent)
+            || older.any(|one| one.connected || is_recent(one.seen_ms))
+    }
+}
+
+impl ClientReport {
+    fn named(&self, id: String) -> Known {
+        Known {
+            id,
+            version: self.version,
+            connected: self.connected,
+            seen_ms: self.seen_ms,
+        }
+    }
+}
+
+fn encode_clients<S: serde::Serializer>(
+    clients: &[ClientReport],
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    let mut entries = Vec::with_capacity(clients.len());
+    for client in clients {
+        let entry = client.named(client.key.encode());
+        let is_marked = client.has_ended || client.unreadable > client.version;
+        let marker = is_marked.then(|| Known {
+            seen_ms: SECOND_ENTRY,
+            version: client.version.max(client.unreadable),
+            connected: false,
+            ..entry.clone()
+        });
+        entries.push(entry);
+        entries.extend(marker);
+    }
+    entries.serialize(to)
+}
+
+fn decode_clients<'de, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<Vec<ClientReport>, D::Error> {
+    let mut clients: Vec<ClientReport> = Vec::new();
+    for entry in Vec::<Known>::deserialize(from)? {
+        match clients.last_mut() {
+            Some(marked) if entry.seen_ms == SECOND_ENTRY => match marked.key.has_instance() {
+                true => marked.unreadable = entry.version,
+                false => marked.has_ended = true,
+            },
+            _ => clients.push(ClientReport {
+                key: ClientKey::decode(&entry.id),
+                version: entry.version,
+                connected: entry.connected,
+                seen_ms: entry.seen_ms,
+                has_ended: false,
+                unreadable: Version::ZERO,
+            }),
+        }
+    }
+    Ok(clients)
+}
+
+/// For callers of the released API, who get plain client ids.
+impl From<Report> for Count {
+    fn from(report: Report) -> Self {
+        let evaluators = report.evaluators.iter();
+        Self {
+            evaluators: evaluators
+                .map(|one| one.named(one.key.id().into()))
+                .collect(),
+            unnamed: report.unnamed,
+            doubt_ms: report.doubt_ms,
+            bound_ms: report.bound_ms,
+        }
+    }
+}
+
+/// The clients that stream from one node in an environment; see [`Present`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "Present", into = "Present")]
+pub struct ClientList {
+    pub evaluators: Vec<ClientKey>,
+    pub bound_ms: u64,
+}
+
+impl From<Present> for ClientList {
+    fn from(present: Present) -> Self {
+        let keys = present.evaluators.iter().map(|key| ClientKey::decode(key));
+        Self {
+            evaluators: keys.collect(),
+            bound_ms: present.bound_ms,
+        }
+    }
+}
+
+impl From<ClientList> for Present {
+    fn from(list: ClientList) -> Self {
+        let keys = list.evaluators.iter().map(ClientKey::encode);
+        Self {
+            evaluators: keys.collect(),
+            bound_ms: list.bound_ms,
+        }
+    }
+}

@@ -1,0 +1,605 @@
+//! Streams (D5, I8): what each connection is told, in order, without gaps, whatever its speed.
+//!
+//! ```text
+//!  Raft applies ──► pump ──► channel of a scope ──► every stream of it: cursor ──► bytes
+//!                   (what   (what is shown, with     (what next?)
+//!                   changed?) shared messages)
+//! ```
+//! A stream has a [`Cursor`]: the version its client has. Each time the connection can take more,
+//! the cursor is compared with what is shown: nothing new, one merged delta, or a full snapshot.
+//! So a slow reader never grows a queue: it is skipped ahead. Whole versions only (I3). A message
+//! is encoded once per node and encoding and shared by all streams that need the same one; only
+//! the two ages in front differ.
+
+mod channel;
+mod cursor;
+pub mod receipts;
+mod shown;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::Stream;
+use pennon_cluster::auth::{Caller, is_expired};
+use pennon_cluster::clock::Clock;
+use pennon_cluster::store::read_index::Confirm;
+use pennon_evaluator::wire::{Ages, JsonEncoder, StreamMessage, Visibility};
+use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Snapshot, Version};
+use pennon_raft_store::machine::{Since, View};
+use pennon_raft_store::raft::Blocking;
+use prometheus_client::metrics::histogram::Histogram;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, Sleep};
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+pub use self::channel::Encoding;
+use self::channel::{Channel, Encoded, encode};
+pub use self::cursor::{Cursor, Step};
+use self::receipts::{Receipts, Seat, Start};
+pub use self::shown::{Reads, heartbeat_of};
+pub use self::shown::{Scope, Shown};
+use crate::protocol::compat::ClientKey;
+use crate::roster::{Attendance, Sessions};
+use crate::streams::json::JsonEncodings;
+
+/// What a draining node asks of its clients: within how long to connect again, each at a moment of
+/// its own. A millisecond for each stream, so that no other node gets more than it can take.
+fn goodbye_retry(streams: u64) -> Duration {
+    const SHORTEST: Duration = Duration::from_secs(1);
+    const LONGEST: Duration = Duration::from_secs(30);
+    Duration::from_millis(streams).clamp(SHORTEST, LONGEST)
+}
+
+/// The longest frame that is copied behind its header, in bytes.
+const COPIED_MAX: usize = 16 << 10;
+
+/// The longest time between two rounds of the pump.
+const PUMP_PAUSE_MAX: Duration = Duration::from_secs(60);
+
+/// The streams of one node.
+pub struct Hub {
+    source: Source,
+    channels: Mutex<BTreeMap<Scope, Weak<Channel>>>,
+    /// A channel is new: the pump may have looked before it was there.
+    added: Notify,
+    open: AtomicU64,
+    /// What every client is told at the end: by how many there were, not how many are left.
+    goodbye: OnceLock<Duration>,
+    receipts: Arc<Receipts>,
+    reached: Mutex<Reached>,
+}
+
+/// When this node had which version: the newest ones.
+#[derive(Default)]
+struct Reached(VecDeque<(Version, Duration)>);
+
+/// Where the hub learns what is committed, and how fresh that is.
+struct Source {
+    confirm: Confirm,
+    clock: Arc<dyn Clock>,
+}
+
+impl Source {
+    /// The proof, and the view that it covers: read in this order. (I5)
+    fn newest(&self) -> (Option<Duration>, View) {
+        let fresh_at = self.confirm.fresh_at();
+        (fresh_at, self.confirm.view())
+    }
+}
+
+/// What a client asked for.
+#[derive(Clone, Debug)]
+pub struct Subscription {
+    /// What it is about; it must exist.
+    pub scope: Scope,
+    /// The version the client has.
+    pub since: Option<Version>,
+    /// What the evaluator calls itself.
+    pub client: Option<String>,
+    /// How to write.
+    pub encoding: Encoding,
+    /// By what right.
+    pub caller: Caller,
+}
+
+impl Hub {
+    /// Starts without streams; `first` says that this node never served any before.
+    pub fn over(
+        confirm: Confirm,
+        clock: Arc<dyn Clock>,
+        first: bool,
+        stop: CancellationToken,
+    ) -> Arc<Self> {
+        let again = (!first).then(|| clock.monotonic());
+        let receipts = Arc::new(Receipts::new(Start::at(clock.unix_ms()), again));
+        let source = Source { confirm, clock };
+        let hub = Arc::new(Self {
+            source,
+            channels: Mutex::default(),
+            added: Notify::new(),
+            open: AtomicU64::new(0),
+            goodbye: OnceLock::new(),
+            receipts,
+            reached: Mutex::default(),
+        });
+        let pump = pump(hub.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                () = pump => {}
+                () = stop.cancelled() => {}
+            }
+        });
+        hub
+    }
+
+    /// Open streams.
+    pub fn streams(&self) -> u64 {
+        self.open.load(Ordering::Relaxed)
+    }
+
+    /// Who has acknowledged what.
+    pub fn receipts(&self) -> &Arc<Receipts> {
+        &self.receipts
+    }
+
+    /// Asks every evaluator of an environment for a receipt of a version.
+    pub fn want(&self, environment: &EnvironmentKey, version: Version) {
+        let channels = self.open_channels().into_iter();
+        for (_, channel) in channels.filter(|(here, _)| here == environment) {
+            channel.want(version);
+        }
+    }
+
+    /// A moment, on the node's monotonic clock, at which this node had a version: not long after it
+    /// got it for the newest ones, later for older ones.
+    pub fn reached(&self, version: Version) -> Duration {
+        let reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = self.source.clock.monotonic();
+        reached.when(version).unwrap_or(now)
+    }
+
+    /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
+    /// has made sure that this node is proved fresh and has reached `since`.
+    pub fn subscribe(
+        hub: Arc<Self>,
+        subscription: Subscription,
+        client: Option<&ClientKey>,
+        started: Duration,
+        draining: CancellationToken,
+        blocking: Blocking,
+    ) -> Streaming {
+        let number = hub.open.fetch_add(1, Ordering::Relaxed);
+        let channel = hub.channel(&subscription.scope);
+        channel.streams().fetch_add(1, Ordering::Relaxed);
+        let clock = hub.source.clock.clone();
+        let environment = &subscription.scope.environment;
+        let now = Box::new(move || clock.monotonic());
+        let (seat, floor) = hub.receipts.sit(environment, client, now);
+        let least = floor.max(subscription.since.unwrap_or(Version::ZERO));
+        if least > channel.follow().borrow().view.version() {
+            // This node has it, but did not need to show it yet. (I5, I6)
+            let (fresh_at, view) = hub.source.newest();
+            channel.show(&view, fresh_at, hub.source.clock.monotonic());
+        }
+        Streaming {
+            shown: channel.follow(),
+            cluster: hub.source.confirm.view().cluster().to_string(),
+            open: Open { hub, channel, seat },
+            drained: Box::pin(draining.clone().cancelled_owned()),
+            timer: Box::pin(tokio::time::sleep(Duration::ZERO)),
+            draining,
+            blocking,
+            cursor: Cursor::new(subscription.since, (number % 16) as f64 / 64.0),
+            subscription,
+            started,
+            queued: VecDeque::new(),
+            ended: false,
+            unreported: None,
+            attendance: None,
+            reads: Reads {
+                format: pennon_evaluator::STATE_FORMAT,
+                patch: false,
+                deflate: false,
+                json: JsonEncodings::default(),
+            },
+            wants_visibility: false,
+            visibility: None,
+            propagation: None,
+            is_caught_up: false,
+        }
+    }
+
+    /// The channel of a scope, a new one if it has no streams.
+    fn channel(&self, scope: &Scope) -> Arc<Channel> {
+        let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(channel) = channels.get(scope).and_then(Weak::upgrade) {
+            return channel;
+        }
+        let (fresh_at, view) = self.source.newest();
+        let channel = Arc::new(Channel::new(scope.clone(), view, fresh_at));
+        channels.retain(|_, channel| channel.strong_count() > 0);
+        channels.insert(scope.clone(), Arc::downgrade(&channel));
+        self.added.notify_one();
+        channel
+    }
+
+    fn open_channels(&self) -> Vec<(EnvironmentKey, Arc<Channel>)> {
+        let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
+        let open = channels
+            .iter()
+            .filter_map(|(scope, channel)| Some((scope.environment.clone(), channel.upgrade()?)));
+        open.collect()
+    }
+
+    /// Offers the newest view to every channel; returns when to do so again at the latest, the proof that was offered,
+    /// and whether a channel waits for a newer one.
+    fn offer_all(&self) -> (Duration, Option<Duration>, bool) {
+        let (fresh_at, view) = self.source.newest();
+        let now = self.source.clock.monotonic();
+        let mut reached = self.reached.lock().unwrap_or_else(PoisonError::into_inner);
+        reached.note(view.version(), now);
+        drop(reached);
+        let (mut due, mut wants_proof) = (now + PUMP_PAUSE_MAX, false);
+        for (_, channel) in self.open_channels() {
+            due = due.min(channel.offer(&view, fresh_at, now));
+            wants_proof |= channel.wants_proof(now);
+        }
+        (due.saturating_sub(now), fresh_at, wants_proof)
+    }
+}
+
+impl Reached {
+    /// Far more than there are versions within any staleness bound that matters to a receipt.
+    const LEN: usize = 4_096;
+
+    fn note(&mut self, version: Version, now: Duration) {
+        if self.0.back().is_none_or(|(have, _)| *have < version) {
+            self.0.push_back((version, now));
+        }
+        if self.0.len() > Self::LEN {
+            self.0.pop_front();
+        }
+    }
+
+    fn when(&self, version: Version) -> Option<Duration> {
+        let at = self.0.partition_point(|(have, _)| *have < version);
+        self.0.get(at).map(|(_, when)| *when)
+    }
+}
+
+/// Shows the channels what is committed, as it comes.
+async fn pump(hub: Arc<Hub>) {
+    let mut views = hub.source.confirm.views();
+    loop {
+        views.mark_unchanged();
+        let (pause, fresh_at, wants_proof) = hub.offer_all();
+        tokio::select! {
+            changed = views.changed() => {
+                if changed.is_err() {
+                    return;
+                }
+            }
+            // Not for every proof: readers ask for thousands a second.
+            true = hub.source.confirm.proof_after(fresh_at), if wants_proof => {}
+            () = hub.added.notified() => {}
+            () = tokio::time::sleep(pause) => {}
+        }
+    }
+}
+
+/// Counts the stream as open until it is dropped.
+struct Open {
+    hub: Arc<Hub>,
+    channel: Arc<Channel>,
+    seat: Seat,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.hub.open.fetch_sub(1, Ordering::Relaxed);
+        self.channel.streams().fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// One open stream.
+pub struct Streaming {
+    open: Open,
+    shown: watch::Receiver<Shown>,
+    draining: CancellationToken,
+    /// Both are kept between waits, so that a message does not register them again.
+    drained: Pin<Box<WaitForCancellationFutureOwned>>,
+    timer: Pin<Box<Sleep>>,
+    cluster: String,
+    blocking: Blocking,
+    cursor: Cursor,
+    subscription: Subscription,
+    started: Duration,
+    queued: VecDeque<Bytes>,
+    ended: bool,
+    pub reads: Reads,
+    pub wants_visibility: bool,
+    /// The one that was sent last.
+    visibility: Option<Arc<Visibility>>,
+    pub propagation: Option<Histogram>,
+    /// Whether it has had all there was, so that a delta is news rather than a backlog.
+    is_caught_up: bool,
+    /// Held for a client that does not report its usage.
+    pub unreported: Option<Arc<str>>,
+    pub attendance: Option<Attendance>,
+}
+
+/// What a stream's client may say.
+pub struct Receiving {
+    stream: u64,
+    hub: Arc<Hub>,
+    environment: EnvironmentKey,
+    client: Option<ClientKey>,
+    roster: Option<Arc<Sessions>>,
+}
+
+impl Receiving {
+    /// Takes a receipt; one without a name is nobody's.
+    pub fn acknowledge(&self, version: Version) {
+        let Some(client) = &self.client else {
+            return;
+        };
+        // Nobody has what this node, from which it would have it, does not have.
+        let version = version.min(self.hub.source.confirm.view().version());
+        let (receipts, now) = (&self.hub.receipts, self.hub.source.clock.monotonic());
+        receipts.acknowledge_on(Some(self.stream), &self.environment, client, version, now);
+        if let Some(roster) = &self.roster {
+            roster.acknowledge(&self.environment, client, version);
+        }
+    }
+}
+
+impl Streaming {
+    /// The bytes to send, as soon as there are any, until its end.
+    pub fn into_stream(self) -> impl Stream<Item = Bytes> + Send {
+        futures_util::stream::unfold(self, |mut streaming| async move {
+            let bytes = streaming.next().await?;
+            Some((bytes, streaming))
+        })
+    }
+
+    /// Where receipts go that come by the stream itself.
+    pub fn receiving(&self) -> Receiving {
+        Receiving {
+            hub: self.open.hub.clone(),
+            environment: self.subscription.scope.environment.clone(),
+            client: self.open.seat.client(),
+            stream: self.open.seat.number(),
+            roster: self.attendance.as_ref().map(Attendance::sessions),
+        }
+    }
+
+    /// The next bytes; `None` ends the stream.
+    async fn next(&mut self) -> Option<Bytes> {
+        loop {
+            if let Some(bytes) = self.queued.pop_front() {
+                return Some(bytes);
+            }
+            if self.ended {
+                return None;
+            }
+            let shown = self.shown.borrow_and_update().clone();
+            if self.draining.is_cancelled() {
+                self.end();
+                let hub = &self.open.hub;
+                let retry = hub.goodbye.get_or_init(|| goodbye_retry(hub.streams()));
+                let retry_ms = retry.as_millis() as u64;
+                self.say(&shown, &StreamMessage::Goodbye { retry_ms });
+                continue;
+            }
+            let caller = &self.subscription.caller;
+            if !caller.stands(&shown.view) || is_expired(caller, &*self.open.hub.source.clock) {
+                // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
+                self.end();
+                let reason = "the token was revoked or has expired, or the cluster now requires \
+                              authentication"
+                    .into();
+                self.say(&shown, &StreamMessage::Reset { reason });
+                continue;
+            }
+            if self.lacks_visibility(&shown) {
+                self.cursor.hurry();
+            }
+            let now = self.now();
+            match self.cursor.next(&shown, now) {
+                Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
+                step => self.send(&shown, step).await?,
+            }
+        }
+    }
+
+    /// Ends the stream after what is queued.
+    fn end(&mut self) {
+        self.ended = true;
+        if let Some(attendance) = &mut self.attendance {
+            attendance.is_dismissed = true;
+        }
+    }
+
+    fn now(&self) -> Duration {
+        self.open.hub.source.clock.monotonic()
+    }
+
+    async fn wait(&mut self, within: Duration) -> Option<()> {
+        self.is_caught_up = true;
+        self.timer.as_mut().reset(Instant::now() + within);
+        tokio::select! {
+            biased;
+            changed = self.shown.changed() => changed.ok(),
+            () = &mut self.timer => Some(()),
+            () = &mut self.drained => Some(()),
+        }
+    }
+
+    fn lacks_visibility(&self, shown: &Shown) -> bool {
+        let is_current = |sent| Arc::ptr_eq(sent, &shown.visibility);
+        self.wants_visibility && !self.visibility.as_ref().is_some_and(is_current)
+    }
+
+    async fn send(&mut self, shown: &Shown, step: Step) -> Option<()> {
+        let version = shown.view.version();
+        // The client applies it together with the message that follows. (I12)
+        if matches!(step, Step::Snapshot | Step::Delta(_) | Step::Heartbeat)
+            && self.lacks_visibility(shown)
+        {
+            let encoded = self
+                .open
+                .channel
+                .visibility(shown, self.subscription.encoding)?;
+            self.queue(shown, &encoded);
+            self.visibility = Some(shown.visibility.clone());
+        }
+        match step {
+            Step::Hello(intent) => {
+                let bound = shown.bound();
+                self.open.seat.told(bound);
+                let hello = StreamMessage::Hello {
+                    cluster_id: self.cluster.clone(),
+                    environment: shown.scope.environment.clone(),
+                    intent,
+                    version,
+                    staleness_bound_ms: bound.as_millis() as u64,
+                    heartbeat_ms: heartbeat_of(bound).as_millis() as u64,
+                };
+                self.say(shown, &hello);
+            }
+            Step::Heartbeat => self.say(shown, &StreamMessage::Heartbeat { version }),
+            Step::Acknowledge(version) => {
+                self.say(shown, &StreamMessage::Acknowledge { version });
+            }
+            Step::Reset(reason) => {
+                self.end();
+                let reason = reason.into();
+                self.say(shown, &StreamMessage::Reset { reason });
+            }
+            Step::Snapshot => self.send_shared(shown, None).await?,
+            Step::Delta(from) => {
+                self.send_shared(shown, Some(from)).await?;
+                if let Some(propagation) = self.propagation.as_ref().filter(|_| self.is_caught_up) {
+                    let ms = self
+                        .open
+                        .hub
+                        .source
+                        .clock
+                        .unix_ms()
+                        .saturating_sub(shown.view.time_ms());
+                    propagation.observe(Duration::from_millis(ms).as_secs_f64());
+                }
+            }
+            Step::Wait(_) => {}
+        }
+        Some(())
+    }
+
+    /// Sends a snapshot, or the delta from a version.
+    async fn send_shared(&mut self, shown: &Shown, from: Option<Version>) -> Option<()> {
+        let (channel, encoding, reads) =
+            (&self.open.channel, self.subscription.encoding, self.reads);
+        let encoded = match channel.cached(shown, from, encoding, reads) {
+            Some(encoded) => encoded,
+            None if !reads.json.tables && from.is_some_and(|from| shown.is_small_since(from)) => {
+                channel.message(shown, from, encoding, reads)?
+            }
+            // Building automata, or encoding or compressing megabytes, takes long enough to hold up others.
+            None => {
+                let (channel, of) = (channel.clone(), shown.clone());
+                self.blocking
+                    .run(move || channel.message(&of, from, encoding, reads))
+                    .await
+                    .ok()??
+            }
+        };
+        self.queue(shown, &encoded);
+        Some(())
+    }
+
+    /// Sends a small message of this stream alone.
+    fn say(&mut self, shown: &Shown, message: &StreamMessage) {
+        let encoding = self.subscription.encoding;
+        if let Some(encoded) = encode(
+            encoding,
+            &shown.scope.environment,
+            message,
+            JsonEncoder::default(),
+        ) {
+            self.queue(shown, &encoded);
+        }
+    }
+
+    fn queue(&mut self, shown: &Shown, encoded: &Encoded) {
+        let now = self.now();
+        // The age is unbounded until the first proof. (I5)
+        let fresh_age = shown
+            .fresh_at
+            .map_or(Duration::MAX, |at| now.saturating_sub(at));
+        let ages = Ages::new(now.saturating_sub(self.started), fresh_age);
+        match encoded {
+            // In one piece it is one chunk, and whoever reads it is woken once.
+            Encoded::Frame(frame) if frame.len() <= COPIED_MAX => {
+                let mut whole = BytesMut::with_capacity(frame.len());
+                whole.extend_from_slice(&frame.header(ages));
+                whole.extend_from_slice(frame.body());
+                self.queued.push_back(whole.freeze());
+            }
+            Encoded::Frame(frame) => {
+                let header = Bytes::copy_from_slice(&frame.header(ages));
+                self.queued.extend([header, frame.body().clone()]);
+            }
+            Encoded::Event(event) => {
+                let head = Bytes::from(event.head(ages));
+                self.queued.extend([head, event.tail().clone()]);
+            }
+        }
+    }
+}
+
+/// The environment at a view's version, ready for evaluation, from what was loaded before.
+pub fn load(
+    view: &View,
+    environment: &EnvironmentKey,
+    have: Option<&Arc<Snapshot>>,
+) -> Option<Arc<Snapshot>> {
+    let since = have.map_or(Since::Full, |have| view.since(environment, have.version()));
+    let loaded = match (since, have) {
+        (Since::Ahead, Some(have)) => return Some(have.clone()),
+        (Since::Nothing, Some(have)) if have.version() == view.version() => {
+            return Some(have.clone());
+        }
+        (Since::Nothing, Some(have)) => (**have).clone().with_version(view.version()).ok(),
+        (Since::Changes(delta), Some(have)) => have.apply(&delta).ok(),
+        _ => None,
+    };
+    let whole = || {
+        let whole: ConfigSnapshot = view.config_snapshot(environment)?;
+        Snapshot::load(&whole).ok()
+    };
+    // A delta that does not fit what was loaded is mended by loading the whole.
+    loaded.or_else(whole).map(Arc::new)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_clients_are_given_longer_to_go() {
+        let seconds = [0, 1_000, 10_000, 1 << 40].map(|streams| goodbye_retry(streams).as_secs());
+        assert_eq!(seconds, [1, 1, 10, 30]);
+    }
+
+    #[test]
+    fn heartbeats_are_at_most_a_third_of_the_bound_apart() {
+        for bound_ms in [1_000, 10_000, 600_000] {
+            let bound = Duration::from_millis(bound_ms);
+            assert!(heartbeat_of(bound) * 3 <= bound);
+        }
+    }
+}

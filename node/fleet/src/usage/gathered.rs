@@ -1,0 +1,170 @@
+//! What the members together know about an environment's usage, and in words what they may have missed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_evaluator::{EnvironmentKey, StateKey};
+use pennon_raft_store::exposures::LastUsed;
+use pennon_raft_store::machine::Machine;
+
+use super::Summary;
+use crate::usage_ledger::{ReadResult, Series, Total};
+
+/// Services named in one message.
+const NAMED_MAX: usize = 5;
+
+#[derive(Debug, Default)]
+pub struct Gathered {
+    from_ms: u64,
+    pub used: LastUsed,
+    pub summary: Summary,
+    /// The members that gave nothing.
+    pub missing: BTreeSet<String>,
+}
+
+impl Gathered {
+    pub(super) fn since(from_ms: u64) -> Self {
+        Self {
+            from_ms,
+            ..Self::default()
+        }
+    }
+
+    /// A stopping node hands over only its counts, and they have more exact times.
+    pub(super) fn add_counted_reads(&mut self) {
+        for (series, services) in &self.summary.totals {
+            let last_ms = services.values().map(|total| total.last_ms).max();
+            let known_ms = match series.result {
+                ReadResult::Lost => continue,
+                ReadResult::Bulk => &mut self.used.unreported_ms,
+                _ => self.used.flags.entry(series.flag.clone()).or_default(),
+            };
+            *known_ms = last_ms.unwrap_or(0).max(*known_ms);
+        }
+    }
+
+    /// By flag: its last use, and the flag that was read for it. A prerequisite is in use whenever a flag that needs it is.
+    pub fn with_prerequisites(
+        &self,
+        view: &Machine,
+        environment: &EnvironmentKey,
+    ) -> BTreeMap<String, (u64, &str)> {
+        let own = self.used.flags.iter();
+        let mut used =
+            BTreeMap::from_iter(own.map(|(flag, at)| (flag.clone(), (*at, flag.as_str()))));
+        let mut pending = Vec::from_iter(used.clone());
+        while let Some((flag, read)) = pending.pop() {
+            let key = flag.parse().ok().map(|flag| StateKey::flag(&flag));
+            let state = key.and_then(|key| view.compiled(environment)?.state(&key));
+            let uses = state.iter().flat_map(|state| state.uses.iter());
+            for needed in uses.filter_map(StateKey::as_flag) {
+                if used.get(needed.as_str()).is_none_or(|(at, _)| *at < read.0) {
+                    used.insert(needed.to_string(), read);
+                    pending.push((needed.to_string(), read));
+                }
+            }
+        }
+        used
+    }
+
+    /// Whether each service that has read the flag since a time has got only type errors in its latest report.
+    pub(crate) fn is_misread_by_all(&self, flag: &str, since_ms: u64) -> bool {
+        let last_ms = |service: &str, result: ReadResult| {
+            let all = self.summary.totals.iter();
+            let own = all.filter(|(series, _)| series.flag == flag && series.result == result);
+            own.filter_map(|(_, services)| Some(services.get(service)?.last_ms))
+                .max()
+        };
+        let mut readers = self.summary.readers(flag);
+        readers.retain(|_, total| total.last_ms >= since_ms);
+        let is_broken = |service: &&str| {
+            last_ms(service, ReadResult::WrongType) > last_ms(service, ReadResult::Variant)
+        };
+        !readers.is_empty() && readers.keys().all(is_broken)
+    }
+
+    pub fn unreachable(&self) -> impl Iterator<Item = String> {
+        let names = self.missing.iter();
+        names.map(|name| format!("node {name} is unreachable or records no usage"))
+    }
+
+    fn unreported(&self) -> Option<String> {
+        let (at_ms, client) = self.summary.unreported.as_ref()?;
+        Some(format!(
+            "{client} does not report counts, and was active at {}",
+            minute(*at_ms)
+        ))
+    }
+
+    /// Who may have read any flag without a count for it.
+    pub fn blind_spots(&self) -> Vec<String> {
+        let bulk = self.summary.readers("");
+        let mut all = Vec::from_iter(self.unreported());
+        if !bulk.is_empty() {
+            all.push(format!(
+                "all flags were read in bulk by {}",
+                describe_readers(&bulk)
+            ));
+        }
+        if all.is_empty() && self.used.unreported_ms >= self.from_ms {
+            all.push(format!(
+                "a client that does not report usage, or evaluates in bulk, was active at {}",
+                minute(self.used.unreported_ms)
+            ));
+        }
+        all
+    }
+
+    /// Why the counts of a flag may be too low. The summary must have buckets.
+    pub fn gaps(&self) -> impl Iterator<Item = String> {
+        let lost = Series::without_flag(ReadResult::Lost);
+        let buckets = self.summary.buckets.get(&lost);
+        let lost = buckets
+            .zip(self.summary.totals.get(&lost))
+            .map(|(buckets, services)| {
+                let count = buckets
+                    .values()
+                    .fold(0, |sum, count| count.saturating_add(sum));
+                let services = services.iter().map(|(name, total)| (name.as_str(), *total));
+                format!(
+                    "up to {count} evaluations of any flag are not counted, from {}",
+                    describe_readers(&services.collect())
+                )
+            });
+        let unclosed = self.summary.unclosed.iter().map(|head| {
+            format!(
+                "counts that node {} received after {} \
+                 and before it stopped or lost contact are missing",
+                head.node,
+                minute(head.until_ms)
+            )
+        });
+        self.unreachable()
+            .chain(unclosed)
+            .chain(lost)
+            .chain(self.unreported())
+    }
+}
+
+/// The latest readers, each with its last read.
+pub fn describe_readers(readers: &BTreeMap<&str, Total>) -> String {
+    let mut latest = Vec::from_iter(readers);
+    latest.sort_by_key(|(_, total)| std::cmp::Reverse(total.last_ms));
+    let named = latest.iter().take(NAMED_MAX);
+    let named =
+        named.map(|(service, total)| format!("{service} (last at {})", minute(total.last_ms)));
+    let named = Vec::from_iter(named).join(", ");
+    match readers.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {more} more"),
+    }
+}
+
+/// Reports come once a minute, so seconds would be misleading.
+pub fn minute(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok();
+    let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    time.map_or_else(
+        || time_ms.to_string(),
+        |time| time.strftime("%F %R UTC").to_string(),
+    )
+}

@@ -1,0 +1,429 @@
+//! What one run of one node has counted in one environment. Pure.
+//!
+//! Only that run writes its ledger and its buckets, so other members merge them by taking the newer copy, and no
+//! evaluation is counted twice. The layouts are stored, and part of the peer protocol.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+pub const MINUTE_MS: u64 = 60_000;
+pub const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
+
+const SERIES_MAX: usize = 100_000;
+const SERVICES_MAX: usize = 1_000;
+const TOTALS_MAX: usize = 200_000;
+/// Series of flags that do not exist: in all, and added by one service.
+const UNKNOWN_MAX: usize = 1_000;
+const UNKNOWN_PER_SERVICE_MAX: usize = 100;
+/// Stands for the services beyond the limits.
+const OTHER_SERVICES: &str = "(other services)";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum ReadResult {
+    Variant,
+    Default,
+    NotFound,
+    WrongType,
+    MissingAttribute,
+    WrongAttributeType,
+    /// A read of all flags.
+    Bulk,
+    /// Reads that a client or this node could not count.
+    Lost,
+}
+
+impl ReadResult {
+    const REPORTED: [Self; 7] = [
+        Self::Variant,
+        Self::Default,
+        Self::NotFound,
+        Self::WrongType,
+        Self::MissingAttribute,
+        Self::WrongAttributeType,
+        Self::Bulk,
+    ];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Variant => "variant",
+            Self::Default => "default",
+            Self::NotFound => "not_found",
+            Self::WrongType => "wrong_type",
+            Self::MissingAttribute => "missing_attribute",
+            Self::WrongAttributeType => "wrong_attribute_type",
+            Self::Bulk => "bulk",
+            Self::Lost => "lost",
+        }
+    }
+
+    pub fn from_report(word: &str) -> Option<Self> {
+        Self::REPORTED.into_iter().find(|one| one.as_str() == word)
+    }
+
+    /// Whether it is counted beside the result of a read, not as one.
+    pub fn is_about_attribute(self) -> bool {
+        matches!(self, Self::MissingAttribute | Self::WrongAttributeType)
+    }
+
+    pub fn is_mistake(self) -> bool {
+        self.is_about_attribute() || matches!(self, Self::NotFound | Self::WrongType)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Series {
+    /// Empty for bulk reads and lost ones.
+    pub flag: String,
+    pub result: ReadResult,
+    /// The variant or the attribute.
+    pub name: String,
+}
+
+impl Series {
+    pub fn without_flag(result: ReadResult) -> Self {
+        Self {
+            flag: String::new(),
+            result,
+            name: String::new(),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Total {
+    pub count: u64,
+    pub first_ms: u64,
+    pub last_ms: u64,
+}
+
+impl Total {
+    pub fn at(time_ms: u64, count: u64) -> Self {
+        Self {
+            count,
+            first_ms: time_ms,
+            last_ms: time_ms,
+        }
+    }
+
+    pub fn add(&mut self, other: Self) {
+        if *self == Self::default() {
+            self.first_ms = other.first_ms;
+        }
+        self.first_ms = self.first_ms.min(other.first_ms);
+        self.count = self.count.saturating_add(other.count);
+        self.last_ms = self.last_ms.max(other.last_ms);
+    }
+}
+
+/// How far a copy of a ledger reaches.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Head {
+    /// Identifies the ledger.
+    pub id: u64,
+    pub node: String,
+    pub since_ms: u64,
+    /// The copy has everything that was counted before this time.
+    pub until_ms: u64,
+    /// Whether nothing was counted later.
+    pub(crate) is_closed: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ledger {
+    /// Only grows, so that a position identifies a series.
+    pub series: Vec<Series>,
+    /// By service and position.
+    pub totals: BTreeMap<String, BTreeMap<u32, Total>>,
+    /// When a client that does not report counts was last active, and which.
+    pub unreported: Option<(u64, String)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Step {
+    Minute,
+    Hour,
+}
+
+impl Step {
+    pub const ALL: [Self; 2] = [Self::Minute, Self::Hour];
+
+    pub const fn ms(self) -> u64 {
+        match self {
+            Self::Minute => MINUTE_MS,
+            Self::Hour => HOUR_MS,
+        }
+    }
+
+    pub const fn retention_ms(self) -> u64 {
+        match self {
+            Self::Minute => 3 * HOUR_MS,
+            Self::Hour => 30 * DAY_MS,
+        }
+    }
+
+    /// The end of the bucket that contains this time.
+    pub fn end_after(self, time_ms: u64) -> u64 {
+        (time_ms / self.ms() + 1) * self.ms()
+    }
+}
+
+/// The counts of one minute or hour.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bucket {
+    pub step: Step,
+    pub end_ms: u64,
+    /// LEB128 numbers in pairs: how many series to skip, and the count of the next one.
+    pub(crate) packed: Vec<u8>,
+}
+
+impl Bucket {
+    fn pack(step: Step, end_ms: u64, counts: &[u64]) -> Self {
+        let mut packed = Vec::new();
+        let mut skipped = 0;
+        for &count in counts {
+            if count == 0 {
+                skipped += 1;
+                continue;
+            }
+            for mut number in [std::mem::take(&mut skipped), count] {
+                while number >= 0x80 {
+                    packed.push(number as u8 | 0x80);
+                    number >>= 7;
+                }
+                packed.push(number as u8);
+            }
+        }
+        Self {
+            step,
+            end_ms,
+            packed,
+        }
+    }
+
+    /// The position and the count of each series that was read.
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (u64, u64)> {
+        let encoded = self.packed.split_inclusive(|byte| *byte < 0x80);
+        let mut numbers = encoded.map(|bytes| {
+            let digits = bytes.iter().rev().map(|byte| u64::from(byte & 0x7f));
+            digits.fold(0, |number, digit| number << 7 | digit)
+        });
+        let mut next = 0_u64;
+        std::iter::from_fn(move || {
+            let position = next.saturating_add(numbers.next()?);
+            next = position.saturating_add(1);
+            Some((position, numbers.next()?))
+        })
+    }
+}
+
+/// What brings a copy of a ledger up to date.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Update {
+    /// The copy must reach this far already.
+    pub from_ms: u64,
+    pub head: Head,
+    pub ledger: Ledger,
+    /// Those that end after `from_ms`.
+    pub buckets: Vec<Bucket>,
+}
+
+/// How far each ledger is known, by id.
+pub type Known = BTreeMap<u64, u64>;
+
+/// What a member has that the caller lacks.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LedgerNews {
+    pub updates: Vec<Update>,
+    pub has_more: bool,
+    /// What the member has.
+    pub known: Known,
+    /// The ledger that it is writing.
+    pub open: Option<u64>,
+}
+
+/// The ledger that this node is writing.
+#[derive(Debug, Default)]
+pub struct Counter {
+    pub head: Head,
+    pub ledger: Ledger,
+    /// How far the stored copy reaches.
+    saved_ms: u64,
+    positions: BTreeMap<Series, u32>,
+    /// By end and step. A bucket stays until it has ended and is saved.
+    open: BTreeMap<(u64, Step), Vec<u64>>,
+    /// How many series of unknown flags each service has added.
+    unknown: BTreeMap<String, usize>,
+    totals_len: usize,
+    has_hit_limit: bool,
+}
+
+impl Counter {
+    pub fn new(id: u64, node: String, now_ms: u64) -> Self {
+        let head = Head {
+            id,
+            node,
+            since_ms: now_ms,
+            until_ms: now_ms,
+            is_closed: false,
+        };
+        Self {
+            head,
+            ..Self::default()
+        }
+    }
+
+    /// Counts reads. What exceeds a limit is counted as lost, or for "other services".
+    pub fn add(&mut self, service: &str, series: Series, flag_exists: bool, read: Total) {
+        let is_crowded =
+            self.ledger.totals.len() >= SERVICES_MAX && !self.ledger.totals.contains_key(service);
+        let service = if is_crowded { OTHER_SERVICES } else { service };
+        let result = series.result;
+        let Some(position) = self.position(service, series, flag_exists) else {
+            self.has_hit_limit = true;
+            if !result.is_about_attribute() {
+                self.add(service, Series::without_flag(ReadResult::Lost), true, read);
+            }
+            return;
+        };
+        self.has_hit_limit |= is_crowded;
+        self.total(service, position).add(read);
+        // A clock that was set back must not reopen a saved bucket.
+        let time_ms = read.last_ms.max(self.head.until_ms);
+        for step in Step::ALL {
+            let counts = self.open.entry((step.end_after(time_ms), step));
+            let counts = counts.or_default();
+            counts.resize(self.ledger.series.len(), 0);
+            let count = &mut counts[position as usize];
+            *count = count.saturating_add(read.count);
+        }
+    }
+
+    fn position(&mut self, service: &str, series: Series, flag_exists: bool) -> Option<u32> {
+        if let Some(position) = self.positions.get(&series) {
+            return Some(*position);
+        }
+        if self.positions.len() >= SERIES_MAX && !series.flag.is_empty() {
+            return None;
+        }
+        if !flag_exists {
+            let in_all: usize = self.unknown.values().sum();
+            let added = self.unknown.entry(service.into()).or_default();
+            if in_all >= UNKNOWN_MAX || *added >= UNKNOWN_PER_SERVICE_MAX {
+                return None;
+            }
+            *added += 1;
+        }
+        let position = self.ledger.series.len() as u32;
+        self.ledger.series.push(series.clone());
+        self.positions.insert(series, position);
+        Some(position)
+    }
+
+    fn total(&mut self, mut service: &str, position: u32) -> &mut Total {
+        let totals = &mut self.ledger.totals;
+        let has = |service| {
+            totals
+                .get(service)
+                .is_some_and(|of: &BTreeMap<_, _>| of.contains_key(&position))
+        };
+        if !has(service) {
+            if self.totals_len >= TOTALS_MAX {
+                self.has_hit_limit = true;
+                service = OTHER_SERVICES;
+            }
+            self.totals_len += 1;
+        }
+        let of_service = totals.entry(service.into()).or_default();
+        of_service.entry(position).or_default()
+    }
+
+    /// Whether to begin a new ledger, which frees the places of flags and services that are gone.
+    pub(crate) fn is_worn(&self, now_ms: u64) -> bool {
+        let age_ms = now_ms.saturating_sub(self.head.since_ms);
+        age_ms > Step::Hour.retention_ms() || (self.has_hit_limit && age_ms > DAY_MS)
+    }
+
+    /// What to save. Call [`Self::saved`] when it is stored.
+    pub fn update(&mut self, now_ms: u64) -> Update {
+        self.head.until_ms = now_ms.max(self.head.until_ms + 1);
+        self.open
+            .retain(|(end_ms, step), _| end_ms + step.retention_ms() > now_ms);
+        let buckets = self.open.iter();
+        let buckets = buckets.map(|((end_ms, step), counts)| Bucket::pack(*step, *end_ms, counts));
+        Update {
+            from_ms: self.saved_ms,
+            head: self.head.clone(),
+            ledger: self.ledger.clone(),
+            buckets: buckets.collect(),
+        }
+    }
+
+    pub(crate) fn saved(&mut self, until_ms: u64) {
+        self.saved_ms = until_ms;
+        self.open.retain(|(end_ms, _), _| *end_ms > until_ms);
+    }
+}
+
+#[cfg(test)]
+pub mod tests {
+    use super::*;
+
+    pub(crate) fn variant(flag: &str, name: &str) -> Series {
+        Series {
+            flag: flag.into(),
+            result: ReadResult::Variant,
+            name: name.into(),
+        }
+    }
+
+    pub fn read(count: u64, last_ms: u64) -> Total {
+        Total::at(last_ms, count)
+    }
+
+    #[test]
+    fn the_bytes_of_a_bucket_are_frozen() {
+        let bucket = Bucket::pack(Step::Minute, 0, &[5, 0, 0, 300, 0, u64::MAX]);
+        assert_eq!(bucket.packed[..7], [0, 5, 2, 0xac, 0x02, 1, 0xff]);
+        let counts = Vec::from_iter(bucket.counts());
+        assert_eq!(counts, [(0, 5), (3, 300), (5, u64::MAX)]);
+    }
+
+    #[test]
+    fn a_service_with_random_keys_loses_them_and_does_not_hide_the_typo_of_another() {
+        let mut counter = Counter::new(1, "n1".into(), 0);
+        for n in 0..5_000 {
+            counter.add("noisy", variant(&format!("k{n}"), ""), false, read(1, 0));
+        }
+        counter.add("shop", variant("typo", ""), false, read(1, 0));
+        let Ledger { series, totals, .. } = &counter.ledger;
+        assert_eq!(series.len(), 102);
+        assert_eq!(series[100], Series::without_flag(ReadResult::Lost));
+        assert_eq!(totals["noisy"][&100].count, 4_900);
+        assert_eq!(series[101].flag, "typo");
+        assert!(!counter.is_worn(DAY_MS) && counter.is_worn(DAY_MS + 1));
+    }
+
+    #[test]
+    fn services_beyond_the_limit_are_counted_together() {
+        let mut counter = Counter::new(1, "n1".into(), 0);
+        for n in 0..SERVICES_MAX + 7 {
+            counter.add(&format!("pod-{n}"), variant("f", "on"), true, read(1, 0));
+        }
+        assert_eq!(counter.ledger.totals[OTHER_SERVICES][&0].count, 7);
+    }
+
+    #[test]
+    fn a_clock_that_is_set_back_does_not_overwrite_a_saved_bucket() {
+        let mut counter = Counter::new(1, "n1".into(), 0);
+        counter.add("shop", variant("f", "on"), true, read(5, 10));
+        let until_ms = counter.update(MINUTE_MS).head.until_ms;
+        counter.saved(until_ms);
+        counter.add("shop", variant("f", "on"), true, read(2, 20));
+        let buckets = counter.update(30).buckets;
+        let buckets = buckets.iter().map(|one| (one.end_ms, one.counts().next()));
+        let expected = [(2 * MINUTE_MS, Some((0, 2))), (HOUR_MS, Some((0, 7)))];
+        assert_eq!(Vec::from_iter(buckets), expected);
+    }
+}

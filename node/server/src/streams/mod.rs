@@ -1,6 +1,0 @@
-//! Streams configuration to clients and tracks which clients have applied a version.
-
-pub mod delivery;
-pub mod hub;
-pub(crate) mod json;
-pub(crate) mod roster;
