@@ -41,9 +41,10 @@ const ARROWS: &[(&str, &str)] = &[
         "pennon-fleet",
         "evaluator raft-store client editing cluster",
     ),
+    ("pennon-console", ""),
     (
         "pennon-server",
-        "evaluator raft-store client client-core import editing analysis cluster events fleet",
+        "evaluator raft-store client client-core import editing analysis cluster events fleet console",
     ),
     (
         "pennon-cli",
@@ -71,6 +72,7 @@ const NODE_CRATES: &[&str] = &[
     "node/cluster",
     "node/events",
     "node/fleet",
+    "node/console",
     "node/server",
     "node/cli",
     "node",

@@ -28,7 +28,7 @@ CLIENTS = {
     "java": ("client/java", *SUITE),
 }
 PORTS = ("client/go", "client/java", "client/conformance")
-CONSOLE = ("node/server/src/console", "jepsen-like-tests/browser")
+CONSOLE = ("node/console/src/web", "jepsen-like-tests/browser")
 
 
 def output(*command: str) -> str:

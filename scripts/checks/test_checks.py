@@ -95,7 +95,7 @@ class Checks(unittest.TestCase):
             "client/go/flags.go": "ports sdks golang",
             "client/js/src/web/index.ts": "sdks node",
             "client/core/src/lib.rs": "sdks python node",
-            "node/server/src/console/app.js": "console",
+            "node/console/src/web/app.js": "console",
             "client/go/README.md": "",
             "raft-store/src/lib.rs": "",
         }.items():

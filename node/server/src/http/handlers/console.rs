@@ -4,7 +4,7 @@
 //! state here. What must hold: the page runs nothing and loads nothing that is not of this node, whatever
 //! is stored in flags, and no other site can show it in a frame and have somebody press what they do not see (I12).
 //!
-//! Left out: what the page does (`../../console/`).
+//! Left out: what the page does (`node/console`).
 
 use http::StatusCode;
 use http::header::{CONTENT_SECURITY_POLICY, HeaderName, HeaderValue, LOCATION, REFERRER_POLICY};
@@ -29,31 +29,6 @@ pub(crate) const MEDIA_TYPES: &[&str] = &[STYLE, SCRIPT, IMAGE];
 /// What the page itself is.
 pub(crate) const PAGE: &[&str] = &[HTML];
 
-struct Part {
-    name: &'static str,
-    text: &'static str,
-}
-
-macro_rules! parts {
-    ($($name:literal)*) => {
-        &[$(Part { name: $name, text: include_str!(concat!("../../console/", $name)) }),*]
-    };
-}
-
-static INDEX: &str = include_str!("../../console/index.html");
-static PARTS: &[Part] = parts![
-    "api.js" "change.js" "dom.js" "icon.svg" "json.js" "main.js" "receipts.js" "session.js" "store.js"
-    "style.css" "builder/definition.js" "builder/managed.js" "builder/policy.js" "builder/rules.js"
-    "pages/clients.js" "pages/cluster.js" "pages/experiments.js" "pages/flag.js" "pages/flags.js" "pages/history.js"
-    "pages/import.js" "pages/objects.js" "pages/releases.js" "pages/results.js" "pages/rollout.js"
-    "pages/segments.js" "pages/tokens.js" "pages/webhooks.js"
-    "ui/controls.js" "ui/description.js" "ui/draft.js" "ui/health.js" "ui/layout.js" "ui/plots.js" "ui/review.js"
-    "builder/suggestions.js" "pages/cleanup.js" "pages/subject.js" "ui/bulk.js" "ui/filters.js" "ui/palette.js" "ui/picker.js"
-    "ui/snippet.js" "ui/subject.js" "ui/switch.js"
-    "ui/followers.js" "ui/rights.js" "pages/usage.js" "ui/chart.js"
-    "pages/incident.js" "pages/overview.js" "ui/agenda.js" "ui/ramp.js" "ui/saved.js" "ui/sentences.js"
-];
-
 const KINDS_MODULE: &str = "kinds.js";
 
 /// Generates the module that names the collection of each exported kind.
@@ -65,7 +40,7 @@ fn kinds_module() -> String {
 
 /// Gives the page.
 pub(crate) async fn page(_call: Call) -> Result<Answer, Problem> {
-    Ok(guarded(HTML, INDEX))
+    Ok(guarded(HTML, pennon_console::INDEX))
 }
 
 /// Gives a part of it.
@@ -74,16 +49,16 @@ pub(crate) async fn part(call: Call) -> Result<Answer, Problem> {
     if name == KINDS_MODULE {
         return Ok(guarded(SCRIPT, &kinds_module()));
     }
-    let Some(part) = PARTS.iter().find(|part| part.name == name) else {
+    let Some(text) = pennon_console::file(name) else {
         let detail = format!("unknown console file {name:?}; open /console/");
         return Err(Problem::new(Slug::NotFound, detail));
     };
-    let media_type = match part.name.rsplit_once('.') {
+    let media_type = match name.rsplit_once('.') {
         Some((_, "css")) => STYLE,
         Some((_, "svg")) => IMAGE,
         _ => SCRIPT,
     };
-    Ok(guarded(media_type, part.text))
+    Ok(guarded(media_type, text))
 }
 
 /// Sends who typed no more than the address of the node to the page. The way is relative, because something in front
@@ -104,36 +79,4 @@ fn guarded(media_type: &'static str, text: &str) -> Answer {
     guards.into_iter().fold(answer, |answer, (name, value)| {
         answer.header(name, HeaderValue::from_static(value))
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn every_file_of_the_page_is_served() {
-        let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/console");
-        let entries = |folder: &std::path::Path| {
-            folder
-                .read_dir()
-                .unwrap()
-                .map(|entry| entry.unwrap().path())
-                .collect::<Vec<_>>()
-        };
-        let files = entries(&root).into_iter().flat_map(|path| {
-            if path.is_dir() {
-                entries(&path)
-            } else {
-                vec![path]
-            }
-        });
-        let served = PARTS
-            .iter()
-            .map(|part| part.name)
-            .chain(["index.html"])
-            .map(|name| root.join(name));
-        assert_eq!(BTreeSet::from_iter(files), BTreeSet::from_iter(served));
-    }
 }
