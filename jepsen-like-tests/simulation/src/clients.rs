@@ -431,6 +431,8 @@ impl Application {
             fresh: answer.freshness() == Freshness::Fresh,
             age: age.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
             known: None,
+            served: None,
+            vanished: false,
         }));
     }
 }

@@ -9,6 +9,9 @@
 //! Exempt from that are one that says that its list is incomplete, and a client that lived through a time when most clocks
 //! were wrong, since its entry can have expired.
 //!
+//! A receipt says "to all" only if no client that was ever served lacks its version, running or not, unless that client said
+//! goodbye. Only wrong clocks exempt from that.
+//!
 //! Left out: whether it names too many (`node/tests/simulation/{receipts,roster}.rs`).
 
 use std::collections::BTreeMap;
@@ -46,6 +49,8 @@ pub enum Rule {
     FreshAfterReceipt,
     /// A running client lacks the version, and the receipt neither names nor counts it.
     Forgotten,
+    /// The receipt says "to all", but a client that has not said goodbye lacks the version.
+    NotToAll,
 }
 
 /// The times at which the clocks of two or more nodes were far off.
@@ -80,37 +85,53 @@ pub fn check_accounted(
     for all in by_process.values_mut() {
         all.sort_by_key(|one| one.began);
     }
+    let vanished = Vec::from_iter(evaluations.iter().copied().filter(|one| one.vanished));
     let mut complaints = Complaints::default();
     let mut accounted = 0;
-    for receipt in receipts.iter().filter(|one| !one.may_omit) {
+    for receipt in receipts {
+        let lacks_version = |one: &&Evaluation| one.snapshot_version < receipt.version;
+        let must_remember = |since: u64| {
+            let overlaps = |time: &Range<u64>| time.start < receipt.at && since < time.end;
+            since < receipt.at && !wrong_clocks.iter().any(overlaps)
+        };
+        // A process never goes back, so its next evaluation shows what it had at most.
+        let running = by_process.values().filter_map(|all| {
+            all.get(all.partition_point(|one| one.began <= receipt.at))
+                .copied()
+        });
+        if receipt.to_all {
+            let ended = vanished
+                .iter()
+                .copied()
+                .filter(|one| one.began <= receipt.at);
+            let lagging = running.clone().chain(ended).filter(lacks_version);
+            for one in lagging.filter(|one| one.served.is_some_and(must_remember)) {
+                let why = format!(
+                    "process {} {} says \"to all\"",
+                    one.client,
+                    contrast(one, receipt)
+                );
+                complaints.add_at(Place::at(one.client, one.began), Rule::NotToAll, why);
+            }
+        }
+        if receipt.may_omit {
+            continue;
+        }
         let mut counted = receipt.counted;
-        for all in by_process.values() {
-            let next = all.get(all.partition_point(|one| one.began <= receipt.at));
-            let Some(next) = next.filter(|one| one.snapshot_version < receipt.version) else {
-                continue;
-            };
-            let Some((id, since)) = next.known.as_ref().filter(|(_, since)| *since < receipt.at)
+        for next in running.filter(lacks_version) {
+            let Some((id, _)) = next
+                .known
+                .as_ref()
+                .filter(|(_, since)| must_remember(*since))
             else {
                 continue;
             };
-            if wrong_clocks
-                .iter()
-                .any(|time| time.start < receipt.at && *since < time.end)
-            {
-                continue;
-            }
             accounted += 1;
             if receipt.laggards.contains(id) {
                 continue;
             }
             if counted == 0 {
-                let why = format!(
-                    "{id} serves version {} at {} ms, but the receipt of version {} at {} ms leaves it out",
-                    next.snapshot_version,
-                    ms(next.began),
-                    receipt.version,
-                    ms(receipt.at)
-                );
+                let why = format!("{id} {} leaves it out", contrast(next, receipt));
                 complaints.add_at(Place::at(next.client, next.began), Rule::Forgotten, why);
             }
             counted = counted.saturating_sub(1);
@@ -118,11 +139,22 @@ pub fn check_accounted(
     }
     complaints.verdict(|| {
         let exempt = receipts.iter().filter(|one| one.may_omit).count();
+        let to_all = receipts.iter().filter(|one| one.to_all).count();
         Verdict::Valid(format!(
             "{accounted} times a lagging client was accounted for, \
-             {exempt} lists said to be incomplete"
+             {exempt} lists said to be incomplete, {to_all} receipts said \"to all\""
         ))
     })
+}
+
+fn contrast(evaluation: &Evaluation, receipt: &ReceiptSeen) -> String {
+    format!(
+        "serves version {} at {} ms, but the receipt of version {} at {} ms",
+        evaluation.snapshot_version,
+        ms(evaluation.began),
+        receipt.version,
+        ms(receipt.at)
+    )
 }
 
 /// Judges FRESH evaluations against the receipts of their environment. The history shows too little
@@ -192,6 +224,8 @@ fn ms(ns: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::{Value, json};
+
     use super::*;
 
     fn receipt(version: u64, at: u64, settled_in: u64) -> Received {
@@ -245,6 +279,144 @@ mod tests {
             assert!(
                 matches!(&verdict, Verdict::Invalid(c) if c.name(Rule::FreshAfterReceipt)),
                 "{late:?}: {verdict:?}"
+            );
+        }
+    }
+
+    /// A known client that serves version 6 after the receipt of [`broken_rules`].
+    fn stale() -> Evaluation {
+        Evaluation {
+            began: 200,
+            client: 1,
+            environment: "e".into(),
+            flag: "f".into(),
+            subject: "ada".into(),
+            snapshot_version: 6,
+            config_version: 6,
+            variant: None,
+            value: None,
+            reason: "STALE".into(),
+            fresh: false,
+            age: None,
+            known: Some(("web".into(), 20)),
+            served: Some(10),
+            vanished: false,
+        }
+    }
+
+    /// Judges a receipt of version 7 at time 100.
+    fn broken_rules(
+        mut said: Value,
+        evaluations: &[Evaluation],
+        wrong_clocks: Option<Range<u64>>,
+    ) -> Vec<Rule> {
+        said["complete"] = json!(true);
+        said["settled_in_ms"] = json!(0);
+        let receipt = ReceiptSeen::read(100, 0, "e".into(), 7, &said).unwrap();
+        let evaluations = Vec::from_iter(evaluations);
+        let verdict = check_accounted(&[&receipt], &evaluations, wrong_clocks.as_slice());
+        let mut rules = vec![Rule::Forgotten, Rule::NotToAll];
+        rules.retain(|rule| matches!(&verdict, Verdict::Invalid(all) if all.name(*rule)));
+        rules
+    }
+
+    fn to_all() -> Value {
+        json!({"to_all": true})
+    }
+
+    #[test]
+    fn no_name_count_or_incomplete_list_excuses_to_all() {
+        for absent in [
+            json!({"clients": [{"id": "web"}]}),
+            json!({"probably_exited": 1}),
+            json!({"forgotten": 1}),
+            json!({"incomplete": true}),
+        ] {
+            let said = json!({"to_all": true, "absent": absent});
+            assert_eq!(broken_rules(said, &[stale()], None), [Rule::NotToAll]);
+        }
+    }
+
+    #[test]
+    fn to_all_covers_a_client_from_when_it_is_served() {
+        for (served, expected) in [
+            (Some(99), vec![Rule::NotToAll]),
+            (Some(101), vec![]),
+            (None, vec![]),
+        ] {
+            let new = Evaluation {
+                known: None,
+                served,
+                ..stale()
+            };
+            assert_eq!(broken_rules(to_all(), &[new], None), expected);
+        }
+    }
+
+    #[test]
+    fn to_all_covers_a_process_that_ended_without_a_goodbye() {
+        for (vanished, snapshot_version, expected) in [
+            (true, 6, vec![Rule::NotToAll]),
+            (true, 7, vec![]),
+            (false, 6, vec![]),
+        ] {
+            let last = Evaluation {
+                began: 50,
+                vanished,
+                snapshot_version,
+                ..stale()
+            };
+            let restarted = Evaluation {
+                snapshot_version: 7,
+                ..stale()
+            };
+            assert_eq!(broken_rules(to_all(), &[last, restarted], None), expected);
+        }
+    }
+
+    #[test]
+    fn a_client_that_catches_up_just_after_the_receipt_is_not_exempt() {
+        let history = [(101, 6), (102, 7)].map(|(began, snapshot_version)| Evaluation {
+            began,
+            snapshot_version,
+            ..stale()
+        });
+        assert_eq!(
+            broken_rules(to_all(), &history, None),
+            [Rule::Forgotten, Rule::NotToAll]
+        );
+    }
+
+    #[test]
+    fn each_count_accounts_for_only_so_many_clients() {
+        let two = [1, 2].map(|client| Evaluation { client, ..stale() });
+        for absent in [
+            json!({"probably_exited": 1}),
+            json!({"closed_without_goodbye": {"shop": 1}}),
+            json!({"closed_without_goodbye": {"shop": 1}, "probably_exited": 1}),
+            json!({"unknown_refused": 1}),
+            json!({"unconfirmed": 1}),
+            json!({"forgotten": 1}),
+        ] {
+            let said = json!({"absent": absent});
+            assert_eq!(broken_rules(said.clone(), &two[..1], None), []);
+            assert_eq!(broken_rules(said, &two, None), [Rule::Forgotten]);
+        }
+    }
+
+    #[test]
+    fn a_missing_member_is_no_exemption() {
+        let said = json!({"absent": {"missing_members": ["n1"]}});
+        assert_eq!(broken_rules(said, &[stale()], None), [Rule::Forgotten]);
+    }
+
+    #[test]
+    fn wrong_clocks_exempt_only_a_client_that_lived_through_them() {
+        assert_eq!(broken_rules(to_all(), &[stale()], Some(30..40)), []);
+        for time in [0..5, 150..160] {
+            assert_eq!(
+                broken_rules(to_all(), &[stale()], Some(time)),
+                [Rule::Forgotten, Rule::NotToAll]
             );
         }
     }

@@ -215,6 +215,8 @@ pub(crate) fn evaluation(ground: &GroundAt, client: u32, subject: &str) -> Evalu
     let found = snapshot.evaluate("f", &Subject::new(subject));
     Evaluation {
         known: None,
+        served: None,
+        vanished: false,
         began: ground.version * 100 + u64::from(client),
         client,
         environment: ground.environment.clone(),
@@ -555,6 +557,7 @@ fn evaluated() -> Vec<Event> {
             version: ground.version,
             complete,
             laggards,
+            to_all: false,
             counted: 0,
             may_omit: false,
             settled_in_ms: if complete { 0 } else { 1_000 },

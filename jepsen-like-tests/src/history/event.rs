@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use pennon_evaluator::{DecodeError, Digest, EncodedState};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::access::{AccessSeen, TokenSeen};
 use super::exposure::{ExposuresHeld, ExposuresSent};
@@ -286,6 +287,12 @@ pub struct Evaluation {
     /// The client id, and since when this process has been connected for long enough that the cluster must remember it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub known: Option<(Arc<str>, u64)>,
+    /// When this process was first seen to be fresh, which proves that a node or relay served it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub served: Option<u64>,
+    /// Whether the process ended after this evaluation, at this version, and could not say goodbye.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub vanished: bool,
 }
 
 impl Evaluation {
@@ -306,7 +313,10 @@ pub struct ReceiptSeen {
     pub version: u64,
     /// Whether every node and everybody who is connected has it, as it says.
     pub complete: bool,
-    /// Who has not, as it says: laggards, and clients that are out of contact or rejected.
+    /// Whether it says that every client has the version or said goodbye. Nodes up to 0.4.0 never do.
+    #[serde(default)]
+    pub to_all: bool,
+    /// Who lacks the version, as it says: laggards, and clients that are out of contact or rejected.
     pub laggards: Vec<Arc<str>>,
     /// How many more it counts without naming them.
     #[serde(default)]
@@ -316,6 +326,42 @@ pub struct ReceiptSeen {
     pub may_omit: bool,
     /// After how long nobody acts on an older state as if it were fresh, as it says; in milliseconds.
     pub settled_in_ms: u64,
+}
+
+impl ReceiptSeen {
+    /// Reads a receipt from a response; `None` if that is no receipt.
+    pub fn read(
+        at: u64,
+        client: u32,
+        environment: Arc<str>,
+        version: u64,
+        said: &Value,
+    ) -> Option<Self> {
+        let absent = &said["absent"];
+        let lists = [&said["laggards"], &absent["clients"]];
+        let named = lists.into_iter().filter_map(Value::as_array).flatten();
+        // A count of zero is omitted.
+        let count = |field: &str| absent[field].as_u64().unwrap_or(0);
+        let closed = match absent["closed_without_goodbye"].as_object() {
+            // These include the clients that probably exited.
+            Some(services) => services.values().filter_map(Value::as_u64).sum(),
+            None => count("probably_exited"),
+        };
+        Some(Self {
+            at,
+            client,
+            environment,
+            version,
+            complete: said["complete"].as_bool()?,
+            to_all: said["to_all"] == true,
+            laggards: named
+                .filter_map(|one| one["id"].as_str().map(Arc::from))
+                .collect(),
+            counted: closed + count("unknown_refused") + count("unconfirmed") + count("forgotten"),
+            may_omit: absent["incomplete"] == true,
+            settled_in_ms: said["settled_in_ms"].as_u64()?,
+        })
+    }
 }
 
 /// A subject, with the attributes that it has in every evaluation of the run.

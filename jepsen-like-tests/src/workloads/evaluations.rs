@@ -93,7 +93,8 @@ impl Application {
     async fn live(&mut self, lives: Duration) -> Result<()> {
         let mut ways = self.site.ways[self.client as usize].clone();
         let mut forwarders = JoinSet::new();
-        if lives > 2 * STRANDED_AFTER {
+        let is_stranded = lives > 2 * STRANDED_AFTER;
+        if is_stranded {
             for way in &mut ways {
                 let listener = TcpListener::bind("127.0.0.1:0").await?;
                 let target = std::mem::replace(way, listener.local_addr()?.to_string());
@@ -114,36 +115,65 @@ impl Application {
         };
         let client = client.start().map_err(Failure::new)?;
         let end = Instant::now() + lives;
-        let (mut first_fresh, mut known) = (None, None);
+        let mut observer = Observer::new(&self.site, self.client, &id);
         while !self.site.is_over() && Instant::now() < end {
-            let status = client.status();
-            if let Some(age) = status.age.filter(|_| known.is_none() && status.is_fresh()) {
-                let first = first_fresh.get_or_insert_with(Instant::now);
-                if first.elapsed() >= age + KNOWN_AFTER {
-                    known = Some((Arc::from(id.as_str()), self.site.recorder.now()));
-                }
-            }
             for _ in 0..BURST {
-                self.evaluate(&client, known.clone());
+                let evaluation = self.evaluate(&mut observer, &client);
+                self.site.recorder.add_event(Event::Evaluation(evaluation));
             }
             let pause = Duration::from_millis(self.random.random_range(10..=80));
             tokio::time::sleep(pause).await;
         }
+        if is_stranded && Instant::now() >= end {
+            let mut last = self.evaluate(&mut observer, &client);
+            last.vanished = true;
+            self.site.recorder.add_event(Event::Evaluation(last));
+        }
         Ok(())
     }
 
-    fn evaluate(&mut self, client: &Client, known: Option<(Arc<str>, u64)>) {
+    fn evaluate(&mut self, observer: &mut Observer, client: &Client) -> Evaluation {
         let flag = key(self.random.random_range(0..PAIRS));
-        let name = subject_key(self.random.random_range(0..SUBJECTS));
-        let subject = Subject::new(name.clone());
+        let subject = subject_key(self.random.random_range(0..SUBJECTS));
+        observer.evaluate(client, flag, subject)
+    }
+}
+
+/// Describes the evaluations of one process, and tracks since when receipts must account for it.
+#[derive(Debug)]
+pub struct Observer {
+    site: Site,
+    number: u32,
+    id: Arc<str>,
+    served: Option<u64>,
+    first_fresh: Option<Instant>,
+    known: Option<u64>,
+}
+
+impl Observer {
+    /// Takes the process's number in the history, and its client id.
+    pub fn new(site: &Site, number: u32, id: &str) -> Self {
+        Self {
+            site: site.clone(),
+            number,
+            id: id.into(),
+            served: None,
+            first_fresh: None,
+            known: None,
+        }
+    }
+
+    /// Evaluates a flag. The caller records the result.
+    pub fn evaluate(&mut self, client: &Client, flag: String, subject: String) -> Evaluation {
+        self.note_contact(client);
         let began = self.site.recorder.now();
-        let answer = client.evaluate(&flag, &subject);
-        self.site.recorder.add_event(Event::Evaluation(Evaluation {
+        let answer = client.evaluate(&flag, &Subject::new(subject.clone()));
+        Evaluation {
             began,
-            client: self.client,
+            client: self.number,
             environment: self.site.environment.clone(),
             flag: flag.into(),
-            subject: name.into(),
+            subject: subject.into(),
             snapshot_version: answer.snapshot_version().map_or(0, |version| version.get()),
             config_version: answer.config_version().get(),
             variant: answer.variant().map(Arc::from),
@@ -153,8 +183,24 @@ impl Application {
             age: answer
                 .age()
                 .map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
-            known,
-        }));
+            known: self.known.map(|since| (self.id.clone(), since)),
+            served: self.served,
+            vanished: false,
+        }
+    }
+
+    fn note_contact(&mut self, client: &Client) {
+        let status = client.status();
+        // A state from the disk cache is never fresh.
+        let Some(age) = status.age.filter(|_| status.is_fresh()) else {
+            return;
+        };
+        let now = self.site.recorder.now();
+        self.served.get_or_insert(now);
+        let first = self.first_fresh.get_or_insert_with(Instant::now);
+        if first.elapsed() >= age + KNOWN_AFTER {
+            self.known.get_or_insert(now);
+        }
     }
 }
 

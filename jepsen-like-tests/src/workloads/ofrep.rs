@@ -53,6 +53,8 @@ async fn read(site: Site, client: u32) -> Result<()> {
             .and_then(|ms| ms.parse::<u64>().ok());
         site.recorder.add_event(Event::Evaluation(Evaluation {
             known: None,
+            served: None,
+            vanished: false,
             began,
             client: Evaluation::REMOTE,
             environment: site.environment.clone(),

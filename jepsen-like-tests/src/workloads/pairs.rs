@@ -208,25 +208,11 @@ impl Worker {
 
     /// Writes down what a node said of who has a version, if it did.
     fn note_receipt(&self, version: u64, said: &Value) {
-        let settled_in_ms = said["settled_in_ms"].as_u64();
-        let Some((complete, settled_in_ms)) = said["complete"].as_bool().zip(settled_in_ms) else {
-            return;
-        };
-        let laggards = said["laggards"].as_array().into_iter().flatten();
-        let absent = &said["absent"];
-        let laggards = laggards.chain(absent["clients"].as_array().into_iter().flatten());
-        let laggards = laggards.filter_map(|one| one["id"].as_str().map(Arc::from));
-        self.site.recorder.add_event(Event::Receipt(ReceiptSeen {
-            at: self.site.recorder.now(),
-            client: self.client,
-            environment: self.site.environment.clone(),
-            version,
-            complete,
-            laggards: laggards.collect(),
-            counted: absent["probably_exited"].as_u64().unwrap_or(0),
-            may_omit: absent["incomplete"] == true,
-            settled_in_ms,
-        }));
+        let at = self.site.recorder.now();
+        let environment = self.site.environment.clone();
+        if let Some(receipt) = ReceiptSeen::read(at, self.client, environment, version, said) {
+            self.site.recorder.add_event(Event::Receipt(receipt));
+        }
     }
 
     /// One sending; also says which node it went to.

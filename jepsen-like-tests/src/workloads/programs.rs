@@ -81,6 +81,8 @@ async fn run(site: Site, program: PathBuf, client: u32, number: u32) -> Result<(
             fresh += usize::from(answer.fresh);
             site.recorder.add_event(Event::Evaluation(Evaluation {
                 known: None,
+                served: None,
+                vanished: false,
                 began,
                 client: *processes.entry(answer.process).or_insert(next),
                 environment: site.environment.clone(),
