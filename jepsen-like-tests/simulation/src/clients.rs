@@ -8,14 +8,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use jepsen_like_tests::history::{Evaluation, Event, Recorder, SubjectSeen};
+use jepsen_like_tests::history::{Event, Fault, FaultStage, Recorder, SubjectSeen};
 use jepsen_like_tests::http1::{Call, Connection, Dial};
+use jepsen_like_tests::workloads::evaluations::Observer;
 use jepsen_like_tests::workloads::registers::{self, Plan};
 use jepsen_like_tests::workloads::releases::Releases;
 use jepsen_like_tests::workloads::{Site, ended, exposures, pairs, streams};
 use jepsen_like_tests::{Failure, Result};
-use pennon_client::{Client, ClientBuilder, Freshness, Subject};
+use pennon_client::{Client, ClientBuilder, Connector};
 use rand::RngExt;
+use rand::rngs::StdRng;
 use serde_json::{Map, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -24,6 +26,7 @@ use super::cluster::addresses;
 use super::control::Control;
 use super::host::{Clocks, Host, Still};
 use super::network::Wires;
+use super::proxy::Proxy;
 use super::relays::relay_address;
 use super::swarm::Parameters;
 use super::universe::Universe;
@@ -79,7 +82,8 @@ impl Clients {
         parameters: &Parameters,
         recorder: &Recorder,
     ) -> Clients {
-        let applications = (0..parameters.evaluators).map(|at| format!("e{at}"));
+        let applications = parameters.evaluators + usize::from(parameters.has_proxy());
+        let applications = (0..applications).map(|at| format!("e{at}"));
         let names = ["c0", "c1", "c2", "c3"].map(str::to_owned);
         let hosts = names
             .into_iter()
@@ -149,8 +153,11 @@ impl Clients {
                     host.start(|_| send_exposures(first, may_forget, site, phase, done))?;
                 }
                 _ => {
+                    let client = plan.clients + 100 + at as u32;
                     let application = Application {
-                        client: plan.clients + 100 + at as u32,
+                        client,
+                        random: site.random(client),
+                        has_proxy: at == WORKLOADS + parameters.evaluators,
                         relay: relays.get(at - WORKLOADS).cloned(),
                         wires,
                         site,
@@ -188,6 +195,17 @@ impl Clients {
     /// Ends that.
     pub(crate) fn go_on(&mut self) {
         self.hosts.iter_mut().for_each(Host::go_on);
+    }
+
+    /// Records the start or the end of a clock jump, which the receipts checker needs to know.
+    pub(crate) fn record_clock_jump(&self, number: usize, nodes: &[usize], stage: FaultStage) {
+        self.site.recorder.add_event(Event::Fault(Fault {
+            at: self.site.recorder.now(),
+            fault: number as u64,
+            kind: "clock-jump".into(),
+            targets: nodes.iter().map(|at| format!("n{at}").into()).collect(),
+            stage,
+        }));
     }
 
     /// Has everybody stop and read what is there.
@@ -369,6 +387,8 @@ struct Application {
     client: u32,
     /// Its first choice, if it has one. Every other application then has no fallback.
     relay: Option<String>,
+    has_proxy: bool,
+    random: StdRng,
     wires: Wires,
     site: Site,
     seed: u64,
@@ -376,7 +396,51 @@ struct Application {
 }
 
 impl Application {
-    async fn run(self, clocks: Clocks, phase: watch::Receiver<Phase>, done: Done) {
+    async fn run(mut self, clocks: Clocks, phase: watch::Receiver<Phase>, done: Done) {
+        let working = async {
+            if self.has_proxy {
+                return self.run_behind_proxy(&clocks).await;
+            }
+            let (client, mut observer) = self.start(&clocks, self.wires.clone())?;
+            self.evaluate_for(&client, &mut observer, Duration::MAX)
+                .await;
+            Ok(())
+        };
+        tokio::select! {
+        biased;
+        () = until_reckoning(phase) => done.say(Ok(())),
+        result = working => done.say(result),
+        }
+    }
+
+    /// Runs one process after another. Each may lose its proxy for a time, and then says goodbye.
+    async fn run_behind_proxy(&mut self, clocks: &Clocks) -> Result<()> {
+        let proxy = Proxy::new(self.wires.clone());
+        loop {
+            let (client, mut observer) = self.start(clocks, proxy.clone())?;
+            let time = self.stretch();
+            self.evaluate_for(&client, &mut observer, time).await;
+            if self.random.random_bool(0.5) {
+                proxy.stop();
+                let time = 2 * self.stretch();
+                self.evaluate_for(&client, &mut observer, time).await;
+                proxy.restart();
+                let time = self.stretch();
+                self.evaluate_for(&client, &mut observer, time).await;
+            }
+            client.close().await;
+            self.wires.universe.count("closed clients", 1);
+            // The next process has no cache, so it can start at an older version.
+            self.client += 1;
+            self.seed = self.random.random();
+        }
+    }
+
+    fn stretch(&mut self) -> Duration {
+        Duration::from_millis(self.random.random_range(1_000..15_000))
+    }
+
+    fn start(&self, clocks: &Clocks, connector: impl Connector) -> Result<(Client, Observer)> {
         let urls = self.site.ways[0].iter().map(|way| format!("http://{way}"));
         let client = match &self.relay {
             Some(relay) => {
@@ -385,55 +449,27 @@ impl Application {
             }
             None => Client::builder(urls),
         };
+        let id = format!("application-{}", self.client);
         let client = client
             .environment(&*self.site.environment)
-            .client_id(format!("application-{}", self.client))
-            .connector(self.wires.clone())
-            .clock(clocks)
+            .client_id(&id)
+            .connector(connector)
+            .clock(clocks.clone())
             .seed(self.seed);
-        let client = broken(client, self.control).start();
-        let client = match client {
-            Ok(client) => client,
-            Err(why) => return done.say(Err(Failure::new(why))),
-        };
-        let mut random = self.site.random(self.client);
-        let evaluating = async {
-            loop {
-                let flag = pairs::key(random.random_range(0..pairs::PAIRS));
-                let subject = subject_key(random.random_range(0..SUBJECTS));
-                self.evaluate(&client, flag, subject);
-                let pause = Duration::from_millis(random.random_range(20..200));
-                tokio::time::sleep(pause).await;
-            }
-        };
-        tokio::select! {
-            biased;
-            () = until_reckoning(phase) => done.say(Ok(())),
-            () = evaluating => {}
-        }
+        let client = broken(client, self.control).start().map_err(Failure::new)?;
+        Ok((client, Observer::new(&self.site, self.client, &id)))
     }
 
-    fn evaluate(&self, client: &Client, flag: String, subject: String) {
-        let began = self.site.recorder.now();
-        let answer = client.evaluate(&flag, &Subject::new(subject.clone()));
-        let age = answer.age();
-        self.site.recorder.add_event(Event::Evaluation(Evaluation {
-            began,
-            client: self.client,
-            environment: self.site.environment.clone(),
-            flag: flag.into(),
-            subject: subject.into(),
-            snapshot_version: answer.snapshot_version().map_or(0, |version| version.get()),
-            config_version: answer.config_version().get(),
-            variant: answer.variant().map(Arc::from),
-            value: answer.value().map(|value| value.as_json().into()),
-            reason: answer.reason().as_str().into(),
-            fresh: answer.freshness() == Freshness::Fresh,
-            age: age.map(|age| u64::try_from(age.as_nanos()).unwrap_or(u64::MAX)),
-            known: None,
-            served: None,
-            vanished: false,
-        }));
+    async fn evaluate_for(&mut self, client: &Client, observer: &mut Observer, time: Duration) {
+        let began = tokio::time::Instant::now();
+        while began.elapsed() < time {
+            let flag = pairs::key(self.random.random_range(0..pairs::PAIRS));
+            let subject = subject_key(self.random.random_range(0..SUBJECTS));
+            let evaluation = observer.evaluate(client, flag, subject);
+            self.site.recorder.add_event(Event::Evaluation(evaluation));
+            let pause = Duration::from_millis(self.random.random_range(20..200));
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::task::Waker;
 
+use jepsen_like_tests::history::FaultStage;
 use pennon_raft_store::disk::{Fault as DiskFault, FaultAt};
 
 use super::clients::Clients;
@@ -83,6 +84,9 @@ impl Faults {
         if let Fault::Applications { suspended } = planned.fault {
             acted = clients.stand_still(suspended);
         }
+        if let Fault::Day { .. } = planned.fault {
+            clients.record_clock_jump(planned.number, &hit, FaultStage::Asked);
+        }
         if let Fault::Narrow { ids, .. } = planned.fault {
             cluster.write_segment(ids);
         }
@@ -102,6 +106,9 @@ impl Faults {
             clients.go_on();
         }
         let number = going.planned.number;
+        if let Fault::Day { .. } = going.planned.fault {
+            clients.record_clock_jump(number, &going.hit, FaultStage::Ended);
+        }
         cluster.universe.note(format_args!("fault {number} ends"));
         for at in &going.hit {
             end_at(cluster, now_ms, &going.planned.fault, *at);

@@ -32,6 +32,7 @@ mod host;
 mod log;
 mod network;
 mod operator;
+mod proxy;
 mod relays;
 mod run;
 mod swarm;

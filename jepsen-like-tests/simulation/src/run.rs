@@ -307,6 +307,9 @@ impl World {
         let header = Header::new(parameters.seed, nodes, demand);
         let history = self.recorder.history(header);
         self.count_exposures(&history);
+        let is_to_all = |event: &&Event| matches!(event, Event::Receipt(one) if one.to_all);
+        let to_all = history.events.iter().filter(is_to_all).count();
+        self.universe.count("receipts to all", to_all as u64);
         for line in judge::judge(&history).lines {
             let said = || {
                 let complaints = line.complaints.iter();

@@ -447,6 +447,11 @@ impl Parameters {
         }
     }
 
+    /// Whether one more application runs as a series of processes behind a proxy. Not in a written case or a control.
+    pub(crate) fn has_proxy(&self) -> bool {
+        self.written.is_none() && self.control.is_none()
+    }
+
     /// Every other seed has relays, unless it is a written case or a control.
     pub(crate) fn relays(&self) -> usize {
         match self.seed % 2 == 1 && self.written.is_none() && self.control.is_none() {
