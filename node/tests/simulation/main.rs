@@ -36,6 +36,7 @@ mod schedules;
 mod slow_disk;
 mod stalled;
 mod succession;
+mod to_all;
 mod worst_day;
 
 use std::sync::Arc;
