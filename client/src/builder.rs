@@ -60,6 +60,7 @@ pub struct ClientBuilder {
     client_id: Option<String>,
     service: Option<String>,
     host: Option<String>,
+    is_on_demand: bool,
     language: &'static str,
     cache_file: Option<PathBuf>,
     bootstrap: Option<Vec<u8>>,
@@ -86,7 +87,7 @@ impl Client {
     }
 
     /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
-    /// `PENNON_FALLBACK_URL`, `PENNON_ENV`, `PENNON_PROXY`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_FALLBACK_URL`, `PENNON_ENV`, `PENNON_PROXY`, `PENNON_ON_DEMAND`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
     /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
     ///
     /// # Errors
@@ -117,6 +118,7 @@ impl ClientBuilder {
             client_id: None,
             service: None,
             host: None,
+            is_on_demand: false,
             language: "rust",
             cache_file: None,
             bootstrap: None,
@@ -152,6 +154,8 @@ impl ClientBuilder {
             builder = builder.fallback_urls(urls.split(','));
         }
         builder.proxy = set("PENNON_PROXY");
+        builder.is_on_demand = set("PENNON_ON_DEMAND")
+            .is_some_and(|value| matches!(&*value.trim().to_lowercase(), "1" | "true"));
         if let Some(token) = set("PENNON_TOKEN") {
             builder = builder.token(token);
         } else if let Some(path) = set("PENNON_TOKEN_FILE") {
@@ -298,6 +302,13 @@ impl ClientBuilder {
     /// Sets the attribute `$host`, and the host that nodes list this client with. The default is `PENNON_HOST`, or else the host name.
     pub fn host(mut self, host: impl Into<String>) -> ClientBuilder {
         self.host = Some(host.into());
+        self
+    }
+
+    /// Marks a process that can be frozen or discarded without notice, such as a serverless function. Nodes do not wait
+    /// for its receipts or warn when it disappears, and [`Client::flush`] also sends its evaluation counts.
+    pub fn on_demand(mut self, is_on_demand: bool) -> ClientBuilder {
+        self.is_on_demand = is_on_demand;
         self
     }
 
@@ -585,14 +596,15 @@ impl ClientBuilder {
             exposures: Arc::clone(exposures.recorder()),
             counters: Counters::default(),
         };
-        let usage = Usage::new(
-            origin,
+        let mut usage = Usage::new(
+            origin.on_demand(self.is_on_demand),
             Arc::clone(exposures.recorder()),
             Arc::clone(&endpoints),
             Arc::clone(&self.connector),
         );
         let offers = Offers::new(endpoints.len());
-        let shared = Shared::new(self.clock, endpoints, self.policy, first);
+        let mut shared = Shared::new(self.clock, endpoints, self.policy, first);
+        shared.count_flusher = self.is_on_demand.then(|| usage.flusher());
         Driver {
             session,
             shared: Arc::new(shared),
@@ -659,6 +671,18 @@ mod tests {
             let found = variables.iter().find(|(have, _)| *have == name);
             found.map(|(_, value)| (*value).to_owned())
         })
+    }
+
+    #[test]
+    fn on_demand_is_read_from_the_environment() {
+        for (value, expected) in [("1", true), (" True", true), ("0", false), ("", false)] {
+            let builder = from(&[
+                ("PENNON_URL", "http://a:1"),
+                ("PENNON_ENV", "prod"),
+                ("PENNON_ON_DEMAND", value),
+            ]);
+            assert_eq!(builder.unwrap().is_on_demand, expected, "{value:?}");
+        }
     }
 
     #[test]

@@ -140,7 +140,7 @@ impl Driver {
                 event = self.receipts.next() => event,
                 event = saved(&mut self.cache) => event,
                 () = self.exposures.next() => Event::Tick,
-                () = self.usage.sent(), if self.usage.is_sending() => Event::Tick,
+                () = self.usage.next() => Event::Tick,
             };
             if self.instance.renew_after_fork() {
                 // A single-threaded runtime can go on in the child. The connections are the

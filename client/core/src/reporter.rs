@@ -50,6 +50,13 @@ impl Origin {
         Origin(headers)
     }
 
+    pub fn on_demand(mut self, is_on_demand: bool) -> Origin {
+        if is_on_demand {
+            self.0.insert("pennon-on-demand", HeaderValue::from(1));
+        }
+        self
+    }
+
     pub fn add_to(&self, mut request: Outgoing) -> Outgoing {
         request.headers.extend(self.0.clone());
         request
@@ -163,6 +170,13 @@ impl Reporter {
                 };
         }
         self.collect(counts, held, takes_all);
+    }
+
+    /// Makes all counts due.
+    pub fn flush_all(&mut self, counts: &Counts, held: Option<&Held>) {
+        if self.phase == Phase::Open {
+            self.collect(counts, held, true);
+        }
     }
 
     /// Makes all counts due, and the goodbye.

@@ -40,6 +40,7 @@ class Client(Flags):
         client_id: str | None = None,
         service: str | None = None,
         host: str | None = None,
+        on_demand: bool = False,
         ca_file: str | os.PathLike[str] | None = None,
         proxy: str | None = None,
         cache_file: str | os.PathLike[str] | None = None,
@@ -70,6 +71,7 @@ class Client(Flags):
             "client_id": client_id,
             "service": service or _default_service(),
             "host": host,
+            "on_demand": on_demand,
             "ca": Path(ca_file).read_bytes() if ca_file else None,
             "proxy": proxy,
             "cache_file": os.path.abspath(cache_file) if cache_file else None,
@@ -113,6 +115,8 @@ class Client(Flags):
                 options["token"] = token
             elif path := os.environ.get("PENNON_TOKEN_FILE"):
                 options["token_file"] = path
+        on_demand = os.environ.get("PENNON_ON_DEMAND", "").strip().lower()
+        options.setdefault("on_demand", on_demand in ("1", "true"))
         return Client(**options)
 
     def _connect(self, timeout: float) -> None:
@@ -176,6 +180,7 @@ class Client(Flags):
         """Blocks until the queued events are sent, or raises TimeoutError.
 
         Returns the number of events that were dropped or rejected since the last flush.
+        With `on_demand` it also sends the evaluation counts; a failed report is no error.
         """
         return self._native.flush(timeout)
 

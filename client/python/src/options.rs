@@ -19,6 +19,7 @@ pub(crate) struct Options {
     client_id: Option<String>,
     service: String,
     host: Option<String>,
+    on_demand: bool,
     ca: Option<Vec<u8>>,
     proxy: Option<String>,
     cache_file: Option<PathBuf>,
@@ -48,6 +49,7 @@ impl Options {
             .environment(&self.environment)
             .language("python")
             .service(&self.service)
+            .on_demand(self.on_demand)
             .stale_policy(stale_policy(&self.stale_policy)?)
             .polling(choose("polling", &self.polling, &polling)?)
             .exposures(choose("exposures", &self.exposures, &exposures)?);

@@ -28,6 +28,7 @@ use crate::session::Session;
 use crate::snapshot::changes::Changes;
 use crate::snapshot::current::Current;
 use crate::snapshot::held::Held;
+use crate::transport::usage::CountFlusher;
 
 /// What the background task writes and everybody else reads.
 pub(crate) struct Shared {
@@ -35,6 +36,8 @@ pub(crate) struct Shared {
     pub(crate) endpoints: Arc<[Endpoint]>,
     policy: StalePolicy,
     exposures: Arc<Recorder>,
+    /// Only an on-demand client has one.
+    pub(crate) count_flusher: Option<CountFlusher>,
     current: Current,
     /// The state as it was when its version or content last changed; none before the first snapshot.
     changed: watch::Sender<Option<Arc<Held>>>,
@@ -72,6 +75,7 @@ impl Shared {
             endpoints,
             policy,
             exposures: Arc::clone(&first.exposures),
+            count_flusher: None,
             current: Current::default(),
             changed: watch::Sender::new(None),
             initial: first.clone(),
@@ -508,6 +512,8 @@ impl Client {
     /// reports how many were lost since the last flush. Dropping the last client sends them too, but only while
     /// its runtime goes on, so a program calls this or [`Client::close`] before it ends.
     ///
+    /// An [on-demand](crate::ClientBuilder::on_demand) client also sends its evaluation counts. A failed report is no error.
+    ///
     /// # Errors
     /// `is_timeout()` when it takes longer than that. What is left is sent later.
     ///
@@ -523,7 +529,13 @@ impl Client {
     pub async fn flush(&self, timeout: Duration) -> Result<Flushed, Error> {
         let exposures = &self.shared.exposures;
         let recorded = exposures.counters().recorded;
-        let flushed = tokio::time::timeout(timeout, exposures.flush()).await;
+        let sending = async {
+            match &self.shared.count_flusher {
+                Some(counts) => tokio::join!(exposures.flush(), counts.flush()).0,
+                None => exposures.flush().await,
+            }
+        };
+        let flushed = tokio::time::timeout(timeout, sending).await;
         let left = recorded.saturating_sub(exposures.settled());
         if flushed.is_err() && left > 0 {
             let why = format!("{left} exposures were not sent within {timeout:?}");

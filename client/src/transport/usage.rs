@@ -8,6 +8,7 @@ use http::{HeaderMap, StatusCode};
 use pennon_client_core::reporter::{CLOSE_TIME_MAX, Delivery, Origin, Reporter, SEND_TIME_MAX};
 use pennon_client_core::request::Requests;
 use pennon_evaluator::wire::HEADER_USAGE;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::exposures::Recorder;
@@ -32,6 +33,21 @@ impl SharedReporter {
     }
 }
 
+/// How many concurrent flushes share one report.
+const FLUSHES_MAX: usize = 1_024;
+
+/// Asks the background task to report all counts. The task answers by dropping the request.
+pub(crate) struct CountFlusher(mpsc::Sender<oneshot::Sender<()>>);
+
+impl CountFlusher {
+    pub(crate) async fn flush(&self) {
+        let (request, done) = oneshot::channel();
+        if self.0.send(request).await.is_ok() {
+            let _ = done.await;
+        }
+    }
+}
+
 /// Gives the outcome of a report, and whether a node rejected its token.
 type Sending = Pin<Box<dyn Future<Output = (Delivery, bool)> + Send>>;
 
@@ -42,6 +58,10 @@ pub(crate) struct Usage {
     endpoints: Arc<[Endpoint]>,
     connector: Arc<dyn Connector>,
     sending: Option<Sending>,
+    flush_requests: Option<mpsc::Receiver<oneshot::Sender<()>>>,
+    /// The flushes that wait for the current reports.
+    flushes: Vec<oneshot::Sender<()>>,
+    is_flush_due: bool,
     /// Whether a node rejected the token of the last report.
     pub(super) denied: bool,
 }
@@ -60,8 +80,17 @@ impl Usage {
             endpoints,
             connector,
             sending: None,
+            flush_requests: None,
+            flushes: Vec::new(),
+            is_flush_due: false,
             denied: false,
         }
+    }
+
+    pub(crate) fn flusher(&mut self) -> CountFlusher {
+        let (sender, receiver) = mpsc::channel(FLUSHES_MAX);
+        self.flush_requests = Some(receiver);
+        CountFlusher(sender)
     }
 
     /// Starts a report if one is due.
@@ -73,7 +102,13 @@ impl Usage {
         now: Duration,
     ) {
         self.reporter.lock().tick(self.recorder.counts(), held, now);
+        if std::mem::take(&mut self.is_flush_due) {
+            self.reporter.lock().flush_all(self.recorder.counts(), held);
+        }
         self.start(requests, endpoint);
+        if !self.is_sending() {
+            self.flushes.clear();
+        }
     }
 
     fn start(&mut self, requests: Requests<'_>, endpoint: usize) {
@@ -89,12 +124,25 @@ impl Usage {
         )));
     }
 
-    pub(super) fn is_sending(&self) -> bool {
+    fn is_sending(&self) -> bool {
         self.sending.is_some()
     }
 
+    /// Waits for the report in flight, or else for a flush. Dropping the future loses nothing.
+    pub(super) async fn next(&mut self) {
+        if self.is_sending() {
+            return self.sent().await;
+        }
+        let Some(requests) = &mut self.flush_requests else {
+            return std::future::pending().await;
+        };
+        // The channel stays open, because the driver owns its sender.
+        requests.recv_many(&mut self.flushes, FLUSHES_MAX).await;
+        self.is_flush_due = true;
+    }
+
     /// Waits for the report in flight. Dropping the future loses nothing.
-    pub(super) async fn sent(&mut self) {
+    async fn sent(&mut self) {
         if let Some(sending) = &mut self.sending {
             let (delivery, denied) = sending.await;
             self.reporter.lock().settle(delivery);

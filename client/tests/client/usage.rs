@@ -433,3 +433,45 @@ async fn new_results_are_reported_early_and_all_counts_every_minute() {
     assert!(times[0] <= 2 && (60..70).contains(&times[1]), "{times:?}");
     assert!((60..62).contains(&(times[2] - times[1])), "{times:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_an_on_demand_client_sends_the_header() {
+    for is_on_demand in [false, true] {
+        let (net, mut requests) = Net::new();
+        let client = net.client().on_demand(is_on_demand).start().unwrap();
+        let is_marked = |request: &Request| {
+            request
+                .headers
+                .get("pennon-on-demand")
+                .is_some_and(|value| value == "1")
+        };
+        let request = requests.recv().await.unwrap();
+        assert_eq!(is_marked(&request), is_on_demand);
+        let _stream = grant(request, "2", 5, &snapshot_message(0, 5));
+        client.ready(LONG).await.unwrap();
+        drop(client);
+        assert_eq!(is_marked(&requests.recv().await.unwrap()), is_on_demand);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_on_demand_flush_waits_for_one_attempt_to_report_all_counts() {
+    let (net, mut requests) = Net::new();
+    let client = connect(net.client().on_demand(true), &mut requests, "2").await;
+    let latency = Duration::from_millis(100);
+    for (status, count) in [(204, 1), (429, 1), (204, 2)] {
+        client.is_enabled("switch", &Subject::new("ada"));
+        let start = tokio::time::Instant::now();
+        let flush = async {
+            assert_eq!(client.flush(LONG).await.unwrap().lost, 0);
+            assert_eq!(start.elapsed(), latency);
+        };
+        let node = async {
+            let report = requests.recv().await.unwrap();
+            assert_eq!(body(&report)["counts"][0]["count"], count);
+            tokio::time::sleep(latency).await;
+            report.json(status, &[], "");
+        };
+        tokio::join!(flush, node);
+    }
+}
