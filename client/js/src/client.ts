@@ -16,7 +16,7 @@ const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
-const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'connectTimeoutMs'];
+const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'onDemand', 'connectTimeoutMs'];
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
@@ -46,6 +46,7 @@ export class Client extends BaseClient {
   readonly environment: string;
   readonly #core: Core;
   readonly #connection?: Connection;
+  readonly #isOnDemand: boolean;
   #closing?: Promise<void>;
   #isGoodbyeOverdue = false;
 
@@ -57,6 +58,7 @@ export class Client extends BaseClient {
     const core = new Core(options, urls === null ? new StoppedClock(perfHooks.performance) : new Clock(perfHooks.performance));
     super(core);
     this.#core = core;
+    this.#isOnDemand = options.onDemand ?? false;
     this.environment = options.environment ?? 'test';
     reportUnknown(options, OPTIONS, core.log);
     if ((options.stalenessMaxMs ?? Infinity) < 4000) {
@@ -95,6 +97,7 @@ export class Client extends BaseClient {
       ca: options.ca ?? (caFile && readText(caFile)),
       fallbackUrls: options.fallbackUrls ?? variable('FALLBACK_URL'),
       proxy: options.proxy ?? variable('PROXY'),
+      onDemand: options.onDemand ?? /^(1|true)$/i.test(variable('ON_DEMAND') ?? ''),
     });
   }
 
@@ -124,7 +127,7 @@ export class Client extends BaseClient {
 
   /**
    * Waits until the queued events are sent, and returns how many were lost since the last flush. Rejects after the timeout or,
-   * without one, after five seconds without progress.
+   * without one, after five seconds without progress. With `onDemand` it also sends the counts; a failed report is no error.
    */
   flush<Result extends Flushed & void = Flushed & void>(timeoutMs?: number): Promise<Result>;
   // Release 0.2.0 returned `Promise<void>`. `& void` keeps its callers valid, and the overloads its mocks: TypeScript erases
@@ -132,7 +135,7 @@ export class Client extends BaseClient {
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
   flush(timeoutMs?: number): Promise<any>;
   async flush(timeoutMs?: number): Promise<Flushed & void> {
-    const unsent = await this.#upload(timeoutMs ?? STALL_MS, timeoutMs ?? Infinity);
+    const [unsent] = await Promise.all([this.#upload(timeoutMs ?? STALL_MS, timeoutMs ?? Infinity), this.#flushCounts(timeoutMs ?? STALL_MS)]);
     if (unsent > 0) throw new Error(`${unsent} events were not sent within ${timeoutMs ?? STALL_MS} ms`);
     return this.#core.takeLost() as Flushed & void;
   }
@@ -185,6 +188,15 @@ export class Client extends BaseClient {
       if (waitMs <= 0 || !(await this.#until(({ settled }) => settled > before, waitMs))) return recorded - this.#core.last.settled;
     }
     return 0;
+  }
+
+  async #flushCounts(timeoutMs: number): Promise<void> {
+    if (!this.#isOnDemand || this.#closing) return;
+    const deadline = this.#core.clock.now() + timeoutMs;
+    // Queuing behind a report in flight would let concurrent flushes keep `reporting` true forever.
+    await this.#until(({ reporting }) => !reporting, timeoutMs);
+    this.#connection?.tell({ kind: 'report' });
+    await this.#until(({ reporting }) => !reporting, Math.max(0, deadline - this.#core.clock.now()));
   }
 
   /** Resolves to false after the timeout, whose timer keeps the process alive meanwhile. */

@@ -25,7 +25,7 @@ export interface Request {
 export type Command = ({ do: 'send' } & Request) | { do: 'abort'; id: number } | { do: 'save' } | { do: 'warn' | 'log'; message: string };
 
 export type IoEvent =
-  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'close' | 'leave' | 'abandon' }
+  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'report' | 'close' | 'leave' | 'abandon' }
   | { kind: 'token'; token: string }
   | { kind: 'saved'; done: boolean }
   | { kind: 'reached' | 'requested' | 'data' | 'end'; id: number }

@@ -53,7 +53,7 @@ export class EdgeClient extends BaseClient {
     this.#pollTimeoutMs = pollTimeoutMs;
     this.#connect = (seed) => {
       const clientId = options.clientId ?? `edge-${Array.from(seed.slice(0, 4), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
-      core.send({ op: 'connect', settings: { ...connectionOptions(urls, options), clientId, seed: [...seed], polling: 'only', onDemand: true } });
+      core.send({ op: 'connect', settings: { ...connectionOptions(urls, options), clientId, seed: [...seed], polling: 'only', edge: true, onDemand: true } });
       if (bootstrap !== undefined) core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
     };
     // workerd has no random numbers outside a handler. This checks the options; `#start` connects again with a real seed.

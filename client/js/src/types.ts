@@ -46,6 +46,8 @@ export interface Options extends CommonOptions {
   /** Saves the snapshot, so that the process can restart during an outage. */
   cacheFile?: string;
   polling?: 'auto' | 'never' | 'only';
+  /** Marks a serverless function or job. Nodes do not wait for its receipts or warn when it disappears, and `flush` also sends counts. */
+  onDemand?: boolean;
   /** How long `Client.connect` waits for the first snapshot. The default is 10,000. */
   connectTimeoutMs?: number;
 }

@@ -68,7 +68,7 @@ pub(crate) struct Connection {
     look_at: Duration,
     /// Polls that have ended, with a response or without.
     polls: u64,
-    is_on_demand: bool,
+    is_edge: bool,
     is_closed: bool,
 }
 
@@ -103,7 +103,8 @@ impl Connection {
                 "javascript",
                 options.service.as_deref(),
                 options.host.as_deref(),
-            ),
+            )
+            .on_demand(options.on_demand),
             reporter: Reporter::default(),
             freshness_log: FreshnessLog::default(),
             exchanges: BTreeMap::new(),
@@ -111,7 +112,7 @@ impl Connection {
             commands: Vec::new(),
             look_at: Duration::ZERO,
             polls: 0,
-            is_on_demand: options.on_demand,
+            is_edge: options.edge,
             is_closed: false,
         })
     }
@@ -124,7 +125,7 @@ impl Connection {
         flags: &mut Flags,
     ) -> Result<(), Box<dyn std::error::Error>> {
         let is_flush = matches!(io, Io::Flush);
-        let may_upload = !self.is_on_demand || is_flush || matches!(io, Io::Upload);
+        let may_upload = !self.is_edge || is_flush || matches!(io, Io::Upload);
         let is_tick = matches!(io, Io::Tick);
         let polls = self.polls;
         let event = match io {
@@ -142,6 +143,11 @@ impl Connection {
             Io::Upload => None,
             Io::Flush => {
                 self.uploads.hurry();
+                None
+            }
+            Io::Report => {
+                self.reporter
+                    .flush_all(flags.recorder.counts(), flags.held.as_deref());
                 None
             }
             Io::Close => {
@@ -192,11 +198,11 @@ impl Connection {
         if is_tick && !self.is_closed {
             self.rejoin(flags);
         }
-        if !self.is_on_demand || is_flush {
+        if !self.is_edge || is_flush {
             self.report_usage(flags);
         }
         // Between invocations an edge client turns stale by design. Only a poll shows whether that is a problem.
-        if !self.is_closed && (!self.is_on_demand || self.polls != polls) {
+        if !self.is_closed && (!self.is_edge || self.polls != polls) {
             let warning = self
                 .freshness_log
                 .warning(flags.held.as_deref(), HostClock.now());
@@ -287,7 +293,7 @@ impl Connection {
         reply["endpoints"] = json!(self.addresses.len());
         reply["httpStatus"] = json!(session.last_error().and_then(Error::status));
         let wake = session.wake_at(HostClock.now()).filter(|_| !self.is_closed);
-        if self.is_on_demand {
+        if self.is_edge {
             let mut exchanges = self.exchanges.values();
             let is_asking = exchanges.any(|exchange| matches!(exchange.purpose, Purpose::Poll(_)));
             reply["pollAt"] = json!(wake.filter(|_| !is_asking).map(to_ms));
@@ -340,7 +346,7 @@ impl Connection {
             }
             Effect::Publish => flags.held = self.session.held().cloned(),
             // The next poll tells the node the version, at no extra request.
-            Effect::Acknowledge { .. } if self.is_on_demand => {}
+            Effect::Acknowledge { .. } if self.is_edge => {}
             Effect::Acknowledge {
                 receipt,
                 endpoint,
@@ -378,7 +384,7 @@ impl Connection {
         let now = HostClock.now();
         let (counts, held) = (flags.recorder.counts(), flags.held.as_deref());
         let is_fresh = |held: &Held| held.freshness(now).1 == Freshness::Fresh;
-        if !self.is_on_demand {
+        if !self.is_edge {
             if let Some((id, _)) = self
                 .usage_in_flight()
                 .filter(|(_, deadline)| *deadline <= now)

@@ -61,6 +61,8 @@ pub(crate) enum Io {
     /// On demand: continues a flush.
     Upload,
     Flush,
+    /// Sends all counts now.
+    Report,
     Close,
     /// The process is about to end by itself. Says goodbye, but the client goes on in case it does not.
     Leave,
@@ -115,6 +117,8 @@ pub(crate) struct Options {
     #[serde(default)]
     pub(crate) polling: PollingMode,
     /// Whether only `Poll`, `Flush` and `Upload` may start requests.
+    #[serde(default)]
+    pub(crate) edge: bool,
     #[serde(default)]
     pub(crate) on_demand: bool,
     pub(crate) seed: [u8; 32],
