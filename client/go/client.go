@@ -155,10 +155,12 @@ func (c *Client) TrackValue(metric, subjectKey string, value float64) {
 }
 
 // Flush blocks until the events recorded so far are sent, or the context ends. It returns how many events were dropped
-// or rejected since the last successful Flush.
+// or rejected since the last successful Flush. With OnDemand it also sends the counts; a failed report is no error.
 func (c *Client) Flush(ctx context.Context) (lost uint64, err error) {
 	if c.driver != nil {
+		isReported := c.driver.FlushCounts()
 		err = c.driver.Uploader.Flush(ctx)
+		_ = c.until(ctx, isReported) // After a timeout, the report continues in the background.
 	}
 	c.shared.Recorder.Losses.Log(c.shared.Logger, clock.Now(), true)
 	if err != nil {

@@ -75,6 +75,9 @@ type Config struct {
 	Service string
 	// Host is the attribute $host, and names this machine in the list of clients. The default is PENNON_HOST, or else the host name.
 	Host string
+	// OnDemand marks a process that can be frozen or discarded without notice, such as a serverless function. Nodes do not
+	// wait for its receipts or warn when it disappears, and Flush also sends its evaluation counts.
+	OnDemand bool
 
 	// Token is a server token. It takes precedence over TokenFile.
 	Token string
@@ -109,7 +112,7 @@ type Config struct {
 }
 
 // ConfigFromEnv reads PENNON_URL and PENNON_FALLBACK_URL (comma-separated), PENNON_ENV, PENNON_TOKEN,
-// PENNON_TOKEN_FILE, PENNON_CA_FILE and PENNON_PROXY. You can change the result before you connect.
+// PENNON_TOKEN_FILE, PENNON_CA_FILE, PENNON_PROXY and PENNON_ON_DEMAND. You can change the result before you connect.
 func ConfigFromEnv() Config {
 	return Config{
 		URLs:         listVariable("PENNON_URL"),
@@ -119,6 +122,7 @@ func ConfigFromEnv() Config {
 		TokenFile:    variable("PENNON_TOKEN_FILE"),
 		CAFile:       variable("PENNON_CA_FILE"),
 		Proxy:        variable("PENNON_PROXY"),
+		OnDemand:     slices.Contains([]string{"1", "true"}, strings.ToLower(variable("PENNON_ON_DEMAND"))),
 	}
 }
 
@@ -191,7 +195,7 @@ func (c *Config) settings() (s live.Settings, err error) {
 		c.Logger.Warn("StalenessMax is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy cluster; lower the environment's staleness bound instead")
 	}
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
-	s.Service, s.Host = c.Service, c.Host
+	s.Service, s.Host, s.OnDemand = c.Service, c.Host, c.OnDemand
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
 	for i, url := range slices.Concat(c.URLs, c.FallbackURLs) {
 		endpoint, err := transport.ParseEndpoint(url)

@@ -283,3 +283,10 @@ func TestTurningStaleAndRecoveringAreLogged(t *testing.T) {
 	node.next("stream").serve(1, nil)
 	eventually(t, "the recovery", func() bool { return log.count("flags are fresh again") == 1 })
 }
+
+func TestOnDemandIsReadFromTheEnvironment(t *testing.T) {
+	for value, want := range map[string]bool{"1": true, " True": true, "0": false, "": false} {
+		t.Setenv("PENNON_ON_DEMAND", value)
+		expect(t, ConfigFromEnv().OnDemand, want)
+	}
+}

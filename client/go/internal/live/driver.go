@@ -89,7 +89,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 	if settings.Fallbacks > 0 {
 		d.Uploader.FirstEndpoint = func() int { return shared.Status.Load().Endpoint }
 	}
-	d.reporter = reporter{shared: shared, transport: d.transport, pending: usage.NewPending()}
+	d.reporter = reporter{shared: shared, transport: d.transport, pending: usage.NewPending(), wake: make(broadcast.Nudge, 1)}
 	settings.Token.OnChange = func() {
 		d.hasNewToken.Store(true)
 		d.wake.Send()
@@ -125,6 +125,16 @@ func (d *Driver) Close() {
 	status := d.status()
 	status.Connected, status.Polling = false, false
 	d.shared.Status.Store(status)
+}
+
+// FlushCounts has an on-demand client report all counts. Shared.Changed is notified when that attempt is done.
+func (d *Driver) FlushCounts() (isDone func() bool) {
+	if !d.transport.OnDemand {
+		return func() bool { return true }
+	}
+	flush := d.reporter.flushesRequested.Add(1)
+	d.reporter.wake.Send()
+	return func() bool { return d.reporter.flushesDone.Load() >= flush }
 }
 
 func (d *Driver) spawn(task func()) {

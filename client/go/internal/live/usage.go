@@ -2,8 +2,10 @@ package live
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
+	"pennon/internal/broadcast"
 	"pennon/internal/transport"
 	"pennon/internal/usage"
 )
@@ -20,14 +22,24 @@ type reporter struct {
 	shared    *Shared
 	transport *transport.Transport
 	pending   *usage.Pending
+
+	wake             broadcast.Nudge
+	flushesRequested atomic.Uint64
+	flushesDone      atomic.Uint64
 }
 
 func (r *reporter) run(ctx context.Context) {
 	timer := time.NewTimer(usageIntervalFirst)
 	defer timer.Stop()
-	for interval := usageIntervalFirst; ; timer.Reset(interval) {
+	for interval := usageIntervalFirst; ; {
 		select {
 		case <-timer.C:
+		case <-r.wake:
+			requested := r.flushesRequested.Load() // before the counts are collected
+			r.report(context.WithoutCancel(ctx), r.shared.Status.Load().Endpoint, usage.Everything)
+			r.flushesDone.Store(requested)
+			r.shared.Changed.Notify()
+			continue
 		case <-ctx.Done():
 			return
 		}
@@ -37,6 +49,7 @@ func (r *reporter) run(ctx context.Context) {
 		}
 		// Close waits for the request, because the counts of a cancelled one would be lost.
 		r.report(context.WithoutCancel(ctx), r.shared.Status.Load().Endpoint, scope)
+		timer.Reset(interval)
 	}
 }
 

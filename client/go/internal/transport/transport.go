@@ -40,6 +40,7 @@ type Settings struct {
 	ClientID    string
 	Service     string
 	Host        string
+	OnDemand    bool
 	Token       *Token
 	TLS         *tls.Config
 	Proxy       *url.URL
@@ -103,6 +104,9 @@ func (t *Transport) do(ctx context.Context, via *http.Transport, r request) (*ht
 	outgoing.Header.Set("User-Agent", userAgent)
 	outgoing.Header.Set("Pennon-Client-Instance", t.instance)
 	outgoing.Header.Set("Pennon-State-Format", stateFormat)
+	if t.OnDemand {
+		outgoing.Header.Set("Pennon-On-Demand", "1")
+	}
 	if token := *t.Token.value.Load(); token != "" {
 		outgoing.Header.Set("Authorization", "Bearer "+token)
 	}

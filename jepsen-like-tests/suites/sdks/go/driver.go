@@ -171,6 +171,7 @@ type options struct {
 	ClientID         string             `json:"client_id"`
 	Service          string             `json:"service"`
 	Host             string             `json:"host"`
+	OnDemand         bool               `json:"on_demand"`
 	Token            string             `json:"token"`
 	TokenFile        string             `json:"token_file"`
 	CAFile           string             `json:"ca_file"`
@@ -189,7 +190,7 @@ func (d *driver) connect(a arguments) (err error) {
 	o := argument(a, 1, options{ConnectTimeout: new(float64)})
 	config := pennon.Config{
 		URLs: argument[[]string](a, 0, nil), Environment: o.Environment, Application: o.Application, ClientID: o.ClientID,
-		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host,
+		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host, OnDemand: o.OnDemand,
 		Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
 		CacheFile: o.CacheFile, Bootstrap: []byte(o.Bootstrap),
 		StalenessMax: seconds(o.StalenessMax), StalePolicy: o.StalePolicy, Polling: o.Polling,
