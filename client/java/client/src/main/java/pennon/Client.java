@@ -65,8 +65,8 @@ public class Client extends Flags implements AutoCloseable {
 
   /**
    * Starts configuring a client from {@code PENNON_URL}, {@code PENNON_FALLBACK_URL}, {@code
-   * PENNON_ENV}, {@code PENNON_TOKEN} or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE} and
-   * {@code PENNON_PROXY}.
+   * PENNON_ENV}, {@code PENNON_TOKEN} or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE}, {@code
+   * PENNON_PROXY} and {@code PENNON_ON_DEMAND}.
    *
    * @throws IllegalArgumentException if {@code PENNON_URL} is not set
    */
@@ -177,7 +177,8 @@ public class Client extends Flags implements AutoCloseable {
   }
 
   /**
-   * Waits until the queued events are sent.
+   * Waits until the queued events are sent. An on-demand client also sends its counts; a failed
+   * report is no error.
    *
    * @return the number of events that were dropped or rejected since the last flush
    * @throws TimeoutException if some are still queued; the client keeps sending them

@@ -49,6 +49,7 @@ public final class ClientBuilder {
   private String clientId;
   private String service;
   private String host;
+  private boolean isOnDemand;
   private Supplier<Token> token = Token::none;
   private Supplier<SSLContext> tls = () -> null;
   private String proxy;
@@ -89,6 +90,7 @@ public final class ClientBuilder {
     variable.apply("PENNON_TOKEN").ifPresent(builder::token);
     variable.apply("PENNON_CA_FILE").map(Path::of).ifPresent(builder::caFile);
     variable.apply("PENNON_PROXY").ifPresent(builder::proxy);
+    builder.onDemand(variable.apply("PENNON_ON_DEMAND").orElse("").matches("(?i)1|true"));
     return builder;
   }
 
@@ -139,6 +141,16 @@ public final class ClientBuilder {
    */
   public ClientBuilder host(String name) {
     host = Objects.requireNonNull(name, "host");
+    return this;
+  }
+
+  /**
+   * Marks a process that can be frozen or discarded without notice, such as a serverless function.
+   * Nodes do not wait for its receipts or warn when it disappears, and {@link Client#flush()} also
+   * sends its evaluation counts.
+   */
+  public ClientBuilder onDemand(boolean onDemand) {
+    isOnDemand = onDemand;
     return this;
   }
 
@@ -268,6 +280,7 @@ public final class ClientBuilder {
             clientId == null ? defaultClientId() : clientId,
             name(service, "OTEL_SERVICE_NAME", ClientBuilder::programName),
             name(host, "PENNON_HOST", ClientBuilder::hostName),
+            isOnDemand,
             token.get(),
             tls.get(),
             proxy == null ? null : Addresses.proxy(proxy),

@@ -121,6 +121,19 @@ class UsageReportsTest {
   }
 
   @Test
+  void onDemandIsReadFromTheEnvironment() throws Exception {
+    for (String value : List.of("1", "True", "0")) {
+      ClientBuilder.fromVariables(Map.of("PENNON_URL", startNode(), "PENNON_ON_DEMAND", value))
+          .environment("production")
+          .polling(Polling.ONLY)
+          .connectTimeout(Duration.ofMinutes(1))
+          .connect()
+          .close();
+      assertEquals(value.equals("0") ? null : "1", lastHeaders.getFirst("Pennon-On-Demand"));
+    }
+  }
+
+  @Test
   void anEmptyGoodbyeIsSent() throws Exception {
     connect(startNode()).close();
     assertEquals(List.of(goodbye(0)), reports.stream().map(Fields::map).toList());

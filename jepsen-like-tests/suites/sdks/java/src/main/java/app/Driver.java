@@ -129,6 +129,7 @@ final class Driver {
       case "client_id" -> builder.clientId(text);
       case "service" -> builder.service(text);
       case "host" -> builder.host(text);
+      case "on_demand" -> builder.onDemand((Boolean) value);
       case "token" -> builder.token(text);
       case "token_file" -> builder.tokenFile(Path.of(text));
       case "ca_file" -> builder.caFile(Path.of(text));

@@ -11,6 +11,7 @@ public record Config(
     String clientId,
     String service,
     String host,
+    boolean isOnDemand,
     Token token,
     SSLContext tls,
     Addresses.Proxy proxy,

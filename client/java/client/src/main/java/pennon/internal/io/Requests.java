@@ -102,6 +102,9 @@ final class Requests {
 
   private HttpRequest.Builder identified(int endpoint, String resource, Held blocked) {
     HttpRequest.Builder request = to(endpoint, resource);
+    if (config.isOnDemand()) {
+      request.header("Pennon-On-Demand", "1");
+    }
     if (blocked != null) {
       request.header("Pennon-Needs-Upgrade", Long.toString(blocked.version()));
     }

@@ -36,12 +36,16 @@ final class Sender {
   private final Uploads uploads;
   private final int endpoints;
   private final boolean hasFallbacks;
+  private final boolean isOnDemand;
   private final Signal progress = new Signal();
   private final Thread thread = Threads.named("events").newThread(this::run);
   private final AtomicBoolean isHurried = new AtomicBoolean();
 
   /** Events up to this count are sent without waiting for more. */
   private final AtomicLong flushUpTo = new AtomicLong();
+
+  private final AtomicLong reportsRequested = new AtomicLong();
+  private volatile long reportsDone;
 
   private Connection connection;
   private UsageReporter usage;
@@ -58,6 +62,7 @@ final class Sender {
     this.recorder = recorder;
     endpoints = config.session().endpoints().size();
     hasFallbacks = config.session().fallbacks() > 0;
+    isOnDemand = config.isOnDemand();
     String idPrefix = UUID.randomUUID().toString().replace("-", "");
     uploads =
         new Uploads(
@@ -91,8 +96,10 @@ final class Sender {
 
   /** Returns whether everything that was recorded before is settled. */
   boolean flush(long timeout) throws InterruptedException {
+    long report = isOnDemand ? reportsRequested.incrementAndGet() : 0;
     long target = requestFlush();
-    return progress.await(() -> isSettled(target), timeout);
+    progress.await(() -> isStopped || (isSettled(target) && reportsDone >= report), timeout);
+    return isSettled(target);
   }
 
   /** Says goodbye on the caller's thread, and flushes while there is progress. */
@@ -168,10 +175,16 @@ final class Sender {
     if (upload != null) {
       upload(upload);
     }
+    long requested = reportsRequested.get();
+    if (requested > reportsDone) {
+      usage.reportAll();
+      reportsDone = requested;
+    }
     progress.changed();
     usage.reportIfDue();
     warn(now);
-    if (upload == null) {
+    // Waiting for a response can consume the unpark of hurry().
+    if (upload == null && !isHurried.get()) {
       recorder.awaitFilling(Math.min(uploads.wakeAt() - clock.now(), SECOND));
       if (Thread.interrupted()) {
         throw new InterruptedException();

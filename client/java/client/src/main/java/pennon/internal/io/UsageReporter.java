@@ -64,6 +64,14 @@ final class UsageReporter {
         Long.MAX_VALUE);
   }
 
+  synchronized void reportAll() throws InterruptedException {
+    Target target = connection.usageTarget();
+    if (target != null) {
+      collect();
+      report(target, Pending.Scope.EVERYTHING, Long.MAX_VALUE);
+    }
+  }
+
   /** Tries the last endpoint first, and then the others. */
   synchronized void sayGoodbye(int endpoints) throws InterruptedException {
     Target last = connection.usageTarget();
