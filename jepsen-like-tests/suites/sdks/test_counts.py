@@ -1,4 +1,6 @@
-"""Evaluation counts of every client through the loss of its node."""
+"""Evaluation counts of every client, at a flush and through the loss of its node."""
+
+from typing import Any
 
 import pytest
 from rig.cluster import Cluster
@@ -39,3 +41,15 @@ def test_counts_are_exact_or_short_by_a_stated_gap(tmp_path, connect, how):
             total + sum(lost) >= 1234 or (crash and total >= 1000)
         )
         assert cluster.call("environments/production/clients")["others"] == []
+
+
+def test_each_flush_of_an_on_demand_client_delivers_its_counts(
+    cluster: Cluster, connect: Any
+) -> None:
+    cluster.flag("a")
+    client = connect(cluster.urls, on_demand=True)
+    for total in (10, 20, 30):
+        client.evaluate_many("a", 10)
+        client.flush()
+        traffic = cluster.call("environments/production/flags/a/usage")
+        assert sum(one["total"] for one in traffic["series"]) == total

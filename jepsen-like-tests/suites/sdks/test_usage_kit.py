@@ -1,4 +1,4 @@
-"""Counts, warnings and goodbyes of the Python and JavaScript clients, against a mock node that serves the kit."""
+"""Counts, warnings and goodbyes of the clients, against a mock node that serves the kit."""
 
 import json
 import os
@@ -14,7 +14,7 @@ import pytest
 from openfeature.evaluation_context import EvaluationContext
 from pennon.openfeature import PennonProvider
 from pennon.testing import TestClient
-from rig.processes import ROOT, WORK, run
+from rig.processes import ROOT, WORK, run, until
 
 KIT_FILE = ROOT / "client/conformance/usage.json"
 KIT = json.loads(KIT_FILE.read_text())
@@ -41,6 +41,7 @@ class Node(ThreadingHTTPServer):
         self.url = f"http://127.0.0.1:{self.server_port}"
         self.reports: dict[str, list[Any]] = defaultdict(list)
         self.exposures: dict[str, list[Any]] = defaultdict(list)
+        self.on_demand: set[tuple[str, str | None]] = set()  # resource and header
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -61,6 +62,8 @@ class Handler(BaseHTTPRequestHandler):
         )
 
     def respond(self, document: object) -> None:
+        resource = self.path.split("?")[0].split("/")[-1]
+        self.server.on_demand.add((resource, self.headers["Pennon-On-Demand"]))
         body = json.dumps(document).encode()
         self.send_response(200)
         self.send_header("Content-Length", str(len(body)))
@@ -160,6 +163,38 @@ def test_javascript_follows_the_kit(node: Node, runtime: str) -> None:
         check_case(node, n, warnings)
     if runtime == "provider":
         check_metadata(found["metadata"])
+    assert {header for _, header in node.on_demand} == {
+        "1" if runtime == "edge" else None
+    }
+
+
+@pytest.mark.parametrize("header", [None, "1"])
+def test_only_an_on_demand_client_sends_the_header(
+    node: Node, connect: Any, header: str | None
+) -> None:
+    options = {"on_demand": True} if header else {}
+    client = connect([f"{node.url}/app"], polling="only", **options)
+    until(lambda: any(resource == "receipts" for resource, _ in node.on_demand.copy()))
+    client.close()
+    assert node.on_demand == {
+        (name, header) for name in ("snapshot", "receipts", "usage")
+    }
+
+
+@pytest.mark.parametrize(("value", "header"), [("1", "1"), ("True", "1"), ("0", None)])
+def test_on_demand_is_read_from_the_environment(
+    node: Node, value: str, header: str | None
+) -> None:
+    env = os.environ | {
+        "PENNON_URL": f"{node.url}/app",
+        "PENNON_ENV": "production",
+        "PENNON_ON_DEMAND": value,
+    }
+    python = "import pennon; pennon.Client.from_env(polling='only')"
+    javascript = "require('pennon').Client.fromEnv({ polling: 'only' })"
+    run(sys.executable, "-c", python, env=env)
+    run("node", "-e", javascript, env=env, cwd=WORK)
+    assert {found for _, found in node.on_demand} == {header}
 
 
 def run_python(node: Node, body: str) -> None:
