@@ -4,6 +4,7 @@
 //! [`Stalling`] cuts a connection whose other side stops reading for too long: hyper has no limit
 //! of its own there, and a reader that stalls for ever must not keep a stream for ever.
 
+#[doc(hidden)]
 pub mod listener;
 pub mod tls;
 
@@ -419,6 +420,7 @@ impl AsyncWrite for Cuttable {
 
 /// Tells whether a connection has failed without a word from the other side.
 #[derive(Clone, Debug, Default)]
+#[doc(hidden)]
 pub struct Breakage(Arc<AtomicBool>);
 
 impl Breakage {
@@ -445,6 +447,7 @@ pub struct Stalling<T> {
     inner: T,
     max: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
+    #[doc(hidden)]
     pub breakage: Breakage,
     /// What `begins_with` has read, and the next read returns.
     peeked: Bytes,
@@ -485,6 +488,7 @@ impl<T> Stalling<T> {
 
 impl<T: AsyncRead + Unpin> Stalling<T> {
     /// Compares the first bytes of a new connection, without consuming them.
+    #[doc(hidden)]
     pub async fn begins_with<const N: usize>(&mut self, prefix: &[u8; N]) -> io::Result<bool> {
         let mut first = [0; N];
         self.inner.read_exact(&mut first).await?;

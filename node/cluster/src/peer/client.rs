@@ -57,6 +57,7 @@ impl PeerClient {
 
     /// Notes where a member of this name was found, if that is not where the membership says, or said: what a leader
     /// sends goes by what it was when that began to lead.
+    #[doc(hidden)]
     pub fn learn(&self, members: &[MemberStatus], seen: &Member) {
         let mut found = self.found.write().unwrap_or_else(PoisonError::into_inner);
         let of_before = found
@@ -73,6 +74,7 @@ impl PeerClient {
     }
 
     /// Where to reach a member.
+    #[doc(hidden)]
     pub fn address(&self, member: &Member) -> String {
         let found = self.found.read().unwrap_or_else(PoisonError::into_inner);
         found.get(member).unwrap_or(&member.peer).clone()
@@ -90,7 +92,7 @@ impl PeerClient {
     }
 
     /// Tells the leader where this node is; true when the membership says so now.
-    pub async fn announce(
+    pub(crate) async fn announce(
         &self,
         leader: &MemberStatus,
         node: u64,
@@ -120,7 +122,7 @@ impl PeerClient {
     }
 
     /// Forwards a write to the leader, once.
-    pub async fn write(
+    pub(crate) async fn write(
         &self,
         leader: &MemberStatus,
         request: &Request,
@@ -132,7 +134,7 @@ impl PeerClient {
     }
 
     /// Has the leader change what a member is.
-    pub async fn change_member(
+    pub(crate) async fn change_member(
         &self,
         leader: &MemberStatus,
         node: u64,
@@ -149,7 +151,7 @@ impl PeerClient {
     }
 
     /// Asks a voter whether it finds the leader gone; `None` without an answer.
-    pub async fn judgement(
+    pub(crate) async fn judgement(
         &self,
         to: &Member,
         reign: Reign,
@@ -159,34 +161,44 @@ impl PeerClient {
     }
 
     /// Asks a member how much disk space it has; `None` without an answer.
-    pub async fn space(&self, to: &Member, deadline: Instant) -> Option<SpaceReport> {
+    pub(crate) async fn space(&self, to: &Member, deadline: Instant) -> Option<SpaceReport> {
         self.ask(to, SpaceCall {}, deadline).await.ok()
     }
 
     /// Asks a member whether a node is one; `None` without an answer.
-    pub async fn standing(&self, to: &Member, node: u64, deadline: Instant) -> Option<Standing> {
+    pub(crate) async fn standing(
+        &self,
+        to: &Member,
+        node: u64,
+        deadline: Instant,
+    ) -> Option<Standing> {
         self.ask(to, StandingCall { node }, deadline).await.ok()?
     }
 
     /// Asks who listens at a member's address; `None` without an answer.
-    pub async fn hello(&self, member: &Member, deadline: Instant) -> Option<Hello> {
+    pub(crate) async fn hello(&self, member: &Member, deadline: Instant) -> Option<Hello> {
         let to = self.address(member);
         call(&self.http, &to, (), HelloCall {}, deadline).await.ok()
     }
 
     /// A member's vitals; `None` without an answer, as from release 0.2.0.
+    #[doc(hidden)]
     pub async fn vitals(&self, member: &MemberStatus, deadline: Instant) -> Option<Vitals> {
         let call = VitalsCall { node: member.id };
         self.ask(&member.member, call, deadline).await.ok()?
     }
 
     /// What makes no progress on a member; `None` without an answer, as from release 0.3.0.
-    pub async fn stalls(&self, member: &MemberStatus, deadline: Instant) -> Option<Stalls> {
+    pub(crate) async fn stalls(&self, member: &MemberStatus, deadline: Instant) -> Option<Stalls> {
         self.ask(&member.member, StallsCall {}, deadline).await.ok()
     }
 
     /// A member's own time of day, in Unix milliseconds.
-    pub async fn clock(&self, member: &MemberStatus, deadline: Instant) -> Result<u64, PeerError> {
+    pub(crate) async fn clock(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Result<u64, PeerError> {
         self.ask(&member.member, ClockCall {}, deadline).await
     }
 
@@ -196,7 +208,11 @@ impl PeerClient {
     }
 
     /// Asks a member how it is; `None` without an answer, or if another node has its address now.
-    pub async fn status(&self, member: &MemberStatus, deadline: Instant) -> Option<PeerStatus> {
+    pub(crate) async fn status(
+        &self,
+        member: &MemberStatus,
+        deadline: Instant,
+    ) -> Option<PeerStatus> {
         let status = self.ask(&member.member, StatusCall {}, deadline).await;
         status.ok().filter(|status| status.node == member.id)
     }
@@ -208,6 +224,7 @@ pub fn left_ms(deadline: Instant) -> u64 {
 }
 
 impl PeerClient {
+    #[doc(hidden)]
     pub async fn ask<C: Call>(
         &self,
         to: &Member,
@@ -232,6 +249,7 @@ impl PeerClient {
     }
 
     /// Encodes a [bulk](Transport::Bulk) call once, for any number of peers.
+    #[doc(hidden)]
     pub async fn encode<C: Call>(
         &self,
         call: C,
@@ -247,6 +265,7 @@ impl PeerClient {
     }
 
     /// `within` limits the time without progress.
+    #[doc(hidden)]
     pub async fn ask_bulk<C: Call>(
         &self,
         to: &Member,

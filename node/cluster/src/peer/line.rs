@@ -279,7 +279,7 @@ async fn listen<T: AsyncRead + Unpin>(read: T, waits: Arc<Waits>) {
 
 /// Answers the calls that come over a connection until it ends, or until `stop`, and then those that
 /// came before.
-pub async fn serve<F>(
+pub(crate) async fn serve<F>(
     io: impl Io,
     stop: CancellationToken,
     answer: impl Fn(String, Bytes) -> F,

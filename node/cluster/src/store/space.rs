@@ -85,6 +85,7 @@ impl SpaceWatch {
     }
 
     /// What is wrong with this node's own disk, in one sentence.
+    #[doc(hidden)]
     pub fn complaint(&self) -> Option<String> {
         let own = self.report();
         own.low.then(|| {
@@ -96,6 +97,7 @@ impl SpaceWatch {
         })
     }
 
+    #[doc(hidden)]
     pub fn report(&self) -> SpaceReport {
         let space = self.raft.space();
         SpaceReport {

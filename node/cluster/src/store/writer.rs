@@ -127,6 +127,7 @@ impl Writer {
     }
 
     /// The same, with something to wait for once this node leads, before its first write.
+    #[doc(hidden)]
     pub fn start_after(
         raft: Raft,
         clock: Arc<dyn Clock>,
@@ -156,6 +157,7 @@ impl Writer {
     }
 
     /// Waits until the Writer has ended.
+    #[doc(hidden)]
     pub async fn ended(&self) {
         self.queue.closed().await;
     }
@@ -167,6 +169,7 @@ impl Writer {
     }
 
     /// Hands a change set to the local Writer and waits for its answer.
+    #[doc(hidden)]
     pub async fn enqueue(&self, request: Arc<Request>, deadline: Instant) -> Written {
         let is_kill_switch = request.is_kill_switch();
         if !is_kill_switch && self.queue.capacity() <= KILL_SWITCH_PLACES {
@@ -214,6 +217,7 @@ pub async fn submit(
     write_through_leader(writer, raft, peers, Request::from(&request), deadline).await
 }
 
+#[doc(hidden)]
 pub async fn write_through_leader(
     writer: &Writer,
     raft: &Raft,
