@@ -82,7 +82,7 @@ api_types! {
         description?: String,
     }
 
-    /// The permissions of a token. Only the name, description and rate limit can change after creation.
+    /// The permissions of a token. Only the name, service, description and rate limit can change after creation.
     #[serde(default)]
     struct Token {
         key?: String as "schema::Key",
@@ -111,6 +111,8 @@ api_types! {
         limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
         /// Lets `pennon relay` run with a server token, which can then have several environments.
         relay?: bool,
+        /// Of a server or browser token: the service of its clients, in place of the name that they send.
+        service?: String [pattern("^[A-Za-z0-9._@-]{1,64}$")],
     }
 
     /// A person, as the identity provider names them.

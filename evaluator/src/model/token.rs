@@ -247,6 +247,7 @@ pub struct Token {
     pub description: String,
     environments: Environments,
     name: Option<String>,
+    service: Option<String>,
     expires_at: Option<Instant>,
     application: Option<ApplicationKey>,
     rate_limit: Option<u32>,
@@ -265,7 +266,7 @@ enum Environments {
 }
 
 impl Token {
-    const FIELDS: [&'static str; 13] = [
+    const FIELDS: [&'static str; 14] = [
         "key",
         "kind",
         "environments",
@@ -279,6 +280,7 @@ impl Token {
         "roles",
         "limited_roles",
         "relay",
+        "service",
     ];
     /// The most environments that a token names.
     pub const ENVIRONMENTS_MAX: usize = 100;
@@ -322,6 +324,12 @@ impl Token {
             .map(|person| &person.name)
             .or(self.name.as_ref())
             .map(String::as_str)
+    }
+
+    /// The service of the clients that use it, whatever they call themselves.
+    #[doc(hidden)]
+    pub fn service(&self) -> Option<&str> {
+        self.service.as_deref()
     }
 
     /// Whether a person got it by signing in.
@@ -534,10 +542,11 @@ impl Token {
             Some(text)
         };
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-@".contains(c);
+        let is_name = |name: &str| (1..=64).contains(&name.len()) && name.chars().all(is_plain);
         let name = optional(
             "name",
             "1 to 64 letters, digits or any of . _ - @",
-            &|name| (1..=64).contains(&name.len()) && name.chars().all(is_plain),
+            &is_name,
         );
         let expires_at = optional(
             "expires_at",
@@ -551,6 +560,11 @@ impl Token {
                 ApplicationKey::try_from(key).is_ok()
                     && matches!(kind, Some(TokenKind::Server | TokenKind::Browser))
             },
+        );
+        let service = optional(
+            "service",
+            "1 to 64 letters, digits or any of . _ - @, and only on a server or browser token",
+            &|name| is_name(name) && matches!(like, TokenKind::Server | TokenKind::Browser),
         );
         let rate_limit = fields
             .optional("rate_limit")
@@ -598,6 +612,7 @@ impl Token {
             person,
             roles: roles.unwrap_or_default(),
             name,
+            service,
             expires_at: expires_at.and_then(|time| Instant::parse(&time)),
             application: application.and_then(|key| key.parse().ok()),
             rate_limit: rate_limit.map(|rate| rate as u32),

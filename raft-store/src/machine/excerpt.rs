@@ -16,6 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
+use crate::model::level::SERVICES;
 
 /// What a relay has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,6 +53,17 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
+    /// Leaves out what a relay of this feature level cannot read.
+    #[doc(hidden)]
+    pub fn for_level(mut self, level: u32) -> Self {
+        for (id, _, value) in self.objects.iter_mut().flatten() {
+            if level < SERVICES && id.stored_kind() == Kind::Token {
+                *value = with_fields(value, |name| name != "service");
+            }
+        }
+        self
+    }
+
     /// The states that a relay at version `have` lacks, by when they changed. A client can bring a version that the relay
     /// skipped, and its delta must have only what changed after that.
     fn by_version(&self, have: Version) -> BTreeMap<Version, Vec<CompiledChange>> {
@@ -77,7 +89,7 @@ impl Excerpt {
 }
 
 /// The fields of a token that decide what it may do.
-const TOKEN_FIELDS: [&str; 8] = [
+const TOKEN_FIELDS: [&str; 9] = [
     "kind",
     "environments",
     "sha256",
@@ -86,6 +98,7 @@ const TOKEN_FIELDS: [&str; 8] = [
     "application",
     "rate_limit",
     "relay",
+    "service",
 ];
 
 #[doc(hidden)]
@@ -299,8 +312,12 @@ fn reduced(id: &ObjectId, value: &Arc<str>) -> Arc<str> {
         Kind::Application => &["tags"],
         _ => return value.clone(),
     };
-    // Both were validated as objects. An empty one allows nothing.
+    with_fields(value, |name| kept.contains(&name))
+}
+
+fn with_fields(value: &str, is_kept: impl Fn(&str) -> bool) -> Arc<str> {
+    // It was validated as an object. An empty one allows nothing.
     let mut fields: Map<String, Value> = serde_json::from_str(value).unwrap_or_default();
-    fields.retain(|name, _| kept.contains(&name.as_str()));
+    fields.retain(|name, _| is_kept(name));
     Value::Object(fields).to_string().into()
 }

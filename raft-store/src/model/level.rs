@@ -27,6 +27,7 @@
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
+//! | 13 | the service of a token; clients that run on demand |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -42,7 +43,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The level of this release: the highest that any of its features needs. Anything that an older
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
-    let (mut highest, mut row) = (TAILS, 0);
+    let (mut highest, mut row) = (SERVICES, 0);
     while row < Kind::ALL.len() {
         if Kind::ALL[row].spec().level > highest {
             highest = Kind::ALL[row].spec().level;
@@ -113,6 +114,10 @@ pub const RELAYS: u32 = 12;
 
 /// Members send their receipt reports in pages of a bounded size.
 pub const RECEIPT_PAGES: u32 = 12;
+
+/// The level from which a token can name a service, and receipts leave out clients that run on demand.
+#[doc(hidden)]
+pub const SERVICES: u32 = 13;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

@@ -1,6 +1,6 @@
 //! What must hold between tokens (I12).
 //!
-//! A token is made and revoked, and nothing else ever happens to it but to its name, description and rate limit: so whoever reads
+//! A token is made and revoked, and nothing else ever happens to it but to its name, service, description and rate limit: so whoever reads
 //! the history knows what it allowed. As long as there are tokens one of them is an admin's, or nobody could
 //! revoke the others. Without any the cluster is open.
 
@@ -9,7 +9,7 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
-use crate::model::level::{PROJECTS, RELAYS, RELEASES, TOKEN_GUARDS};
+use crate::model::level::{PROJECTS, RELAYS, RELEASES, SERVICES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -86,6 +86,7 @@ fn check_one(
         serde_json::from_str(write.value.as_deref().unwrap_or_default()).unwrap_or_default();
     let has = |names: &[&str]| names.iter().any(|name| fields.get(name).is_some());
     let needs = match has(&["person", "roles"]) {
+        _ if has(&["service"]) => SERVICES,
         _ if has(&["relay"]) => RELAYS,
         _ if has(&["limited_roles"]) => PROJECTS,
         true => RELEASES,
