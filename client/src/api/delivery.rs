@@ -89,6 +89,8 @@ api_types! {
         settled_in_ms?: u64,
         /// Clients that are gone and may lack the version. Nothing waits for them. Omitted if there are none.
         absent?: super::AbsentClients,
+        /// Whether every client that lacks the version has said goodbye, or runs on demand.
+        to_all?: bool,
     }
 
     /// The result of waiting for `ack`.

@@ -144,6 +144,9 @@ operations! {
     /// Lists clients with their version and lag.
     ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
         new(environment: &str) -> ClientList;
+    /// Dismisses absent clients until they are heard again.
+    ForgetClients "forgetClients": Action Post "/v1/environments/{environment}/clients:forget"
+        new(environment: &str; target: ForgetTarget) -> Forgotten;
 
     /// Lists the relays.
     ListRelays "listRelays": Read Get "/v1/cluster/relays"

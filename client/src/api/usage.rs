@@ -159,7 +159,7 @@ api_types! {
         total: usize,
         /// The version of the environment's last change.
         changed_at: u64,
-        /// At most 10,000 clients that are `rejected`, `out-of-contact` or `probably-exited`, and `remote` callers that have a node evaluate.
+        /// At most 10,000 clients that are `rejected`, `out-of-contact` or `probably-exited`, `remote` callers that have a node evaluate, and `on-demand` services.
         #[serde(default)]
         others: Vec<ClientStatus>,
         /// The number of those.
@@ -167,12 +167,35 @@ api_types! {
         others_total: usize,
         /// True if some of those may be missing, because most voters are unreachable or a node's list did not arrive in time.
         others_incomplete?: bool,
+        /// The members whose lists did not arrive.
+        missing_members?: Vec<String>,
+        /// How many unknown clients and relays were refused for their token within ten minutes.
+        unknown_refused?: u64,
+    }
+
+    /// Names one of these.
+    #[serde(deny_unknown_fields)]
+    struct ForgetTarget {
+        /// A client id.
+        client?: String,
+        /// A service.
+        service?: String,
+        /// A relay, with the clients that it served last.
+        relay?: String,
+    }
+
+    /// What was dismissed.
+    struct Forgotten {
+        /// The number of absent processes, without relays.
+        clients: u64,
     }
 
     /// The relays that have not stopped.
     struct RelayList {
         /// By name.
         items: Vec<RelayStatus>,
+        /// The members whose lists did not arrive.
+        missing_members?: Vec<String>,
     }
 
     /// A relay.
@@ -187,6 +210,8 @@ api_types! {
         streams: u64,
         /// When it last reported, as RFC 3339.
         last_seen_at: String,
+        /// True if it is out of contact, but causes no warning.
+        excused?: bool,
     }
 
     /// Clients that are gone, and may serve an older version if they still run.
@@ -201,6 +226,16 @@ api_types! {
         clients: Vec<ClientStatus>,
         /// True if some may be missing, because the responding node is behind, most voters are unreachable or a node's list did not arrive in time.
         incomplete?: bool,
+        /// In that case, the members whose lists did not arrive.
+        missing_members?: Vec<String>,
+        /// By service, how many closed their connection without a goodbye within the client retention. It includes `probably_exited`.
+        closed_without_goodbye?: std::collections::BTreeMap<String, u64>,
+        /// How many unknown clients and relays were refused for their token within ten minutes.
+        unknown_refused?: u64,
+        /// How many connected while the receipts were collected, and have not confirmed the version.
+        unconfirmed?: u64,
+        /// How many were dismissed with `clients:forget`. They are in no other count.
+        forgotten?: u64,
     }
 
     /// A client.
@@ -235,5 +270,7 @@ api_types! {
         token_name?: String,
         /// When its token expires.
         token_expires_at?: String,
+        /// True if it is out of contact or rejected, but causes no warning, usually because it was replaced.
+        excused?: bool,
     }
 }

@@ -3,6 +3,8 @@
 //! What happens is counted as it happens; how things stand is looked up when somebody asks. A node has
 //! numbers of its own, also where several are in one process.
 
+pub(crate) mod fleet;
+
 use std::fmt;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -88,7 +90,7 @@ pub(crate) struct MemberSample {
     pub(crate) failure_tolerance: i64,
     pub(crate) voter_target: Option<u32>,
     pub(crate) streams: u64,
-    pub(crate) expiring_tokens: u64,
+    pub(crate) fleet: fleet::FleetSample,
     pub(crate) has_health_error: bool,
     /// By environment.
     pub(crate) events: Vec<(String, EventStatus)>,
@@ -235,6 +237,7 @@ impl Metrics {
         if let Some(member) = &sample.member {
             page.member(member);
             page.peers(member);
+            page.fleet(&member.fleet);
             page.events(member);
             page.obstacles(&member.obstacles);
             page.webhooks(&member.webhooks);
@@ -560,7 +563,7 @@ impl Page {
             (
                 "pennon_tokens_expiring",
                 "Tokens that clients use and that expire within 7 days",
-                whole(member.expiring_tokens),
+                whole(member.fleet.expiring_tokens),
             ),
             (
                 "pennon_disk_free_bytes",

@@ -165,7 +165,9 @@ fn pieces_stalls_and_successions_are_frozen() {
 /// Their parts are also stored.
 #[test]
 fn counts_and_rosters_are_frozen() {
-    use pennon_fleet::protocol::sessions::{Changes, Credential, Presence, Profile, Run, Session};
+    use pennon_fleet::protocol::sessions::{
+        Changes, Credential, Details, Mark, Presence, Profile, Run, Session,
+    };
     use pennon_fleet::usage_ledger::LedgerNews;
     use pennon_fleet::usage_ledger::{Counter, ReadResult, Series, Total};
 
@@ -229,6 +231,7 @@ fn counts_and_rosters_are_frozen() {
         run: 1,
         began_ms: 3,
         seen_ms: 4,
+        details: Default::default(),
         presence: Presence::Closed,
         version: Version::new(5).unwrap(),
         profile: Profile {
@@ -240,21 +243,39 @@ fn counts_and_rosters_are_frozen() {
         },
     };
     let (node, alive_ms) = ("n1".into(), 6);
-    let changes = Changes {
+    let mut changes = Changes {
         sessions: vec![((environment, ClientKey::new("web", Some("i"), 2)), session)],
         runs: [(
             1,
             Run {
                 node,
                 alive_ms,
-                relay: None,
+                ..Run::default()
             },
         )]
         .into(),
         revision: 9,
-        has_more: false,
+        ..Changes::default()
     };
-    frozen("roster-reply", &Some((1_u64, changes)));
+    frozen("roster-reply", &Some((1_u64, changes.clone())));
+
+    let ((environment, _), session) = &mut changes.sessions[0];
+    session.details = Details {
+        started_ms: Some(1),
+        serial: Some(2),
+        refused_ms: Some(3),
+        excused_ms: Some(4),
+        forgotten_ms: Some(5),
+        is_on_demand: true,
+    };
+    let services = [Mark::Reported, Mark::Unreported, Mark::Forgotten]
+        .map(|mark| mark(environment.clone(), "shop".into()));
+    let refusals = [
+        Mark::Refused(environment.clone(), 7),
+        Mark::RefusedRelay(Some("k3v9".into())),
+    ];
+    changes.marks = services.into_iter().chain(refusals).zip(1..).collect();
+    frozen("roster-tail", &changes.tail());
 }
 
 /// A relay also stores the excerpt.
@@ -402,6 +423,7 @@ fn questions_are_frozen() {
         seen_ms: 8,
     };
     let count = Report {
+        on_demand_ms: None,
         evaluators: vec![known],
         unnamed: 2,
         doubt_ms: Some(3),
@@ -631,6 +653,7 @@ fn typed_clients_keep_the_bytes_of_0_2_0() {
         bound_ms: 10_000,
     };
     let report = Report {
+        on_demand_ms: None,
         evaluators,
         unnamed: 2,
         doubt_ms: None,
@@ -646,6 +669,7 @@ fn an_unreadable_version_travels_as_a_second_entry() {
         ..client(ClientKey::new("go", Some("1"), 3), false)
     };
     let report = Report {
+        on_demand_ms: None,
         evaluators: vec![blocked],
         ..Report::default()
     };

@@ -9,7 +9,7 @@ use pennon_cluster::store::read_index::{Confirm, ReadError};
 use pennon_evaluator::{EnvironmentKey, Snapshot, Version};
 use pennon_events::exposures::recorder::Recorder;
 use pennon_fleet::protocol::compat::ClientKey;
-use pennon_fleet::roster::Sessions;
+use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::{self, Hub, Streaming, Subscription};
 use pennon_fleet::usage::UsageSink;
 use pennon_raft_store::command::ClusterId;
@@ -28,7 +28,7 @@ pub(crate) struct DataPlane {
     /// When it began to serve, on the monotonic clock.
     pub(crate) started: Duration,
     pub(crate) hub: Arc<Hub>,
-    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) sessions: Arc<LocalSessions>,
     pub(crate) usage: Arc<dyn UsageSink>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) draining: CancellationToken,

@@ -18,13 +18,13 @@ use pennon_cluster::offload;
 use pennon_cluster::peer::upstream::Upstream;
 use pennon_cluster::store::read_index::Confirm;
 use pennon_events::exposures::recorder::Recorder;
-use pennon_fleet::roster::Sessions;
+use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::Hub;
 use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::machine::{Machine, View};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use self::follower::Follower;
@@ -36,6 +36,9 @@ use crate::plane::DataPlane;
 use crate::server::store::Store;
 use crate::server::{Extensions, NodeError, Storage};
 
+/// A sidecar gets its signal together with its application, which needs a moment to close its client.
+const GOODBYES_MAX: Duration = Duration::from_secs(5);
+const GOODBYES_PAUSE: Duration = Duration::from_millis(100);
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 
@@ -119,7 +122,7 @@ impl Relay {
             hub: Hub::over(confirm.clone(), clock.clone(), is_first, stop.clone()),
             confirm,
             started: clock.monotonic(),
-            sessions: Arc::new(Sessions::new(clock.clone(), seed)),
+            sessions: Arc::new(LocalSessions::new(clock.clone(), seed)),
             usage: outbox.clone(),
             recorder: Arc::new(Recorder::new(outbox.clone(), clock.clone(), 0, seed)),
             clock,
@@ -183,10 +186,18 @@ impl Relay {
         &self.app
     }
 
-    /// Ends its streams, and passes on what its clients have reported.
+    /// Waits briefly for goodbyes, ends its streams, and passes on what its clients have reported.
     pub async fn shutdown(self) {
         self.app.leaving.cancel();
-        tokio::time::sleep(self.shutdown_delay).await;
+        let goodbyes = async {
+            while self.plane.sessions.awaits_goodbyes() {
+                sleep(GOODBYES_PAUSE).await;
+            }
+            // A client may close its stream just before its goodbye.
+            sleep(2 * GOODBYES_PAUSE).await;
+        };
+        // Clients that stay are sent elsewhere afterwards.
+        let _ = tokio::join!(sleep(self.shutdown_delay), timeout(GOODBYES_MAX, goodbyes));
         self.app.drain();
         self.stop_serving.cancel();
         let is_drained = timeout(DRAIN_MAX, self.serving).await.is_ok();

@@ -1,8 +1,10 @@
 //! A receipt says "to all" only if every client that lacks its version has said goodbye.
 
+mod services;
+
 use http_body_util::BodyExt;
 use pennon_client::admin::{Admin, NewToken};
-use pennon_client::{Client, Subject};
+use pennon_client::{Client, ClientBuilder, Subject};
 use pennon_node::clock::Clock as _;
 use pennon_node::net::{BoxedIo, Listen};
 use pennon_node::server::Extensions;
@@ -101,9 +103,8 @@ impl Fleet {
             .to_string()
     }
 
-    /// Starts a client on the host `id`, and waits until every member knows it.
-    async fn client(&self, id: &str, server: &str, token: &NewToken) -> Client {
-        let builder = Client::builder([format!("http://{server}:7400")])
+    fn builder(&self, id: &str, server: &str, token: &NewToken) -> ClientBuilder {
+        Client::builder([format!("http://{server}:7400")])
             .environment("production")
             .token(token.text())
             .client_id(id)
@@ -111,8 +112,12 @@ impl Fleet {
             .service(SERVICE)
             .connector(ClientNetwork(self.cluster.network.at(id)))
             .clock(ClientClock(TokioClock::start()))
-            .seed(id.bytes().map(u64::from).sum());
-        let client = builder.connect().await.unwrap();
+            .seed(id.bytes().map(u64::from).sum())
+    }
+
+    /// Starts a client on the host `id`, and waits until every member knows it.
+    async fn client(&self, id: &str, server: &str, token: &NewToken) -> Client {
+        let client = self.builder(id, server, token).connect().await.unwrap();
         pause(4).await;
         client
     }

@@ -26,7 +26,7 @@ use super::shelf::{Change, Shelf, Visit};
 use super::side_records::SideRecord;
 use super::{Event, Exposure, Place};
 
-const FORMAT: u8 = 1;
+pub(super) const FORMAT: u8 = 1;
 const EVENT_FORMAT: u8 = 2;
 const CHECKPOINT: u8 = b'c';
 const USED: u8 = b'u';

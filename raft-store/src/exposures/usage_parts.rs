@@ -9,6 +9,8 @@ use serde::de::DeserializeOwned;
 
 use super::shelf::Change;
 use super::{Exposures, lock, records};
+use crate::codec;
+use crate::tail::Tail;
 
 /// A new value for a key, or its removal.
 pub struct UsagePart(Change);
@@ -18,6 +20,14 @@ impl UsagePart {
     /// The value is too large.
     pub fn put(key: Vec<u8>, value: &impl Serialize) -> io::Result<Self> {
         Ok(Self((stored_key(&key), Some(records::encode(value)?))))
+    }
+
+    /// As [`Self::put`], with tagged fields.
+    #[doc(hidden)]
+    pub fn put_with_tail(key: &[u8], value: &impl Serialize, tail: &Tail) -> io::Result<Self> {
+        let bytes =
+            codec::encode_with_tail(records::FORMAT, value, tail).map_err(io::Error::other)?;
+        Ok(Self((stored_key(key), Some(bytes.to_vec()))))
     }
 
     /// Removes a key.
@@ -47,6 +57,18 @@ impl Exposures {
                 visit(&key[1..], records::decode_with_tail(value)?.0);
                 Ok(true)
             })
+    }
+
+    /// The value of one key, with its tagged fields.
+    #[doc(hidden)]
+    pub fn usage_part<T: DeserializeOwned>(&self, key: &[u8]) -> io::Result<Option<(T, Tail)>> {
+        let mut found = None;
+        let end = stored_key(&[key, &[0]].concat());
+        self.shelf.scan(stored_key(key), end, &mut |_, value| {
+            found = Some(records::decode_with_tail(value)?);
+            Ok(false)
+        })?;
+        Ok(found)
     }
 
     /// Stores all of these or none.

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use pennon_cluster::calls;
+use pennon_cluster::peer::messages::FORMAT;
 use pennon_cluster::peer::{ANSWER_MAX, PeerClient, PeerError, left_ms};
 use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::codec::{self, Unreadable};
 use pennon_raft_store::exposures::LastUsed;
 use pennon_raft_store::raft::{Member, MemberStatus};
 use pennon_raft_store::tail::Tail;
@@ -24,7 +27,16 @@ calls! {
     };
     "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
     /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
-    "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)>;
+    "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)> where {
+        fn encode_response(response: Self::Response) -> Result<Bytes, Unreadable> {
+            let tail = response.as_ref().map_or_else(Tail::default, |(_, changes)| changes.tail());
+            codec::encode_with_tail(FORMAT, &response, &tail)
+        }
+        fn decode_response(bytes: &[u8]) -> Result<Self::Response, Unreadable> {
+            let (response, tail): (Self::Response, _) = codec::decode_with_tail(FORMAT, bytes)?;
+            Ok(response.map(|(run, changes)| (run, changes.with_tail(&tail))))
+        }
+    };
     /// Who has told the peer that it reads the flag of a rollout with a canary.
     "host-reads", Bulk: HostReadsCall { rollout: String } -> Option<BTreeMap<Reader, HostReads>>;
 }

@@ -59,7 +59,7 @@ impl ClientKey {
         self.reads_format_2
     }
 
-    fn encode(&self) -> String {
+    pub(super) fn encode(&self) -> String {
         let Some(instance) = &self.instance else {
             return self.id.to_string();
         };
@@ -101,6 +101,9 @@ pub struct Report {
     pub unnamed: u64,
     pub doubt_ms: Option<u64>,
     pub bound_ms: u64,
+    /// How long ago a client that runs on demand was last served. It travels in the tail of a tally.
+    #[serde(skip)]
+    pub on_demand_ms: Option<u64>,
 }
 
 impl Report {

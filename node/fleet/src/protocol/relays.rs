@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::exposures::Event;
 use pennon_raft_store::machine::{Excerpt, ExcerptBase};
-use pennon_raft_store::tail::Field;
+use pennon_raft_store::tail::{Field, Tail};
 use serde::{Deserialize, Serialize};
 
 use super::sessions::{Key, Session};
@@ -31,6 +31,9 @@ pub struct Follow {
     pub wanted: Wanted,
     /// Whether to answer at once, with everything that was committed before the request.
     pub confirms: bool,
+    /// The highest feature level that it knows. A relay of 0.4.0 states none.
+    #[serde(default)]
+    pub level: u32,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,6 +56,9 @@ pub struct Report {
     pub has_stopped: bool,
     pub receipts: BTreeMap<EnvironmentKey, Summary>,
     pub sessions: Vec<(Key, Session)>,
+    /// The tail of those changes of its roster.
+    #[serde(default)]
+    pub sessions_tail: Tail,
     pub has_more_sessions: bool,
     pub usage: Vec<(EnvironmentKey, Reads)>,
 }

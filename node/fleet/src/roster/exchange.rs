@@ -1,17 +1,18 @@
 //! Copies the roster from other members, and keeps it on disk for a restart of the whole cluster.
 
-use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use pennon_raft_store::exposures::UsagePart;
 use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::MemberStatus;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::{Changes, Reached, Roster};
+use super::Roster;
 use crate::protocol::calls::RosterCall;
+use crate::protocol::sessions::Changes;
 
 const ROUND: Duration = Duration::from_secs(2);
 /// A receipt waits no longer for the members' rosters. What has arrived by then is kept.
@@ -21,6 +22,15 @@ const SAVED_PER_ROUND: usize = 2_000;
 /// Also an unchanged roster is saved once in so many rounds, since it tells when its streams were last seen.
 const ROUNDS_PER_SWEEP: usize = 30;
 const STORED_KEY: &[u8] = b"r";
+
+/// How far a member's table was copied.
+#[derive(Clone, Copy, Default)]
+pub(super) struct CopyPosition {
+    run: u64,
+    revision: u64,
+    /// When it had nothing more.
+    completed: Option<Instant>,
+}
 
 impl Roster {
     /// Whether every member keeps a roster. Until then, a client that moved to an older node would look lost.
@@ -36,37 +46,29 @@ impl Roster {
         } else {
             0
         };
-        (self.local.run, self.current_table().changes_after(revision))
+        (self.local.run, self.table().changes_after(revision))
     }
 
-    /// This node's run, and the ones that these members last said they have. Times cannot tell, since clocks can have been wrong.
-    pub(super) fn current_runs(&self, names: &BTreeSet<String>) -> BTreeSet<u64> {
-        let members = self.context.raft.status().members;
-        let copied = self.copied.lock().unwrap_or_else(PoisonError::into_inner);
-        let named = members
-            .iter()
-            .filter(|one| names.contains(&one.member.name));
-        let runs = named.filter_map(|one| Some(copied.get(&one.id)?.0));
-        runs.chain([self.local.run]).collect()
+    fn copied(&self) -> MutexGuard<'_, BTreeMap<u64, CopyPosition>> {
+        self.copied.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Catches up with the members that were reached. Returns whether the list is complete: none was late, and most voters
-    /// were among them.
-    pub async fn refresh(&self, reached: &Reached) -> bool {
-        let is_reached = |name: &str| reached.members.contains(name);
-        let mut voters = self.context.raft.status().members;
-        voters.retain(|one| one.vote.counts());
-        let answering = voters.iter().filter(|one| is_reached(&one.member.name));
-        let has_majority = 2 * answering.count() > voters.len();
-        self.catch_up(is_reached).await.is_empty() && has_majority
+    /// The run that a member last said it has. Times cannot tell, since clocks can have been wrong.
+    pub(super) fn run_of(&self, member: u64) -> Option<u64> {
+        match member == self.context.node {
+            true => Some(self.local.run),
+            false => Some(self.copied().get(&member)?.run),
+        }
     }
 
-    /// Reads the stored roster and those of the wanted members. Returns the nodes whose rosters did not arrive in time.
-    pub async fn catch_up(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
-        let others = self.other_members(is_wanted);
+    /// Reads the stored roster and those of the wanted members. Returns the nodes whose rosters are missing.
+    pub(super) async fn catch_up(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<String> {
+        let others = self.other_members();
         let copies = others.iter().map(|one| async {
-            let copied = timeout(REFRESH_MAX, self.copy_from(one)).await;
-            (copied != Ok(Some(()))).then(|| one.member.name.clone())
+            let name = &one.member.name;
+            let is_copied =
+                is_wanted(name) && timeout(REFRESH_MAX, self.copy_from(one)).await == Ok(Some(()));
+            (!is_copied).then(|| name.clone())
         });
         let own = timeout(REFRESH_MAX, self.load_when_open());
         let (own, late) = join(own, join_all(copies)).await;
@@ -74,40 +76,63 @@ impl Roster {
         late.into_iter().flatten().chain(own).collect()
     }
 
-    fn other_members(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<MemberStatus> {
+    /// The members that have missed several rounds.
+    pub(super) fn not_copied_lately(&self) -> Vec<String> {
+        let late = self.other_members().into_iter().filter(|one| {
+            let completed = self
+                .copied()
+                .get(&one.id)
+                .and_then(|position| position.completed);
+            completed.is_none_or(|at| at.elapsed() > 5 * ROUND)
+        });
+        late.map(|one| one.member.name).collect()
+    }
+
+    fn other_members(&self) -> Vec<MemberStatus> {
         let mut members = self.context.raft.status().members;
         members.retain(|one| one.id != self.context.node);
-        members.retain(|one| self.is_kept() && is_wanted(&one.member.name));
+        members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
         members
     }
 
     async fn copy_from(&self, member: &MemberStatus) -> Option<()> {
-        let copied = || self.copied.lock().unwrap_or_else(PoisonError::into_inner);
-        loop {
-            let (run, revision) = copied().get(&member.id).copied().unwrap_or_default();
-            let call = RosterCall { run, revision };
+        while self.is_kept() {
+            let known = self.copied().get(&member.id).copied().unwrap_or_default();
+            let call = RosterCall {
+                run: known.run,
+                revision: known.revision,
+            };
             let (run, mut changes) = self.context.ask(&member.member, call).await?;
             // Its streams are alive now, also if its clock is behind.
             if let Some(own) = changes.runs.get_mut(&run) {
                 own.alive_ms = own.alive_ms.max(self.context.time_ms());
             }
-            let (revision, has_more) = (changes.revision, changes.has_more);
+            let has_more = changes.has_more;
+            let position = CopyPosition {
+                run,
+                revision: changes.revision,
+                completed: if has_more {
+                    known.completed
+                } else {
+                    Some(Instant::now())
+                },
+            };
             self.table().merge(changes);
-            copied().insert(member.id, (run, revision));
+            self.copied().insert(member.id, position);
             if !has_more {
-                return Some(());
+                break;
             }
         }
+        Some(())
     }
 
     /// Reads the stored roster, once. `None` while the store is unusable.
     async fn load(&self) -> Option<()> {
         let read = async || {
             let stored = self.context.with_store(|store| {
-                let mut found = Changes::default();
-                let keys = STORED_KEY.to_vec()..=STORED_KEY.to_vec();
-                store.usage_parts(keys, |_, all| found = all).ok()?;
-                Some(found)
+                // The store reports its own failures.
+                let found = store.usage_part::<Changes>(STORED_KEY).ok()?;
+                Some(found.map_or_else(Changes::default, |(all, tail)| all.with_tail(&tail)))
             });
             let stored = stored.await.ok_or(())?;
             self.table().merge(stored);
@@ -128,15 +153,15 @@ impl Roster {
         self.load().await?;
         let mut saved = self.saved.lock().await;
         let (all, revision) = {
-            let table = self.current_table();
-            (table.everything(), table.revision)
+            let table = self.table();
+            (table.everything(), table.significant_revision)
         };
-        if !self.is_kept() || (*saved == 0 && all.sessions.is_empty()) {
+        if !self.is_kept() || revision == 0 {
             return None;
         }
         let now = self.context.clock.monotonic();
         let stored = self.context.with_store(move |store| {
-            let part = UsagePart::put(STORED_KEY.to_vec(), &all).ok()?;
+            let part = UsagePart::put_with_tail(STORED_KEY, &all, &all.tail()).ok()?;
             store.save_usage_parts(vec![part], now).ok()
         });
         stored.await?;
@@ -145,15 +170,13 @@ impl Roster {
     }
 
     fn sweep(&self) {
-        let before_ms = self
-            .context
-            .time_ms()
-            .saturating_sub(self.retention_ms.max(super::BRIEFLY_MS));
-        let forgotten = self.current_table().forget(before_ms);
-        if forgotten > 0 {
+        let census = self.read_cached();
+        let mut table = self.table();
+        table.keep_conclusions(&census);
+        if let forgotten @ 1.. = table.expire(census.now_ms, self.retention_ms) {
             tracing::warn!(
                 forgotten,
-                "too many clients are out of contact; the oldest are no longer listed"
+                "the roster is full; the oldest absent clients are no longer listed or counted"
             );
         }
     }
@@ -165,7 +188,7 @@ impl Roster {
             self.load().await;
             let saved = *self.saved.lock().await;
             if self.context.is_voter() {
-                let others = self.other_members(|_| true);
+                let others = self.other_members();
                 join_all(others.iter().map(|one| self.copy_from(one))).await;
             }
             let sweeps = round.is_multiple_of(ROUNDS_PER_SWEEP);
@@ -175,7 +198,7 @@ impl Roster {
             credit += SAVED_PER_ROUND;
             let (revision, len) = {
                 let table = self.table();
-                (table.revision, table.len())
+                (table.significant_revision, table.len())
             };
             if sweeps || (saved != revision && credit >= len) {
                 credit = 0;

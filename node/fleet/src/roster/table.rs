@@ -1,69 +1,191 @@
-//! The last known session of every client of the cluster. Pure.
+//! The rows of the roster: each client's latest session, the runs of nodes and relays, and marks. Pure.
 //!
-//! A node writes the sessions that it serves, and members merge tables by keeping each client's latest session. So a
-//! client stays known when its node is lost, and is no longer missed once it appears at another one.
+//! A node writes what it hears, and members merge their tables. So a client stays known when its node is lost, and is no
+//! longer absent once it appears at another one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::Version;
 
-use crate::protocol::compat::ClientKey;
-use crate::protocol::sessions::{Changes, Key, Presence, Run, Session};
+use super::census::{Census, Client};
+use super::{RECENT_MS, REFRESH_MS};
+use crate::protocol::sessions::{Changes, Details, Key, Mark, Presence, Run, Session};
 
-/// Ended sessions that are kept at most, of those that warn and of those that do not.
+/// The most that are kept of each: silent sessions, closed ones, other ended ones, and marks.
 const ENDED_MAX: usize = 20_000;
-/// How many processes that share a client id are compared.
-const NAMESAKES_MAX: usize = 100;
-/// Sessions in one message.
+/// Anybody can cause a refusal, so fewer of those are kept.
+const REFUSALS_MAX: usize = 1_000;
+/// Rows in one message.
 const CHANGES_MAX: usize = 5_000;
 
-#[derive(Debug, Default)]
-pub(super) struct Table {
-    /// Each with the revision of its last change.
-    sessions: BTreeMap<Arc<Key>, (Session, u64)>,
-    by_revision: BTreeMap<u64, Arc<Key>>,
-    pub revision: u64,
-    pub runs: BTreeMap<u64, Run>,
+#[derive(Debug)]
+enum RowKey {
+    Session(Arc<Key>),
+    Run(u64),
+    Mark(Mark),
 }
 
-impl Table {
+/// Each row has the revision of its last change.
+#[derive(Debug, Default)]
+pub(super) struct RosterTable {
+    sessions: BTreeMap<Arc<Key>, (Arc<Session>, u64)>,
+    runs: BTreeMap<u64, (Arc<Run>, u64)>,
+    marks: BTreeMap<Mark, (u64, u64)>,
+    by_revision: BTreeMap<u64, RowKey>,
+    revision: u64,
+    /// The revision of the last change that was more than a sign of life of a node or relay.
+    pub(super) significant_revision: u64,
+}
+
+/// A copy of a table, to be judged without its lock.
+pub(super) struct Rows {
+    pub(super) sessions: Vec<(Arc<Key>, Arc<Session>)>,
+    pub(super) runs: BTreeMap<u64, Arc<Run>>,
+    pub(super) marks: BTreeMap<Mark, u64>,
+}
+
+impl RosterTable {
     pub(super) fn get(&self, key: &Key) -> Option<&Session> {
-        self.sessions.get(key).map(|(session, _)| session)
+        self.sessions.get(key).map(|(session, _)| &**session)
     }
 
     pub(super) fn sessions(&self) -> impl Iterator<Item = (&Key, &Session)> {
         let all = self.sessions.iter();
-        all.map(|(key, (session, _))| (&**key, session))
+        all.map(|(key, (session, _))| (&**key, &**session))
     }
 
     pub(super) fn len(&self) -> usize {
-        self.sessions.len()
+        self.by_revision.len()
     }
 
-    /// Keeps the later of this session and the known one.
+    pub(super) fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub(super) fn rows(&self) -> Rows {
+        fn copy<K: Clone, V: Clone>((key, (value, _)): (&K, &(V, u64))) -> (K, V) {
+            (key.clone(), value.clone())
+        }
+        debug_assert_eq!(
+            self.len(),
+            self.sessions.len() + self.runs.len() + self.marks.len()
+        );
+        Rows {
+            sessions: self.sessions.iter().map(copy).collect(),
+            runs: self.runs.iter().map(copy).collect(),
+            marks: self.marks.iter().map(copy).collect(),
+        }
+    }
+
+    /// Gives a row the next revision in place of its previous one.
+    fn revise<T>(&mut self, key: RowKey, previous: Option<(T, u64)>) -> u64 {
+        if let Some((_, revision)) = previous {
+            self.by_revision.remove(&revision);
+        }
+        self.revision += 1;
+        self.by_revision.insert(self.revision, key);
+        self.revision
+    }
+
     pub(super) fn put(&mut self, key: Key, session: Session) {
         let known = self.get(&key);
-        let mut merged = match known {
-            Some(known) if known.order() >= session.order() => known.clone(),
-            _ => session.clone(),
-        };
-        // Without an instance, another session may be another process.
-        let is_same_process =
-            |one: &&Session| key.1.has_instance() || one.order() == merged.order();
-        let versions = known.into_iter().chain([&session]).filter(is_same_process);
-        merged.version = versions.fold(merged.version, |most, one| most.max(one.version));
+        let merged = known
+            .unwrap_or(&session)
+            .merged(&session, key.1.has_instance());
         if known == Some(&merged) {
             return;
         }
-        self.revision += 1;
-        let key = Arc::new(key);
         // Removed first, so that both maps share one copy of the key.
-        if let Some((_, revision)) = self.sessions.remove(&key) {
-            self.by_revision.remove(&revision);
+        let previous = self.sessions.remove(&key);
+        let key = Arc::new(key);
+        self.significant_revision = self.revise(RowKey::Session(key.clone()), previous);
+        self.sessions.insert(key, (Arc::new(merged), self.revision));
+    }
+
+    fn put_run(&mut self, id: u64, run: &Run) {
+        let known = self.runs.get(&id).map(|(run, _)| &**run);
+        let merged = known.unwrap_or(run).merged(run);
+        if known == Some(&merged) {
+            return;
         }
-        self.sessions.insert(key.clone(), (merged, self.revision));
-        self.by_revision.insert(self.revision, key);
+        let is_sign_of_life = merged.relay.is_none()
+            || known.is_some_and(|known| known.details == merged.details && !merged.has_stopped());
+        let previous = self.runs.remove(&id);
+        let revision = self.revise(RowKey::Run(id), previous);
+        self.runs.insert(id, (Arc::new(merged), revision));
+        if !is_sign_of_life {
+            self.significant_revision = revision;
+        }
+    }
+
+    /// Replaces the time of this node's own run, also after its clock was set back.
+    pub(super) fn set_alive(&mut self, id: u64, node: &str, alive_ms: u64) {
+        let run = Run {
+            node: node.into(),
+            alive_ms,
+            ..Run::default()
+        };
+        let previous = self.runs.remove(&id);
+        let revision = self.revise(RowKey::Run(id), previous);
+        self.runs.insert(id, (Arc::new(run), revision));
+    }
+
+    /// Keeps the later time.
+    pub(super) fn mark(&mut self, mark: Mark, at_ms: u64) {
+        let previous = self.marks.get(&mark).copied();
+        let is_dropped = match previous {
+            Some((known_ms, _)) => known_ms >= at_ms,
+            // Refusals sort first.
+            None => {
+                mark.is_refusal()
+                    && self
+                        .marks
+                        .keys()
+                        .nth(REFUSALS_MAX - 1)
+                        .is_some_and(Mark::is_refusal)
+            }
+        };
+        if !is_dropped {
+            self.significant_revision = self.revise(RowKey::Mark(mark.clone()), previous);
+            self.marks.insert(mark, (at_ms, self.revision));
+        }
+    }
+
+    /// Notes something that happens often. Its time may be a little too early, so that members exchange less.
+    pub(super) fn refresh_mark(&mut self, mark: Mark, now_ms: u64) {
+        let precision_ms = if mark.is_refusal() {
+            REFRESH_MS
+        } else {
+            RECENT_MS
+        };
+        if self
+            .marks
+            .get(&mark)
+            .is_none_or(|(known_ms, _)| now_ms >= known_ms + precision_ms)
+        {
+            self.mark(mark, now_ms);
+        }
+    }
+
+    /// Adds details to the row of a client or relay.
+    pub(super) fn amend(&mut self, client: &Client, details: Details) {
+        match client.run.as_deref().filter(|_| client.is_relay) {
+            Some(run) => self.put_run(
+                client.session.run,
+                &Run {
+                    details,
+                    ..run.clone()
+                },
+            ),
+            None => self.put(
+                (*client.key).clone(),
+                Session {
+                    details,
+                    ..(*client.session).clone()
+                },
+            ),
+        }
     }
 
     /// Notes a receipt. That of a stream reaches other members only when the stream ends, so that a change of a flag
@@ -72,11 +194,11 @@ impl Table {
         let Some((session, _)) = self.sessions.get_mut(&key) else {
             return;
         };
-        if session.presence == Presence::Streaming {
-            session.version = session.version.max(version);
-        } else {
-            let session = session.clone();
+        if session.presence != Presence::Streaming {
+            let session = (**session).clone();
             self.put(key, Session { version, ..session });
+        } else if session.version < version {
+            Arc::make_mut(session).version = version;
         }
     }
 
@@ -84,210 +206,132 @@ impl Table {
         self.first_changes_after(revision, CHANGES_MAX)
     }
 
-    pub(crate) fn everything(&self) -> Changes {
+    pub(super) fn everything(&self) -> Changes {
         self.first_changes_after(0, usize::MAX)
     }
 
     fn first_changes_after(&self, after: u64, most: usize) -> Changes {
         let mut changed = self.by_revision.range(after.saturating_add(1)..);
         let mut changes = Changes {
-            runs: self.runs.clone(),
             revision: after,
             ..Changes::default()
         };
+        let mut runs = BTreeSet::new();
         for (revision, key) in changed.by_ref().take(most) {
-            let session = self.get(key).cloned();
-            changes
-                .sessions
-                .extend(session.map(|session| ((**key).clone(), session)));
+            match key {
+                RowKey::Session(key) => {
+                    let session = &*self.sessions[key].0;
+                    // Without its run, a stream would look as old as its start, and could expire.
+                    runs.insert(session.run);
+                    changes.sessions.push(((**key).clone(), session.clone()));
+                }
+                RowKey::Run(id) => drop(runs.insert(*id)),
+                RowKey::Mark(mark) => changes.marks.push((mark.clone(), self.marks[mark].0)),
+            }
             changes.revision = *revision;
         }
+        let runs = runs
+            .into_iter()
+            .filter_map(|id| Some((id, (*self.runs.get(&id)?.0).clone())));
+        changes.runs = runs.collect();
         changes.has_more = changed.next().is_some();
         changes
     }
 
-    pub(crate) fn merge(&mut self, changes: Changes) {
-        for (id, run) in changes.runs {
-            if self
-                .runs
-                .get(&id)
-                .is_none_or(|known| known.alive_ms <= run.alive_ms)
-            {
-                self.runs.insert(id, run);
-            }
+    pub(super) fn merge(&mut self, changes: Changes) {
+        for (id, run) in &changes.runs {
+            self.put_run(*id, run);
         }
         for (key, session) in changes.sessions {
             self.put(key, session);
         }
+        for (mark, at_ms) in changes.marks {
+            self.mark(mark, at_ms);
+        }
     }
 
-    /// When the client was last known to be there. A stream lasted as long as its node.
-    pub(crate) fn seen_ms(&self, session: &Session) -> u64 {
-        let run = self.runs.get(&session.run);
-        let run = run.filter(|_| session.presence == Presence::Streaming);
-        run.map_or(session.seen_ms, |run| run.alive_ms.max(session.seen_ms))
+    /// Stores the conclusions of a census that must outlast the rows from which they were drawn.
+    pub(super) fn keep_conclusions(&mut self, census: &Census) {
+        for client in &census.clients {
+            let known = client.session.details;
+            // A missing member may know that the client is still there.
+            let is_excused = client.is_excused && !client.is_relay && census.missing.is_empty();
+            let excused_ms = is_excused.then(|| client.heard_ms());
+            let refused_ms = client.refused_ms;
+            if excused_ms > known.excused_ms || refused_ms > known.refused_ms {
+                self.amend(
+                    client,
+                    Details {
+                        excused_ms,
+                        refused_ms,
+                        ..Details::default()
+                    },
+                );
+            }
+            // A process that has just closed may be changing nodes.
+            if let Some(at_ms) = client.unreported_ms().filter(|_| !client.is_recent) {
+                self.mark(
+                    Mark::Unreported(client.environment().clone(), client.service().into()),
+                    at_ms,
+                );
+            }
+        }
     }
 
-    /// Whether the process was restarted: a later one has its id and its host. A session without an instance is also
-    /// replaced by any with one, because tools poll beside their stream.
-    pub(crate) fn is_replaced(&self, key: &Key, session: &Session) -> bool {
-        let (environment, client) = key;
-        let first = (environment.clone(), ClientKey::plain(client.id()));
-        let all = self.sessions.range::<Key, _>(&first..).take(NAMESAKES_MAX);
-        let mut namesakes =
-            all.take_while(|(other, _)| other.0 == *environment && other.1.id() == client.id());
-        let host = &session.profile.host;
-        namesakes.any(|(other, (later, _))| {
-            let is_restart = host.is_some()
-                && later.profile.host == *host
-                && later.began_ms >= self.seen_ms(session);
-            **other != *key && (is_restart || !client.has_instance())
-        })
-    }
-
-    /// Forgets what was last seen before a time, and the oldest ended sessions beyond the limit. Returns how many that
-    /// would warn were forgotten early. Exited clients stay that long too, to outrank a returning member's old copy.
-    pub(crate) fn forget(&mut self, before_ms: u64) -> usize {
-        let (mut expired, mut silent, mut quiet) = (Vec::new(), Vec::new(), Vec::new());
+    /// Removes what is past the retention, and the oldest rows beyond the limits. Returns how many absent clients and
+    /// marks went early. Goodbyes stay that long too, to outrank a returning member's old copy.
+    pub(super) fn expire(&mut self, now_ms: u64, retention_ms: u64) -> usize {
+        let before_ms = now_ms.saturating_sub(retention_ms.max(RECENT_MS));
+        let is_past = |seen_ms: u64, details: Details| {
+            seen_ms < before_ms && details.refused_ms < Some(before_ms)
+        };
+        let [mut expired, mut silent, mut closed, mut quiet, mut marks] = [const { Vec::new() }; 5];
+        let mut runs_in_use = BTreeSet::new();
         for (session, revision) in self.sessions.values() {
-            let entry = (self.seen_ms(session), *revision);
+            let run = self.runs.get(&session.run).map(|(run, _)| &**run);
+            let entry = (session.seen_ms(run), *revision);
+            if is_past(entry.0, session.details) {
+                expired.push(entry);
+                continue;
+            }
+            runs_in_use.insert(session.run);
             match session.presence {
-                _ if entry.0 < before_ms => expired.push(entry),
                 Presence::Streaming => {}
                 Presence::Polling | Presence::Silent => silent.push(entry),
-                Presence::Remote | Presence::Closed | Presence::Left => quiet.push(entry),
+                Presence::Closed => closed.push(entry),
+                Presence::Remote | Presence::Left => quiet.push(entry),
             }
         }
-        let early = silent.len().saturating_sub(ENDED_MAX);
-        for mut ended in [silent, quiet] {
-            ended.sort_unstable();
-            ended.truncate(ended.len().saturating_sub(ENDED_MAX));
-            expired.extend(ended);
-        }
-        for (_, revision) in expired {
-            if let Some(key) = self.by_revision.remove(&revision) {
-                self.sessions.remove(&key);
+        for (id, (run, revision)) in &self.runs {
+            if is_past(run.alive_ms, run.details) && !runs_in_use.contains(id) {
+                expired.push((run.alive_ms, *revision));
             }
         }
-        let in_use = BTreeSet::from_iter(self.sessions().map(|(_, session)| session.run));
-        self.runs
-            .retain(|id, run| run.alive_ms >= before_ms || in_use.contains(id));
-        early
+        for (mark, entry) in &self.marks {
+            match mark.is_refusal() && entry.0 + RECENT_MS < now_ms {
+                true => expired.push(*entry),
+                false => marks.push(*entry),
+            }
+        }
+        let early = [&silent, &closed, &marks].map(|rows| rows.len().saturating_sub(ENDED_MAX));
+        for mut rows in [silent, closed, quiet, marks] {
+            rows.sort_unstable();
+            rows.truncate(rows.len().saturating_sub(ENDED_MAX));
+            expired.extend(rows);
+        }
+        for key in expired
+            .iter()
+            .filter_map(|(_, revision)| self.by_revision.remove(revision))
+        {
+            match key {
+                RowKey::Session(key) => drop(self.sessions.remove(&key)),
+                RowKey::Run(id) => drop(self.runs.remove(&id)),
+                RowKey::Mark(mark) => drop(self.marks.remove(&mark)),
+            }
+        }
+        early.iter().sum()
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::Presence::*;
-    use super::*;
-    use crate::protocol::sessions::Profile;
-
-    fn key(id: &str) -> Key {
-        ("e".parse().unwrap(), ClientKey::new(id, Some("1"), 2))
-    }
-
-    fn session(run: u64, began_ms: u64, presence: Presence) -> Session {
-        Session {
-            run,
-            began_ms,
-            seen_ms: began_ms,
-            presence,
-            version: Version::new(began_ms).unwrap(),
-            profile: Profile::default(),
-        }
-    }
-
-    #[test]
-    fn a_late_timeout_at_the_old_node_does_not_outrank_the_exit_at_the_new_one() {
-        let mut table = Table::default();
-        table.put(key("a"), session(2, 20, Closed));
-        let mut timed_out = session(1, 10, Silent);
-        timed_out.seen_ms = 40;
-        table.put(key("a"), timed_out);
-        assert_eq!(table.get(&key("a")), Some(&session(2, 20, Closed)));
-    }
-
-    #[test]
-    fn a_stream_is_remembered_from_the_time_that_its_node_was_last_alive() {
-        let mut table = Table::default();
-        let (node, alive_ms) = ("n1".into(), 500);
-        table.runs.insert(
-            1,
-            Run {
-                node,
-                alive_ms,
-                relay: None,
-            },
-        );
-        table.put(key("a"), session(1, 10, Streaming));
-        table.put(key("b"), session(1, 10, Silent));
-        table.forget(500);
-        assert_eq!(
-            Vec::from_iter(table.sessions().map(|(key, _)| key)),
-            [&key("a")]
-        );
-        table.forget(501);
-        assert_eq!((table.len(), table.runs.len()), (0, 0));
-    }
-
-    #[test]
-    fn only_a_later_process_with_the_same_id_on_the_same_host_replaces_one() {
-        let on = |host: &str, began_ms| {
-            let mut session = session(1, began_ms, Polling);
-            session.profile.host = Some(host.into());
-            session
-        };
-        for (id, other, expected) in [
-            ("a", on("web-1", 20), true),
-            ("a", on("web-1", 5), false),
-            ("a", on("web-2", 20), false),
-            ("b", on("web-1", 20), false),
-        ] {
-            let mut table = Table::default();
-            table.put(key("a"), on("web-1", 10));
-            table.put((key(id).0, ClientKey::new(id, Some("2"), 2)), other);
-            assert_eq!(table.is_replaced(&key("a"), &on("web-1", 10)), expected);
-            let plain = (key("a").0, ClientKey::plain("a"));
-            assert!(table.is_replaced(&plain, &session(1, 99, Polling)));
-        }
-    }
-
-    #[test]
-    fn deploys_do_not_displace_a_client_that_is_out_of_contact() {
-        let mut table = Table::default();
-        table.put(key("cut off"), session(1, 1, Silent));
-        for n in 0..ENDED_MAX as u64 + 5 {
-            table.put(key(&n.to_string()), session(1, 10 + n, Closed));
-        }
-        assert_eq!(table.forget(0), 0);
-        assert_eq!(table.len(), ENDED_MAX + 1);
-        assert!(table.get(&key("cut off")).is_some() && table.get(&key("4")).is_none());
-    }
-
-    proptest! {
-        #[test]
-        fn tables_converge_and_then_exchange_nothing(
-            writes in prop::collection::vec((0..2_usize, 0..4_u8, 0..5_u64, 0..6_usize), 0..40)
-        ) {
-            let mut tables = [Table::default(), Table::default()];
-            for (node, id, began_ms, presence) in writes {
-                let presence = [Remote, Polling, Streaming, Silent, Closed, Left][presence];
-                tables[node].put(key(&id.to_string()), session(node as u64, began_ms, presence));
-            }
-            let [first, second] = &mut tables;
-            let mut revision = 0;
-            while revision < second.revision {
-                let changes = second.first_changes_after(revision, 2);
-                revision = changes.revision;
-                first.merge(changes);
-            }
-            second.merge(first.everything());
-            let settled = first.revision;
-            first.merge(second.everything());
-            prop_assert_eq!(first.revision, settled);
-            prop_assert_eq!(Vec::from_iter(first.sessions()), Vec::from_iter(second.sessions()));
-        }
-    }
-}
+mod tests;

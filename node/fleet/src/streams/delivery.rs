@@ -20,7 +20,7 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::raft::Change;
-use pennon_raft_store::tail::Tail;
+use pennon_raft_store::tail::{Field, Tail};
 use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
@@ -29,7 +29,7 @@ use crate::protocol::calls;
 use crate::protocol::compat::{ClientKey, ClientList};
 use crate::protocol::messages::{Said, Tally, TallyQuery};
 use crate::protocol::relays::{RELAY_PARTS, RelayPart};
-use crate::roster::Reached;
+use crate::roster::{Absences, Census, LocalSessions, Tallied};
 use crate::streams::hub::Hub;
 
 mod evaluators;
@@ -41,8 +41,14 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
 pub use self::relays::{Relays, summarize};
+#[doc(hidden)]
 pub use self::rolls::{Rolls, call_rolls};
+
+/// In a tally: the member's run, and the revision of its roster.
+const ROSTER_POSITION: Field<(u64, u64)> = Field::new("roster");
+const ON_DEMAND_MS: Field<u64> = Field::new("on_demand_ms");
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
@@ -162,11 +168,11 @@ impl Delivery {
 
 /// A delivery, and whose reports are in it.
 #[derive(Default)]
+#[doc(hidden)]
 pub struct Findings {
     pub delivery: Delivery,
-    /// The runs of the relays that have just reported.
-    relays: BTreeSet<u64>,
-    /// Whether one of them lacks receipts.
+    pub tallied: Tallied,
+    /// Whether a relay lacks receipts.
     awaits_relays: bool,
 }
 
@@ -175,12 +181,42 @@ impl Findings {
         self.delivery.is_delivered() && self.delivery.is_applied()
     }
 
-    pub fn reached(&self) -> Reached {
-        let answering = self.delivery.nodes.iter().filter(|node| node.answers);
-        Reached {
-            members: answering.map(|node| node.name.clone()).collect(),
-            relays: self.relays.clone(),
-        }
+    fn laggard_ids(&self) -> BTreeSet<(&EnvironmentKey, &str)> {
+        let laggards = self.delivery.laggards.iter();
+        laggards
+            .map(|one| (&one.environment, one.id.as_str()))
+            .collect()
+    }
+
+    /// Takes out the laggards that have said goodbye.
+    pub fn remove_goodbyes(&mut self, census: &Census) {
+        let have_left = census.with_goodbyes(&self.laggard_ids());
+        self.delivery.laggards.retain(|one| {
+            one.lag != Lag::Disconnected
+                || !have_left.contains(&(&one.environment, one.id.as_str()))
+        });
+    }
+
+    /// Completes the receipt with the roster.
+    pub fn absences<'a>(
+        &mut self,
+        census: &'a Census,
+        environments: &[EnvironmentKey],
+        version: Version,
+    ) -> Absences<'a> {
+        self.remove_goodbyes(census);
+        census.absences(environments, version, &self.laggard_ids())
+    }
+
+    /// Whether every client that lacks the version has said goodbye, or runs on demand.
+    pub fn is_to_all(&self, absences: &Absences<'_>) -> bool {
+        let delivery = &self.delivery;
+        self.is_complete()
+            && absences.is_empty
+            && delivery.laggards.is_empty()
+            && delivery.acknowledged == delivery.connected
+            && delivery.unnamed == 0
+            && delivery.nodes.iter().all(|node| node.doubt_ms == 0)
     }
 }
 
@@ -199,6 +235,7 @@ struct Heard {
     /// Who was connected to it before it restarted.
     lost: Lost,
     relays: Vec<RelayPart>,
+    roster_position: Option<(u64, u64)>,
 }
 
 /// Who was connected to a member before it restarted.
@@ -305,6 +342,10 @@ fn merge(
     };
     let laggards = delivery.laggards.iter().map(|one| one.fresh_ms);
     let doubts = delivery.nodes.iter().map(|node| node.doubt_ms);
+    let on_demand = heard
+        .iter()
+        .filter_map(|member| member.said.as_ref()?.count.on_demand_ms);
+    let doubts = doubts.chain(on_demand.map(|passed| left.min(left_of(bound, passed))));
     delivery.settled_ms = laggards.chain(doubts).max().unwrap_or(0).max(unknown);
     delivery
         .laggards
@@ -368,6 +409,7 @@ fn unreachable(
 
 /// The environments that these objects can be seen in. One that was deleted is among them: its applications go on with
 /// what they have, for a while.
+#[doc(hidden)]
 pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
     let of = |object: &ObjectId| match object.stored_kind() {
         Kind::Environment => EnvironmentKey::try_from(object.key()).ok(),
@@ -381,10 +423,12 @@ pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey>
 }
 
 /// Collects receipts from all members.
+#[doc(hidden)]
 pub struct Tracker {
     pub replica: Replica,
     pub peers: PeerClient,
     pub hub: Arc<Hub>,
+    pub sessions: Arc<LocalSessions>,
     pub rolls: Rolls,
     pub relays: Relays,
 }
@@ -456,10 +500,16 @@ impl Tracker {
         let mut all = Findings::default();
         for found in join_all(found).await {
             all.delivery.add(found.delivery);
-            all.relays.extend(found.relays);
+            all.tallied.merge(found.tallied);
         }
         if environments.is_empty() {
             all.delivery.nodes = self.applied_everywhere(version, within).await;
+        }
+        for node in &all.delivery.nodes {
+            match node.answers {
+                true => drop(all.tallied.members.entry(node.name.clone()).or_default()),
+                false => drop(all.tallied.members.remove(&node.name)),
+            }
         }
         all
     }
@@ -521,8 +571,15 @@ impl Tracker {
                 .delivered(environment, version, self.replica.now());
             let _ = tokio::time::timeout_at(deadline, asked).await;
         }
-        let mut said = self.say(environment, version, deadline).await;
+        let (mut said, position) = self.say(environment, version, deadline).await;
         let mut tail = Tail::default();
+        // A caller that sends no tail may not read one.
+        if !query.tail.is_empty() {
+            tail.set(&ROSTER_POSITION, &position);
+            if let Some(passed_ms) = said.count.on_demand_ms {
+                tail.set(&ON_DEMAND_MS, &passed_ms);
+            }
+        }
         let parts = self.relays.parts(environment, version, self.replica.now());
         if !parts.is_empty() {
             tail.set(&RELAY_PARTS, &parts);
@@ -574,13 +631,13 @@ impl Tracker {
     }
 
     /// What this node says of a version, after waiting for it and for its evaluators until the
-    /// deadline.
+    /// deadline, with the position of its roster just before.
     pub async fn say(
         &self,
         environment: &EnvironmentKey,
         version: Version,
         deadline: Instant,
-    ) -> Said {
+    ) -> (Said, (u64, u64)) {
         let left = deadline.saturating_duration_since(Instant::now());
         let applied = self.replica.at_least(version, left).await.is_ok();
         let receipts = self.hub.receipts();
@@ -594,10 +651,11 @@ impl Tracker {
             let _ = tokio::time::timeout_at(deadline, delivered).await;
         }
         self.note_members();
+        let position = self.sessions.position();
         let mut count = receipts.report(environment, self.replica.now());
         // Whoever asks may have been started after a member that told a greater one. (I5)
         let elsewhere = self.rolls.bound_ms(environment, self.replica.now());
         count.bound_ms = count.bound_ms.max(elsewhere);
-        Said { applied, count }
+        (Said { applied, count }, position)
     }
 }

@@ -43,7 +43,7 @@ use self::receipts::{Receipts, Seat, Start};
 pub use self::shown::{Reads, heartbeat_of};
 pub use self::shown::{Scope, Shown};
 use crate::protocol::compat::ClientKey;
-use crate::roster::{Attendance, Sessions};
+use crate::roster::{LocalSessions, StreamSession};
 use crate::streams::json::JsonEncodings;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
@@ -199,7 +199,7 @@ impl Hub {
             queued: VecDeque::new(),
             ended: false,
             unreported: None,
-            attendance: None,
+            session: None,
             reads: Reads {
                 format: pennon_evaluator::STATE_FORMAT,
                 patch: false,
@@ -320,16 +320,21 @@ pub struct Streaming {
     started: Duration,
     queued: VecDeque<Bytes>,
     ended: bool,
+    #[doc(hidden)]
     pub reads: Reads,
+    #[doc(hidden)]
     pub wants_visibility: bool,
     /// The one that was sent last.
     visibility: Option<Arc<Visibility>>,
+    #[doc(hidden)]
     pub propagation: Option<Histogram>,
     /// Whether it has had all there was, so that a delta is news rather than a backlog.
     is_caught_up: bool,
     /// Held for a client that does not report its usage.
+    #[doc(hidden)]
     pub unreported: Option<Arc<str>>,
-    pub attendance: Option<Attendance>,
+    #[doc(hidden)]
+    pub session: Option<StreamSession>,
 }
 
 /// What a stream's client may say.
@@ -338,7 +343,7 @@ pub struct Receiving {
     hub: Arc<Hub>,
     environment: EnvironmentKey,
     client: Option<ClientKey>,
-    roster: Option<Arc<Sessions>>,
+    roster: Option<Arc<LocalSessions>>,
 }
 
 impl Receiving {
@@ -366,14 +371,24 @@ impl Streaming {
         })
     }
 
+    /// Takes a stream without a client id out of receipts, except for the time until all clients have settled.
+    #[doc(hidden)]
+    pub fn set_on_demand(&mut self) {
+        self.open.seat.set_on_demand();
+    }
+
     /// Where receipts go that come by the stream itself.
+    #[doc(hidden)]
     pub fn receiving(&self) -> Receiving {
         Receiving {
             hub: self.open.hub.clone(),
             environment: self.subscription.scope.environment.clone(),
             client: self.open.seat.client(),
             stream: self.open.seat.number(),
-            roster: self.attendance.as_ref().map(Attendance::sessions),
+            roster: self
+                .session
+                .as_ref()
+                .map(|session| session.sessions.clone()),
         }
     }
 
@@ -419,8 +434,8 @@ impl Streaming {
     /// Ends the stream after what is queued.
     fn end(&mut self) {
         self.ended = true;
-        if let Some(attendance) = &mut self.attendance {
-            attendance.is_dismissed = true;
+        if let Some(session) = &mut self.session {
+            session.is_ended_by_node = true;
         }
     }
 

@@ -7,6 +7,7 @@ use pennon_raft_store::exposures::LastUsed;
 use pennon_raft_store::machine::Machine;
 
 use super::Summary;
+use crate::roster::Census;
 use crate::usage_ledger::{ReadResult, Series, Total};
 
 /// Services named in one message.
@@ -19,10 +20,12 @@ pub struct Gathered {
     pub summary: Summary,
     /// The members that gave nothing.
     pub missing: BTreeSet<String>,
+    /// In words, who may have read flags without reporting it.
+    unheard: Vec<String>,
 }
 
 impl Gathered {
-    pub(super) fn since(from_ms: u64) -> Self {
+    pub(crate) fn since(from_ms: u64) -> Self {
         Self {
             from_ms,
             ..Self::default()
@@ -40,6 +43,32 @@ impl Gathered {
             };
             *known_ms = last_ms.unwrap_or(0).max(*known_ms);
         }
+    }
+
+    /// Adds what the roster knows of readers that send no counts.
+    pub fn with_roster(mut self, census: &Census, environment: &EnvironmentKey) -> Self {
+        self.missing.extend(census.missing.iter().cloned());
+        self.unheard.extend(census.unable_to_report(environment));
+        let mut services = census.unreported_services(environment, self.from_ms);
+        // The roster does not know of reports to nodes and relays of 0.4.0.
+        services.retain(|service| {
+            self.summary
+                .totals
+                .values()
+                .all(|readers| !readers.contains_key(service))
+        });
+        self.unheard.extend(services.iter().take(NAMED_MAX).map(|service| {
+            format!(
+                "service {service} ends without reporting its reads; close its client before it exits, \
+                 or use pennon clients forget if it no longer runs"
+            )
+        }));
+        if let more @ 1.. = services.len().saturating_sub(NAMED_MAX) {
+            self.unheard.push(format!(
+                "{more} more services end without reporting their reads"
+            ));
+        }
+        self
     }
 
     /// By flag: its last use, and the flag that was read for it. A prerequisite is in use whenever a flag that needs it is.
@@ -111,6 +140,7 @@ impl Gathered {
                 minute(self.used.unreported_ms)
             ));
         }
+        all.extend(self.unheard.iter().cloned());
         all
     }
 
@@ -142,6 +172,7 @@ impl Gathered {
             .chain(unclosed)
             .chain(lost)
             .chain(self.unreported())
+            .chain(self.unheard.iter().cloned())
     }
 }
 

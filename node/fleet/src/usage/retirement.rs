@@ -19,6 +19,7 @@ use pennon_raft_store::values::{PendingAction, PendingChange, PendingOp};
 use serde_json::Value;
 
 use super::{Gathered, Selection, Usage, describe_readers, minute};
+use crate::roster::Roster;
 use crate::usage_ledger::{DAY_MS, Step};
 
 /// The setting of an environment that turns the warning into a refusal.
@@ -125,15 +126,26 @@ impl Retirements {
     }
 
     /// Asks the members who reads the flags.
-    pub async fn check(&self, usage: &Usage, view: &Machine, caller: &Caller) -> Findings {
+    pub async fn check(
+        &self,
+        usage: &Usage,
+        roster: &Roster,
+        view: &Machine,
+        caller: &Caller,
+    ) -> Findings {
+        if self.is_empty() {
+            return Findings::default();
+        }
         let now_ms = usage.context.time_ms();
         let from_ms = now_ms.saturating_sub(Step::Hour.retention_ms());
         let gathered = self.0.keys().map(|environment| {
             let selection = Selection::since(from_ms);
             usage.gather(environment, selection, GATHER_MAX)
         });
+        let (gathered, census) = tokio::join!(join_all(gathered), roster.read());
         let mut findings = Findings::default();
-        for ((environment, flags), gathered) in self.0.iter().zip(join_all(gathered).await) {
+        for ((environment, flags), gathered) in self.0.iter().zip(gathered) {
+            let gathered = gathered.with_roster(&census, environment);
             let is_visible = caller.may_see(&ObjectId::environment_object(environment.shared())); // I12
             let mut warn = |message| {
                 if is_visible {

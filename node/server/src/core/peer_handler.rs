@@ -204,7 +204,7 @@ async fn applied(core: &Core, call: AppliedCall) -> Served<AppliedCall> {
 async fn receipts(core: &Core, call: ReceiptsCall) -> Served<ReceiptsCall> {
     let deadline = Instant::now() + bounded(call.within_ms);
     let said = core.tracker.say(&call.environment, call.version, deadline);
-    Ok(said.await)
+    Ok(said.await.0)
 }
 
 async fn tally(core: &Core, call: TallyCall) -> Served<TallyCall> {

@@ -11,6 +11,7 @@ use pennon_cluster::store::read_index::Prover;
 use pennon_evaluator::Version;
 use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
 use pennon_raft_store::codec::{self, BODY_LEN_MAX};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Excerpt, View};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
@@ -60,6 +61,8 @@ impl Follower {
                     if !std::mem::take(&mut logged).is_empty() {
                         tracing::info!(version = %self.plane.view().version(), "reached the cluster");
                     }
+                    self.app
+                        .waiting_for("this relay reaches a node, which may have no quorum".into());
                     timeouts = 0;
                 }
                 Err(why) => {
@@ -107,6 +110,7 @@ impl Follower {
                 .then(|| view.excerpt_base(None)),
             wanted: wanted.clone(),
             confirms: round.is_some(),
+            level: FEATURE_LEVEL,
         };
         let (sent, turn) = (self.plane.now(), self.upstream.turn());
         let body = self

@@ -118,7 +118,7 @@ impl Reporter {
         let mut progress = self.progress.lock().await;
         progress.sequence += 1;
         if progress.sequence.is_multiple_of(SWEEP_EVERY) {
-            self.plane.sessions.forget_ended(RETENTION_DEFAULT);
+            self.plane.sessions.expire(RETENTION_DEFAULT);
         }
         let (view, receipts) = (self.plane.view(), self.plane.hub.receipts());
         let summaries = view.environments().map(|environment| {
@@ -147,6 +147,10 @@ impl Reporter {
             has_stopped: is_closing || self.plane.draining.is_cancelled(),
             receipts: summaries,
             has_more_sessions: has_more,
+            sessions_tail: changes
+                .as_ref()
+                .map(|changes| changes.tail())
+                .unwrap_or_default(),
             sessions: changes.map(|changes| changes.sessions).unwrap_or_default(),
             usage: if progress.has_failed {
                 Vec::new()

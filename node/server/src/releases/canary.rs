@@ -38,32 +38,32 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
     if !is_enabled || unreached(&view, &policy).is_some() {
         return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
     }
-    // The sessions of a node whose roster is late grow old, which makes the fleet unsure of their hosts.
-    let (readers, _late) = tokio::join!(
-        core.usage.readers(key, ROUND),
-        core.roster.catch_up(|_| true)
-    );
+    let (readers, census) = tokio::join!(core.usage.readers(key, ROUND), core.roster.read());
+    // The sessions of fewer missing members grow old, which makes the fleet unsure of just their hosts.
+    if census.is_incomplete {
+        return Some(CanaryVerdict::Unsure(format!(
+            "the clients of {} are unknown",
+            census.missing.join(", ")
+        )));
+    }
     let mut fleet = Fleet::new(core.sharing.time_ms(), readers);
-    core.roster
-        .sessions(policy.environment()?, |session, seen_ms| {
-            let profile = &session.profile;
-            if let (Some(service), Some(host), true) =
-                (&profile.service, &profile.host, profile.reports_counts)
-            {
-                let reader = Reader {
-                    service: service.clone(),
-                    host: host.clone(),
-                };
-                fleet.add(
-                    reader,
-                    Process {
-                        began_ms: session.began_ms,
-                        seen_ms,
-                        presence: session.presence,
-                    },
-                );
-            }
-        });
+    for client in census.processes_in(policy.environment()?) {
+        let profile = client.profile();
+        if let (Some(service), Some(host), true) =
+            (&profile.service, &profile.host, profile.reports_counts)
+        {
+            let reader = Reader {
+                service: service.clone(),
+                host: host.clone(),
+            };
+            let process = Process {
+                began_ms: client.session.began_ms,
+                seen_ms: client.seen_ms,
+                presence: client.session.presence,
+            };
+            fleet.add(reader, process);
+        }
+    }
     let situation = Situation {
         canary,
         count: ramp.canary? as usize,

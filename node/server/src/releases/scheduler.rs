@@ -94,7 +94,7 @@ async fn action_for(
         return None;
     }
     match retired
-        .check(&core.usage, &view, &Caller::Operator)
+        .check(&core.usage, &core.roster, &view, &Caller::Operator)
         .await
         .refusal
     {

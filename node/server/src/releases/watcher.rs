@@ -1,11 +1,13 @@
 //! On the leader: follows one rollout, and turns what its guards see into steps, holds and rollbacks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_editing::stored;
 use pennon_evaluator::Version;
 use pennon_evaluator::document::Policy;
+use pennon_fleet::streams::delivery::environments_of;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
@@ -264,42 +266,26 @@ async fn receipt(core: &Core, change: &PendingChange) -> RollbackReceipt {
         .last()
         .and_then(|event| Version::new(event.version))
         .unwrap_or(Version::ZERO);
-    let found = core
+    let written = Vec::from_iter(change.objects());
+    let mut found = core
         .tracker
-        .delivery_of(&Vec::from_iter(change.objects()), version, RECEIPT_WAIT)
+        .delivery_of(&written, version, RECEIPT_WAIT)
         .await;
-    let (reached, delivery) = (found.reached(), &found.delivery);
-    let is_reached = |name: &str| reached.members.contains(name);
-    // A node whose roster is late may know more laggards, so it counts as one that did not answer.
-    let late = core.roster.catch_up(is_reached).await;
-    let mut laggards = Vec::from_iter(delivery.laggards.iter().map(|one| one.id.clone()));
-    core.roster.list(&reached, |client| {
-        let is_affected = change
-            .environments
-            .iter()
-            .any(|name| name == client.environment.as_str());
-        let lacks = client.contact.is_missed() && client.version < version;
-        if is_affected
-            && lacks
-            && laggards.len() < LAGGARDS_MAX
-            && !laggards.iter().any(|id| id == client.id)
-        {
-            laggards.push(client.id.into());
-        }
-    });
-    laggards.truncate(LAGGARDS_MAX);
+    let census = core.roster.read_after(&found.tallied).await;
+    let absences = found.absences(&census, &environments_of(&core.view(), &written), version);
+    let delivery = &found.delivery;
+    let lagging = delivery.laggards.iter().map(|one| one.id.as_str());
+    let mut named = BTreeSet::new();
+    let ids = lagging
+        .chain(absences.clients.iter().map(|client| client.id()))
+        .filter(|id| named.insert(*id));
+    // A node whose roster is missing may know more laggards, so it counts as one that did not answer.
     build!(RollbackReceipt {
-        complete: found.is_complete() && late.is_empty(),
+        complete: found.is_complete() && census.missing.is_empty(),
         connected: delivery.connected,
         acknowledged: delivery.acknowledged,
-        laggards,
-        unreachable_nodes: delivery
-            .nodes
-            .iter()
-            .filter(|node| !node.answers)
-            .map(|node| node.name.clone())
-            .chain(late)
-            .collect(),
+        laggards: ids.take(LAGGARDS_MAX).map(Into::into).collect(),
+        unreachable_nodes: census.missing.clone(),
         settled_in_ms: delivery.settled_ms
     })
 }

@@ -650,6 +650,7 @@ impl Shared {
                 replica: replica.clone(),
                 peers: peers.clone(),
                 hub: hub.clone(),
+                sessions: roster.local.clone(),
                 rolls: Rolls::default(),
                 relays: Default::default(),
             }),

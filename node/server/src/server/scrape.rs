@@ -8,6 +8,7 @@ use pennon_cluster::peer::messages::EventCopy;
 
 use crate::http::App;
 use crate::http::health::{self, PURPOSES};
+use crate::metrics::fleet::FleetSample;
 use crate::metrics::{MemberSample, RelaySample, Sample, Source};
 
 impl Source for Arc<App> {
@@ -54,7 +55,7 @@ impl Source for Arc<App> {
                 skew_ms: core.sharing.clock.skew_ms(),
                 voter_target: autopilot::config(&core.view()).voters,
                 streams: core.hub().streams(),
-                expiring_tokens: core.roster.expiring_tokens() as u64,
+                fleet: FleetSample::of(&core.roster.read_cached(), &core.view()),
                 events: core.exposures().store().map_or(Vec::new(), |store| {
                     core.view()
                         .environments()

@@ -9,7 +9,8 @@ use pennon_raft_store::raft::MemberStatus;
 use tokio::time::Instant;
 
 use super::{
-    Delivery, Findings, Heard, Lost, Tracker, add_substituted, left_of, merge, pages, relays, tally,
+    Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, Tallied, Tracker,
+    add_substituted, left_of, merge, pages, relays, tally,
 };
 use crate::protocol::calls;
 use crate::protocol::compat::ClientList;
@@ -91,6 +92,10 @@ impl<'a> Inquiry<'a> {
             ..
         } = *self;
         let mut delivery = Delivery::default();
+        let members = heard.iter().filter(|one| one.said.is_some());
+        let members = members
+            .map(|one| (one.name.clone(), one.roster_position))
+            .collect();
         let mut from = pages::first();
         let (relayed, times) = loop {
             let next = pages::align(&mut heard, &from);
@@ -120,13 +125,13 @@ impl<'a> Inquiry<'a> {
             .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
         let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
         let attached = relayed.iter().filter(|part| relays::is_attached(part));
-        let relays = attached.map(|part| part.run).collect();
+        let relays = attached.map(|part| (part.run, part.sequence)).collect();
         for part in relayed {
             relays::add(&mut delivery, part, environment, version, times);
         }
         Findings {
             delivery,
-            relays,
+            tallied: Tallied { members, relays },
             awaits_relays,
         }
     }
@@ -212,6 +217,7 @@ impl<'a> Inquiry<'a> {
         let mut tallies = join_all(calls).await;
         let (mut remembered, mut lost) = (BTreeMap::new(), BTreeMap::new());
         for tally in tallies.iter_mut().filter_map(|(tally, _)| tally.as_mut()) {
+            tally.said.count.on_demand_ms = tally.tail.get(&ON_DEMAND_MS);
             remembered.extend(tally.remembered.drain(..));
             lost.extend(tally.lost.drain(..).map(|(node, present, noticed_ms)| {
                 (
@@ -248,6 +254,9 @@ impl<'a> Inquiry<'a> {
                     .as_ref()
                     .and_then(|tally| tally.tail.get(&RELAY_PARTS))
                     .unwrap_or_default(),
+                roster_position: tally
+                    .as_ref()
+                    .and_then(|tally| tally.tail.get(&ROSTER_POSITION)),
                 said: tally.map(|tally| tally.said),
                 at,
             });

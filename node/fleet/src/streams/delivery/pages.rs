@@ -141,6 +141,7 @@ mod tests {
             remembered,
             lost: Lost::default(),
             relays: Vec::new(),
+            roster_position: None,
         }
     }
 

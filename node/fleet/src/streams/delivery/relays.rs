@@ -48,7 +48,11 @@ pub fn summarize(receipts: Receipts) -> Summary {
         gone_ms: bounded(gone_ms, u64::min),
         named: named.collect(),
         unnamed: receipts.unnamed,
-        doubt_ms: receipts.doubt_ms,
+        doubt_ms: receipts
+            .doubt_ms
+            .into_iter()
+            .chain(receipts.on_demand_ms)
+            .min(),
         bound_ms: receipts.bound_ms,
     }
 }
@@ -321,6 +325,7 @@ mod tests {
             has_stopped: false,
             receipts: [("e".parse().unwrap(), summarize(receipts))].into(),
             sessions: Vec::new(),
+            sessions_tail: Default::default(),
             has_more_sessions: false,
             usage: Vec::new(),
         };

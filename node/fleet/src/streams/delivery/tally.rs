@@ -119,7 +119,7 @@ mod tests {
                 let mut count = Report { evaluators: list.values().cloned().collect(), ..Report::default() };
                 let remembered = ClientList { evaluators: list.values().filter(|_| n == 3).map(|one| one.key.clone()).collect(), bound_ms: 0 };
                 let counted = wanted.filter(|_| n < 3).and_then(|wanted| summarize(&mut count, version, BOUND, wanted));
-                Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, next: None, at: Duration::ZERO, remembered, lost: Lost::default(), relays: Vec::new() }
+                Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, next: None, at: Duration::ZERO, remembered, lost: Lost::default(), relays: Vec::new(), roster_position: None }
             }));
             let second = ask(Some(&suspects(&ask(Some(&BTreeSet::new())), version)));
             prop_assert!(second[0].counted > Some(0));

@@ -27,6 +27,7 @@ fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
         counted: None,
         next: None,
         relays: Vec::new(),
+        roster_position: None,
         name: name.into(),
         said: Some(Said {
             applied: true,
@@ -173,6 +174,7 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
         counted: None,
         next: None,
         relays: Vec::new(),
+        roster_position: None,
         name: "n3".into(),
         said: None,
         remembered: ClientList {
@@ -220,6 +222,7 @@ fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
         counted: None,
         next: None,
         relays: Vec::new(),
+        roster_position: None,
         name: "n3".into(),
         said: None,
         remembered: ClientList::default(),

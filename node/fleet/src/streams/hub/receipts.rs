@@ -53,6 +53,9 @@ struct Evaluators {
     /// Those without a stream, by when they were last heard of.
     gone: BTreeSet<(Duration, ClientKey)>,
     unnamed: usize,
+    on_demand_streams: usize,
+    /// When a client that runs on demand last polled, or ended a stream.
+    on_demand_served: Option<Duration>,
     /// When somebody who is not known by name was given something last, unless it still has a stream.
     doubt: Option<Duration>,
     /// The newest version that was said of. Who comes is given no less.
@@ -95,7 +98,7 @@ struct Waiting {
 
 /// Which start of a node it is.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Start(u64);
+pub(crate) struct Start(u64);
 
 /// The place of a stream among the evaluators; given up when it is dropped.
 pub(crate) struct Seat {
@@ -103,6 +106,7 @@ pub(crate) struct Seat {
     receipts: Arc<Receipts>,
     environment: EnvironmentKey,
     id: Option<ClientKey>,
+    is_on_demand: bool,
     bound: Option<Duration>,
     now: Box<dyn Fn() -> Duration + Send + Sync>,
 }
@@ -111,7 +115,7 @@ impl Receipts {
     /// Starts empty. `start` differs from one start of a node to the next, so that those who know
     /// the list of an earlier one notice ([`Roll::follows`]); `again` is when it started, if it is not
     /// its first time.
-    pub fn new(start: Start, again: Option<Duration>) -> Self {
+    pub(crate) fn new(start: Start, again: Option<Duration>) -> Self {
         let inner = Inner {
             environments: BTreeMap::new(),
             generation: start.0,
@@ -129,7 +133,7 @@ impl Receipts {
 
     /// Notes who is a member, and whether that is committed. Until it is, who is to be one no more may
     /// be proved fresh; of those whom it served nothing is known. (I5)
-    pub fn members(&self, members: BTreeSet<u64>, settled: bool, now: Duration) {
+    pub(crate) fn members(&self, members: BTreeSet<u64>, settled: bool, now: Duration) {
         let mut inner = self.lock();
         if !inner.members.is_subset(&members) {
             inner.doubt = Some(now);
@@ -142,6 +146,7 @@ impl Receipts {
 
     /// Notes that something is about to be said of a version, which this node has: whoever comes from
     /// now on is given no less. (I5)
+    #[doc(hidden)]
     pub fn say(&self, environment: &EnvironmentKey, version: Version) {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
@@ -180,6 +185,7 @@ impl Receipts {
             receipts: self.clone(),
             environment: environment.clone(),
             id: id.cloned(),
+            is_on_demand: false,
             bound: None,
             now,
         };
@@ -198,6 +204,7 @@ impl Receipts {
     }
 
     /// The same by key, with the stream that the receipt came over, if any.
+    #[doc(hidden)]
     pub fn acknowledge_on(
         &self,
         stream: Option<u64>,
@@ -212,6 +219,7 @@ impl Receipts {
     }
 
     /// Notes that a known client has applied a version, but cannot evaluate all of its flags.
+    #[doc(hidden)]
     pub fn needs_upgrade(&self, environment: &EnvironmentKey, id: &ClientKey, version: Version) {
         let mut inner = self.lock();
         let here = inner.environments.get_mut(environment);
@@ -227,6 +235,7 @@ impl Receipts {
     /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
     /// act on for as long as if it had had a stream until now. (I5) Returns the version below which it
     /// must not be served.
+    #[doc(hidden)]
     pub fn polled(
         &self,
         environment: &EnvironmentKey,
@@ -237,8 +246,7 @@ impl Receipts {
     ) -> Version {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
-        here.told.retain(|bound, told| told.counts(*bound, now));
-        here.told.entry(bound).or_default().ended = now;
+        here.note_poll_bound(bound, now);
         match id {
             None => here.doubt = Some(now),
             Some(id) => {
@@ -257,6 +265,21 @@ impl Receipts {
             }
         }
         floor
+    }
+
+    /// As [`Self::polled`], for a client that runs on demand.
+    #[doc(hidden)]
+    pub fn polled_on_demand(
+        &self,
+        environment: &EnvironmentKey,
+        bound: Duration,
+        now: Duration,
+    ) -> Version {
+        let mut inner = self.lock();
+        let here = inner.environments.entry(environment.clone()).or_default();
+        here.note_poll_bound(bound, now);
+        here.on_demand_served = Some(now); // I5
+        here.floor
     }
 
     /// Waits until every evaluator that is connected has acknowledged a version. Cancelling is how
@@ -289,6 +312,7 @@ impl Receipts {
     }
 
     /// The same by key.
+    #[doc(hidden)]
     pub fn report(&self, environment: &EnvironmentKey, now: Duration) -> Report {
         let inner = self.lock();
         let since = |then: Duration| {
@@ -315,6 +339,11 @@ impl Receipts {
         Report {
             evaluators: known.collect(),
             unnamed: here.unnamed as u64,
+            on_demand_ms: if here.on_demand_streams > 0 {
+                Some(0)
+            } else {
+                here.on_demand_served.map(since)
+            },
             doubt_ms: inner.doubt.max(here.doubt).map(since),
             bound_ms: here.bound_ms(now),
         }
@@ -343,7 +372,7 @@ impl Receipts {
 
 impl Start {
     /// Makes one of the time of day: milliseconds, with room for a million changes in each.
-    pub fn at(unix_ms: u64) -> Self {
+    pub(crate) fn at(unix_ms: u64) -> Self {
         Self(unix_ms << Self::CHANGES)
     }
 
@@ -373,6 +402,11 @@ impl Told {
 }
 
 impl Evaluators {
+    fn note_poll_bound(&mut self, bound: Duration, now: Duration) {
+        self.told.retain(|bound, told| told.counts(*bound, now));
+        self.told.entry(bound).or_default().ended = now;
+    }
+
     fn bound_ms(&self, now: Duration) -> u64 {
         let told = self.told.iter().rev();
         let mut counting = told.filter(|(bound, told)| told.counts(**bound, now));
@@ -469,6 +503,15 @@ impl Seat {
         self.number
     }
 
+    pub(super) fn set_on_demand(&mut self) {
+        debug_assert!(self.id.is_none() && !self.is_on_demand);
+        self.is_on_demand = true;
+        if let Some(here) = self.receipts.lock().environments.get_mut(&self.environment) {
+            here.unnamed -= 1;
+            here.on_demand_streams += 1;
+        }
+    }
+
     /// What the evaluator calls itself.
     pub(crate) fn client(&self) -> Option<ClientKey> {
         self.id.clone()
@@ -499,6 +542,11 @@ impl Drop for Seat {
         };
         if let Some(bound) = self.bound {
             here.outgrew(bound, (self.now)());
+        }
+        if self.is_on_demand {
+            here.on_demand_streams -= 1;
+            here.on_demand_served = Some((self.now)()); // I5
+            return;
         }
         let Some(id) = &self.id else {
             here.unnamed = here.unnamed.saturating_sub(1);

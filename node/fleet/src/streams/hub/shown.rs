@@ -56,17 +56,17 @@ pub struct Reads {
 /// What is shown to the streams of a scope.
 #[derive(Clone, Debug)]
 pub struct Shown {
-    pub scope: Arc<Scope>,
-    pub view: View,
+    pub(crate) scope: Arc<Scope>,
+    pub(crate) view: View,
     /// A moment before which everything committed is in the view; `None` before the first proof.
-    pub fresh_at: Option<Duration>,
+    pub(crate) fresh_at: Option<Duration>,
     /// Receipts are wanted up to this version.
-    pub wanted: Version,
+    pub(crate) wanted: Version,
     settings: Settings,
     /// What the application needs, if the scope is about one that exists.
     members: Option<Arc<Members>>,
     /// The same allocation for as long as it does not change.
-    pub visibility: Arc<Visibility>,
+    pub(crate) visibility: Arc<Visibility>,
 }
 
 /// What the environment says of itself, read from the object of this version.
@@ -97,7 +97,7 @@ struct Epoch {
 
 /// How a client stands to what is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub(crate) enum Standing {
     /// It has it.
     Nothing,
     /// It lacks some changes.
@@ -112,7 +112,7 @@ pub enum Standing {
 
 impl Shown {
     /// A snapshot, or the delta from a version.
-    pub fn message(&self, from: Option<Version>, reads: Reads) -> Option<StreamMessage> {
+    pub(crate) fn message(&self, from: Option<Version>, reads: Reads) -> Option<StreamMessage> {
         let environment = &self.scope.environment;
         let older = (reads.format < STATE_FORMAT_MAX)
             .then(|| self.view.downgrade_to(environment, reads.format))
@@ -155,7 +155,7 @@ impl Shown {
     }
 
     /// Shows a view.
-    pub fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
+    pub(crate) fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
         let members = Members::of(&scope, &view).map(Arc::new);
         let settings = Settings::of(&scope, &view);
         Self {
@@ -218,7 +218,7 @@ impl Shown {
     }
 
     /// The staleness bound that holds for what is shown.
-    pub fn bound(&self) -> Duration {
+    pub(crate) fn bound(&self) -> Duration {
         self.settings.bound
     }
 
@@ -234,7 +234,7 @@ impl Shown {
     }
 
     /// Compares with the version that a client has.
-    pub fn standing(&self, have: Option<Version>) -> Standing {
+    pub(crate) fn standing(&self, have: Option<Version>) -> Standing {
         let Some(here) = self.view.compiled(&self.scope.environment) else {
             return Standing::Gone;
         };
@@ -259,7 +259,7 @@ impl Shown {
     }
 
     /// Everything.
-    pub fn snapshot(&self) -> Option<ConfigSnapshot> {
+    pub(crate) fn snapshot(&self) -> Option<ConfigSnapshot> {
         let environment = &self.scope.environment;
         match &self.members {
             Some(members) => self.view.snapshot_of(environment, &members.now.keys),
@@ -268,7 +268,7 @@ impl Shown {
     }
 
     /// What changed since a version; `None` when there is no delta from there.
-    pub fn delta(&self, since: Version) -> Option<Delta> {
+    pub(crate) fn delta(&self, since: Version) -> Option<Delta> {
         let delta = match self.view.since(&self.scope.environment, since) {
             Since::Changes(delta) => Some(delta),
             Since::Nothing | Since::Full | Since::Ahead => None,

@@ -170,7 +170,7 @@ fn unknown(shown: Option<&str>) -> Problem {
 }
 
 /// The text of a token in the request.
-fn bearer(call: &Call) -> Result<Option<&str>, Problem> {
+pub(crate) fn bearer(call: &Call) -> Result<Option<&str>, Problem> {
     let Some(value) = call.header(AUTHORIZATION.as_str())? else {
         // OFREP providers may send the token this way.
         return Ok(call.header("X-API-Key")?.filter(|text| !text.is_empty()));

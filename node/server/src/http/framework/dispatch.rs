@@ -32,6 +32,7 @@ use super::ofrep::OfrepErrors;
 use super::problem::{Problem, Slug};
 use super::route::{Gives, Permission, Route, Verb};
 use crate::http::App;
+use crate::http::handlers::clients;
 
 /// The handler of a body of this length leaves the async workers to other requests.
 const LARGE_BODY_LEN_MIN: usize = 128 << 10;
@@ -198,6 +199,13 @@ async fn answer(
     call.caller = match access::admit(&call).await {
         Ok(caller) => caller, // I12
         Err(refused) => {
+            if matches!(
+                refused.slug().status(),
+                StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN
+            ) {
+                // A malformed request is not that of a client.
+                let _ = clients::note_refusal(&call);
+            }
             forget_body(call.headers(), body).await;
             return Err(refused);
         }

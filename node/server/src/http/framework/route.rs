@@ -195,7 +195,9 @@ impl Route {
                 | Permission::Relay
                 | Permission::Public
         );
-        self.conditions.is_write() || (tells && self.method != Verb::Get)
+        self.conditions.is_write()
+            || self.operation == ops::ForgetClients::SPEC.id
+            || (tells && self.method != Verb::Get)
     }
 
     /// The query parameters.

@@ -9,7 +9,7 @@ use pennon_client::api;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
-use pennon_fleet::roster::ClientState;
+use pennon_fleet::roster::{Census, ClientState};
 use pennon_fleet::usage::retirement::is_served;
 use pennon_fleet::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
 use pennon_fleet::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
@@ -27,6 +27,7 @@ use crate::http::framework::call::Call;
 use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
+use crate::metrics::fleet::FleetSample;
 
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());
@@ -45,11 +46,18 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let plane = call.plane()?;
     let profile = clients::profile(&call, Reports::Counts);
-    if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
+    plane
+        .sessions
+        .note_report(&read.key, &profile.service_name());
+    if clients::is_on_demand(&call) {
+        plane
+            .sessions
+            .note_service(&read.key, profile.clone(), true);
+    } else if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
         let client = stream::evaluator(&call, &shortened_id(id))?;
         plane
             .sessions
-            .leaves(&(read.key.clone(), client), profile.clone());
+            .note_goodbye((read.key.clone(), client), profile.clone());
     }
     plane.usage.note(&read.key, &report.flags);
     let lost = report.lost.filter(|count| *count > 0);
@@ -67,7 +75,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         };
         (series, entry.count)
     });
-    let service = clients::service(&profile);
+    let service = profile.service_name().into_owned();
     let counts = Vec::from_iter(counts.chain(lost));
     plane.usage.count(&read.key, &service, profile.host, counts);
     Ok(Answer::empty(StatusCode::NO_CONTENT))
@@ -108,7 +116,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
         flags: Some([flag.to_string()].into()),
         step: Some(step),
     };
-    let gathered = super::usage::gather_with_roster(core, &read.key, selection).await;
+    let (gathered, census) = super::usage::gather_with_roster(core, &read.key, selection).await;
     let Summary {
         totals, buckets, ..
     } = &gathered.summary;
@@ -147,8 +155,7 @@ pub(crate) async fn of_flag(call: Call) -> Result<Answer, Problem> {
     let policy = ObjectId::policy(read.key.clone(), flag.shared());
     let gaps = gathered
         .gaps()
-        .chain(super::usage::missed_clients(core, &read.key))
-        .chain(exits(core, &read.key))
+        .chain(exits(&census, &read.key))
         .chain(indirect_reads(&read.view, &read.key, flag.as_str()));
     let body = build!(api::FlagTraffic {
         flag: flag.to_string(),
@@ -218,13 +225,13 @@ fn indirect_reads(view: &Machine, environment: &EnvironmentKey, flag: &str) -> O
 }
 
 /// A process that is killed sends no last report.
-fn exits(core: &Core, environment: &EnvironmentKey) -> Option<String> {
-    let mut count = 0;
-    core.roster.list_unchecked(|client| {
-        let has_exited =
-            client.contact == ClientState::ProbablyExited && client.profile.reports_counts;
-        count += usize::from(has_exited && client.environment == environment);
-    });
+fn exits(census: &Census, environment: &EnvironmentKey) -> Option<String> {
+    let closed = census
+        .clients_in(environment)
+        .filter(|client| client.state == ClientState::Closed);
+    let count = closed
+        .filter(|client| client.is_recent && client.profile().reports_counts)
+        .count();
     (count > 0).then(|| {
         format!("clients that exited in the last 10 minutes without a last report: {count}; up to a minute of their counts is missing")
     })
@@ -329,6 +336,11 @@ pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
         }) // I12
         .map(|(environment, counter)| (environment.clone(), counter.ledger.clone()))
         .collect::<Vec<_>>();
+    let mut clients = FleetSample::of(&core.roster.read_cached(), &core.view()).services;
+    clients.retain(|(environment, ..), _| {
+        call.caller
+            .may_see(&ObjectId::environment_object(environment.as_str()))
+    }); // I12
     let text = core.compute(move || {
         let mut text = format!(
             "# HELP {NAME} Evaluations that were reported to this node or made by it.\n\
@@ -350,6 +362,15 @@ pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
                     );
                 }
             }
+        }
+        text += "# HELP pennon_service_clients Clients of the whole cluster.\n\
+                 # TYPE pennon_service_clients gauge\n";
+        for ((environment, service, state), count) in clients {
+            let labels = format!(
+                r#"environment="{environment}",service_name="{}",state="{state}""#,
+                label(&service)
+            );
+            let _ = writeln!(text, "pennon_service_clients{{{labels}}} {count}");
         }
         text
     });

@@ -20,8 +20,6 @@ use pennon_evaluator::{
     SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
 };
 use pennon_events::exposures::recorder::Recorder;
-use pennon_fleet::protocol::compat::ClientKey;
-use pennon_fleet::roster::{Presence, Profile};
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
@@ -370,24 +368,10 @@ pub(super) async fn decided<T: Send + 'static>(
 /// Lists an application that has this node evaluate among the clients. Returns its service.
 pub(super) fn note_caller(call: &Call, plane: &DataPlane, environment: &EnvironmentKey) -> String {
     let profile = clients::profile(call, Reports::Counts);
-    let service = clients::service(&profile);
+    let service = profile.service_name().into_owned();
     let token = call.caller.token();
-    if let Some(token) =
-        token.filter(|one| matches!(one.kind, TokenKind::Server | TokenKind::Browser))
-    {
-        // One entry stands for all its processes.
-        let key = (
-            environment.clone(),
-            ClientKey::new(&service, Some(token.id.as_str()), 1),
-        );
-        let profile = Profile {
-            agent: None,
-            host: None,
-            ..profile
-        };
-        plane
-            .sessions
-            .calls(key, Presence::Remote, Version::ZERO, profile);
+    if token.is_some_and(|one| matches!(one.kind, TokenKind::Server | TokenKind::Browser)) {
+        plane.sessions.note_service(environment, profile, false);
     }
     service
 }

@@ -29,6 +29,7 @@ pub(crate) mod preview;
 pub(super) mod receipts;
 pub(super) mod relayed;
 pub(super) mod relays;
+pub(super) mod roster;
 pub(super) mod settings;
 mod shape;
 pub(crate) mod sign_in;

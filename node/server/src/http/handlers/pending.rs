@@ -435,7 +435,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
         false => Retirements::default(),
     };
     let readers = retired
-        .check(&call.core()?.usage, &view, &caller)
+        .check(&call.core()?.usage, &call.core()?.roster, &view, &caller)
         .await
         .warnings;
     let editor = super::preview::editor(&call, view.clone(), Vec::new())?;

@@ -11,6 +11,7 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::Fault;
 use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
+use pennon_fleet::roster::ClientState;
 use pennon_fleet::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
 use pennon_fleet::streams::hub::receipts::Known;
 use pennon_raft_store::command::{Change, ObjectId};
@@ -18,7 +19,7 @@ use serde_json::Value;
 
 use super::objects::time;
 use super::stream::{self, CLIENT_LEN_MAX};
-use super::{clients, exposures};
+use super::{clients, exposures, roster};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -28,7 +29,7 @@ use crate::http::framework::read::{self, Consistency};
 use crate::http::framework::route::WAIT_MAX;
 
 /// Laggards named in one answer at most.
-pub(super) const NAMED_MAX: usize = 1_000;
+const NAMED_MAX: usize = 1_000;
 
 /// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
@@ -103,6 +104,9 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     if view.compiled(&environment).is_none() {
         let object = ObjectId::environment_object(environment.shared());
         return Err(Problem::missing(&object));
+    }
+    if clients::is_on_demand(&call) {
+        return Ok(Answer::empty(StatusCode::NO_CONTENT));
     }
     let client = stream::evaluator(&call, &client)?;
     // Nobody has what this node, from which it would have it, does not have.
@@ -285,7 +289,18 @@ async fn shown(
     mut found: Findings,
     version: Version,
 ) -> api::Delivery {
-    let absent = clients::add_absent(core, environments, &mut found, version).await;
+    let view = core.view();
+    let mut census = core.roster.read_after(&found.tallied).await;
+    // A node that passed the write on may not even know the environments yet.
+    census.is_incomplete |= view.version() < version;
+    let absences = found.absences(&census, environments, version);
+    let to_all = found.is_to_all(&absences);
+    let mut absent = absences.counts;
+    for client in absences.clients.into_iter().take(NAMED_MAX) {
+        let mut status = roster::shown(&view, client, version);
+        status.state = client.state.min(ClientState::OutOfContact).as_str().into();
+        absent.clients.push(status);
+    }
     let delivery = found.delivery;
     let named = delivery.laggards.iter().take(NAMED_MAX);
     // A relay names only some of its laggards.
@@ -308,6 +323,7 @@ async fn shown(
         laggards: Some(named.map(|one| shown_laggard(one, version)).collect()),
         laggards_total: Some((delivery.laggards.len() + unlisted) as u64),
         nodes,
+        to_all: Some(to_all),
         settled_in_ms: Some(delivery.settled_ms),
         absent: Some(absent).filter(|absent| *absent != Default::default())
     })

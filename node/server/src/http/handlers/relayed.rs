@@ -74,7 +74,9 @@ pub(crate) fn obstacles(app: &App, purpose: &str) -> Vec<String> {
     match purpose {
         "write" => reasons.push("a relay takes no writes".into()),
         "evaluate" | "stream" => {
-            reasons.extend(health::stale(plane, plane.fresh_at(), &plane.view()))
+            if let Some(stale) = health::stale(plane, plane.fresh_at(), &plane.view()) {
+                reasons.extend([stale, app.waits_for()]);
+            }
         }
         _ => {}
     }

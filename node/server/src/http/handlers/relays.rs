@@ -12,8 +12,7 @@ use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_events::exposures::recorder::EventSink;
 use pennon_fleet::protocol::relays::{Follow, Record, Report, UPDATE_FORMAT, Update, Wanted};
-use pennon_fleet::protocol::sessions::RelayRun;
-use pennon_fleet::roster::RELAY_PREFIX;
+use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
 use pennon_fleet::usage::shortened;
 use pennon_raft_store::codec;
@@ -64,6 +63,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             base,
             wanted,
             confirms,
+            level,
         },
         core,
     ) = (request(&call)?, call.core()?);
@@ -128,7 +128,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     let canaries = BTreeSet::from_iter(canaries.filter(|(key, _)| covers(&call, key.as_str())));
     let body = core.compute(move || {
         let update = Update {
-            excerpt: view.excerpt(token.as_ref(), base),
+            excerpt: view.excerpt(token.as_ref(), base).for_level(level),
             fresh_ms,
             wanted,
             canaries,
@@ -151,7 +151,6 @@ pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
     let is_own = |key: &EnvironmentKey| covers(&call, key.as_str()) && view.compiled(key).is_some();
     report.name = shortened(report.name);
     report.receipts.retain(|key, _| is_own(key));
-    report.sessions.retain(|((key, _), _)| is_own(key));
     core.tracker.relays.report(&report, core.now());
     let floors = report.receipts.iter().map(|(environment, summary)| {
         let least = summary.connected.iter().map(|(version, _)| *version).min();
@@ -168,8 +167,14 @@ pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
         version: report.version,
         has_stopped: report.has_stopped,
     };
-    core.roster
-        .absorb(report.run, &report.name, relay, report.sessions);
+    let changes = Changes {
+        sessions: report.sessions,
+        ..Changes::default()
+    };
+    let changes = changes.with_tail(&report.sessions_tail);
+    core.plane
+        .sessions
+        .note_relay((report.run, report.sequence), &report.name, relay, changes);
     for (environment, reads) in report.usage.into_iter().filter(|(key, _)| is_own(key)) {
         core.plane
             .usage
@@ -209,27 +214,26 @@ pub(crate) async fn record(call: Call) -> Result<Answer, Problem> {
 
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let core = call.core()?;
-    core.roster.catch_up(|_| true).await;
-    let items = core
-        .roster
-        .relays()
-        .into_iter()
-        .map(|(run, is_in_contact, streams)| {
-            build!(api::RelayStatus {
-                name: run.node.replacen(RELAY_PREFIX, "", 1),
-                state: if is_in_contact {
-                    "connected"
-                } else {
-                    "out-of-contact"
-                }
-                .into(),
-                version: run.relay.map_or(0, |relay| relay.version.get()),
-                streams: streams as u64,
-                last_seen_at: time(run.alive_ms)
-            })
-        });
+    let census = core.roster.read().await;
+    let streams = census.relayed_streams();
+    let items = census.relays().map(|relay| {
+        let state = if relay.state.is_live() {
+            "connected"
+        } else {
+            "out-of-contact"
+        };
+        build!(api::RelayStatus {
+            name: relay.name().into(),
+            state: state.into(),
+            version: relay.version.get(),
+            streams: streams.get(&relay.id).copied().unwrap_or(0),
+            last_seen_at: time(relay.seen_ms()),
+            excused: relay.is_excused.then_some(true)
+        })
+    });
     let body = build!(api::RelayList {
-        items: items.collect()
+        items: items.collect(),
+        missing_members: Some(census.missing.clone()).filter(|names| !names.is_empty())
     });
     Ok(Answer::text(
         StatusCode::OK,

@@ -16,7 +16,6 @@ use pennon_evaluator::wire::{
     HEADER_CLUSTER, HEADER_ENCODINGS, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
 };
 use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
-use pennon_fleet::roster::Presence;
 use pennon_fleet::streams::json::{Base, JsonEncodings};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
@@ -48,10 +47,14 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let reports = Reports::agreed(&call)?;
     // A tool that evaluates nothing leaves no doubt in receipts.
     let client = client.filter(|_| reports != Reports::NoEvaluations);
+    let is_on_demand = clients::is_on_demand(&call);
     if reports != Reports::NoEvaluations {
         loop {
             let bound = read.environment.staleness_bound();
-            let least = receipts.polled(&read.key, client.as_ref(), since, bound, plane.now()); // I5
+            let least = match is_on_demand {
+                true => receipts.polled_on_demand(&read.key, bound, plane.now()),
+                false => receipts.polled(&read.key, client.as_ref(), since, bound, plane.now()), // I5
+            };
             if read.decided.version >= least {
                 break;
             }
@@ -74,12 +77,11 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     }
     if let Some(client) = client {
         let key = (read.key.clone(), client);
-        plane.sessions.calls(
-            key,
-            Presence::Polling,
-            since.unwrap_or(Version::ZERO),
-            profile,
-        );
+        plane
+            .sessions
+            .note_poll(key, since.unwrap_or(Version::ZERO), profile);
+    } else if is_on_demand {
+        plane.sessions.note_service(&read.key, profile, true);
     }
     let finished = |answer: Answer| {
         let answer = match reports {

@@ -48,6 +48,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::new(Slug::NotAcceptable, detail));
     };
     let client = client(&call)?;
+    let is_on_demand = client.is_none() && clients::is_on_demand(&call);
     let plane = call.plane()?;
     let since = since(&call, plane)?;
     let deadline = Instant::now() + call.wait()?;
@@ -91,16 +92,9 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         let name = clients::described(client.as_ref(), &profile);
         plane.usage.note_unreported(&environment, name)
     });
-    let attendance = client.clone().map(|client| {
-        let key = (environment.clone(), client);
-        let breakage = call.breakage.clone().unwrap_or_default();
-        plane
-            .sessions
-            .streams(key, since.unwrap_or(Version::ZERO), profile, breakage)
-    });
     let subscription = Subscription {
         scope: Scope {
-            environment,
+            environment: environment.clone(),
             application: application.map(Arc::from),
         },
         client: None,
@@ -123,7 +117,19 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     streaming.wants_visibility = reads(&call, "visibility")?;
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
-    streaming.attendance = attendance;
+    if is_on_demand {
+        streaming.set_on_demand();
+        plane.sessions.note_service(&environment, profile, true);
+    } else if let Some(client) = client {
+        let version = since.unwrap_or(Version::ZERO);
+        let breakage = call.breakage.clone().unwrap_or_default();
+        streaming.session = Some(plane.sessions.note_stream(
+            (environment, client),
+            version,
+            profile,
+            breakage,
+        ));
+    }
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);
         let switching = Answer::empty(StatusCode::SWITCHING_PROTOCOLS)
@@ -201,9 +207,10 @@ pub(super) fn is_foreign(call: &Call, plane: &DataPlane) -> bool {
     cluster.is_some_and(|cluster| cluster != plane.cluster().to_string())
 }
 
-/// The key of the evaluator that the query names. The route has checked the length of the id.
+/// The key of the evaluator that the query names, unless it runs on demand. The route has checked the length of the id.
 pub(super) fn client(call: &Call) -> Result<Option<ClientKey>, Problem> {
     call.param("client")
+        .filter(|_| !clients::is_on_demand(call))
         .map(|id| evaluator(call, id))
         .transpose()
 }

@@ -9,7 +9,7 @@ use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy};
-use pennon_fleet::roster::ClientState;
+use pennon_fleet::roster::{Census, ClientState};
 use pennon_fleet::usage::{Gathered, REPORT_DELAY_MS, Selection};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -104,63 +104,33 @@ fn start_of(core: &Core, period: Duration) -> u64 {
     now_ms.saturating_sub(period.as_millis() as u64)
 }
 
-/// Also refreshes the roster. A node whose roster is late counts as unreachable, since it may know a client that cannot report.
 pub(super) async fn gather_with_roster(
     core: &Core,
     environment: &EnvironmentKey,
     selection: Selection,
-) -> Gathered {
-    let (mut gathered, late) = tokio::join!(
+) -> (Gathered, Census) {
+    let (gathered, census) = tokio::join!(
         core.usage.gather(environment, selection, GATHER_MAX),
-        core.roster.catch_up(|_| true)
+        core.roster.read()
     );
-    gathered.missing.extend(late);
-    gathered
+    (gathered.with_roster(&census, environment), census)
 }
 
 /// The last use of each flag, and why a flag without one may still have been used since `from`.
 async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gathered, Vec<String>) {
-    let gathered = gather_with_roster(core, environment, Selection::since(from)).await;
+    let (gathered, census) = gather_with_roster(core, environment, Selection::since(from)).await;
     let mut unknown_because = Vec::from_iter(gathered.unreachable());
     let since = gathered.used.since_ms.filter(|since| *since > from);
     unknown_because
         .extend(since.map(|since| format!("usage is recorded only since {}", time(since))));
     unknown_because.extend(gathered.blind_spots());
-    unknown_because.extend(missed_clients(core, environment));
-    if core.sharing.time_ms() < from + REPORT_DELAY_MS && has_reporting_client(core, environment) {
+    let has_reporting_client = census
+        .clients_in(environment)
+        .any(|client| matches!(client.state, ClientState::Streaming | ClientState::Polling));
+    if core.sharing.time_ms() < from + REPORT_DELAY_MS && has_reporting_client {
         unknown_because.push("clients report once a minute, so the period is too short".into());
     }
     (gathered, unknown_because)
-}
-
-fn has_reporting_client(core: &Core, environment: &EnvironmentKey) -> bool {
-    let mut has_one = false;
-    core.roster.list_unchecked(|client| {
-        let evaluates = matches!(
-            client.contact,
-            ClientState::Streaming | ClientState::Polling
-        );
-        has_one |= evaluates && client.environment == environment;
-    });
-    has_one
-}
-
-/// Names a client that may be reading flags and cannot report that.
-pub(super) fn missed_clients(core: &Core, environment: &EnvironmentKey) -> Option<String> {
-    let mut first = None;
-    let mut count = 0;
-    core.roster.list_unchecked(|client| {
-        if client.environment == environment && client.contact.is_missed() {
-            first.get_or_insert_with(|| client.id.to_owned());
-            count += 1;
-        }
-    });
-    first.map(|id| match count {
-        1 => format!("client {id} is out of contact or rejected, and cannot report"),
-        _ => format!(
-            "{count} clients, such as {id}, are out of contact or rejected, and cannot report"
-        ),
-    })
 }
 
 fn items(

@@ -61,7 +61,9 @@ pub(super) fn events_deleted_by(core: &Core, change: &PendingChange) -> Vec<Warn
 /// Says who reads the flags that a change retires, or refuses the change if an environment protects them.
 pub(super) async fn readers(call: &Call, retired: Retirements) -> Result<Vec<Warning>, Problem> {
     let core = call.core()?;
-    let findings = retired.check(&core.usage, &core.view(), &call.caller).await;
+    let findings = retired
+        .check(&core.usage, &core.roster, &core.view(), &call.caller)
+        .await;
     match findings.refusal {
         Some(why) => Err(Problem::new(Slug::WrongState, why).with_code(Code::FlagInUse)),
         None => Ok(findings.warnings),

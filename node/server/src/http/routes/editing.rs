@@ -5,7 +5,7 @@ use pennon_client::api::{Operation, ops};
 use super::params::{FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
 use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{changes, clients, counts, import, preview, usage};
+use crate::http::handlers::{changes, counts, import, preview, roster, usage};
 
 const PERIOD: &[Param] = &[Param {
     name: "period",
@@ -150,7 +150,16 @@ pub(super) const ROUTES: &[Route] = &[
         ..derived(
             ops::ListClients::SPEC,
             "List clients with their version and lag.",
-            |call| Box::pin(clients::list(call)),
+            |call| Box::pin(roster::list(call)),
+        )
+    },
+    Route {
+        permission: Permission::Write { scoped: true },
+        conditions: Conditions::Nothing,
+        ..derived(
+            ops::ForgetClients::SPEC,
+            "Dismiss an absent process, service or relay until it is heard again.",
+            |call| Box::pin(roster::forget(call)),
         )
     },
 ];
