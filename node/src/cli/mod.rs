@@ -20,8 +20,8 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use pennon_cli::commands::pending::{PendingKind, PendingVerb};
 use pennon_cli::commands::{
-    audit, cluster, delivery, doctor, edit, evaluate, events, explain, login, objects, pending,
-    replay, repository, usage, watch, write,
+    audit, clients, cluster, delivery, doctor, edit, evaluate, events, explain, login, objects,
+    pending, replay, repository, watch, write,
 };
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::remote::connection::ConnectionArgs;
@@ -103,7 +103,7 @@ enum Command {
     /// Show your name and roles
     Whoami,
     /// List connected clients with their version and lag
-    Clients(usage::ClientsCommand),
+    Clients(clients::ClientsCommand),
     /// Create TLS certificates
     #[command(subcommand)]
     Tls(tls::TlsCommand),

@@ -270,3 +270,71 @@ fn encryption_that_one_side_does_not_expect_is_told() {
         .exits(5)
         .prints("does not use TLS");
 }
+
+/// A relay named `eu` that follows the node, and its URL.
+fn relay_of(node: &Single, data: &TempDir) -> (Process, String) {
+    let address = free_address().to_string();
+    let data = data.path().to_str().unwrap();
+    let arguments = [
+        "relay", "--name", "eu", "--listen", &address, "--data", data,
+    ];
+    let relay = Process::start(&arguments, &[("PENNON_URL", &node.url)]);
+    eventually("the relay's report", || {
+        node.run("clients --env prod")
+            .out
+            .contains("relay eu")
+            .then_some(())
+    });
+    (relay, format!("http://{address}"))
+}
+
+#[test]
+fn a_relay_that_gets_no_changes_is_diagnosed_at_its_own_url() {
+    let node = Single::with_flag();
+    let data = TempDir::new().unwrap();
+    let (_relay, url) = relay_of(&node, &data);
+    doctor(&url, &["--env", "prod"])
+        .exits(0)
+        .prints("relay eu follows the cluster")
+        .prints("this token can fetch flags");
+    drop(node);
+    let said = eventually("a stale relay", || {
+        Some(doctor(&url, &[])).filter(|said| said.out.contains("get no changes"))
+    });
+    said.exits(7).prints("cannot follow the cluster");
+}
+
+#[test]
+fn a_killed_relay_warns_until_it_is_forgotten() {
+    let node = Single::with_flag();
+    let data = TempDir::new().unwrap();
+    let (mut relay, _) = relay_of(&node, &data);
+    relay.signal(Signal::KILL);
+    let warns = || node.run("doctor").out.contains("1 relay out of contact");
+    eventually("a warning", || warns().then_some(()));
+    node.run("clients forget --env prod").exits(2);
+    node.run("clients forget --relay us --env prod")
+        .exits(3)
+        .complains("no absent relay");
+    node.run("clients --env prod forget --relay eu")
+        .exits(0)
+        .prints("forgot eu");
+    assert!(!warns());
+    node.run("flag disable web/new:ui --env prod --ack delivered")
+        .exits(0)
+        .prints("1 forgotten");
+}
+
+#[test]
+fn a_watch_that_is_interrupted_says_goodbye() {
+    let node = Single::with_flag();
+    let mut watching = Process::start(&["watch", "--env", "prod"], &[("PENNON_URL", &node.url)]);
+    watching.says("connected: prod");
+    watching.signal(Signal::INT);
+    assert_eq!(watching.ended(), Some(0));
+    let written = node
+        .run("flag disable web/new:ui --env prod --ack delivered -o json")
+        .exits(0)
+        .json();
+    assert_eq!(written["delivery"]["to_all"], true, "{written}");
+}

@@ -271,7 +271,7 @@ async fn relays(asking: &Asking) -> Vec<RelayStatus> {
 fn relay(relay: &RelayStatus) -> Vec<Cell> {
     let state = match relay.state.as_str() {
         "connected" => "connected".into(),
-        other => Cell::painted(other.replace('-', " "), Paint::Bad),
+        other => super::clients::absence(other.replace('-', " "), relay.excused),
     };
     vec![
         relay.name.as_str().into(),

@@ -15,7 +15,9 @@ use pennon_evaluator::Version;
 use super::objects::lists::moment;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
-use crate::output::terminal::{Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown};
+use crate::output::terminal::{
+    Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown, some_of,
+};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
 
@@ -182,35 +184,52 @@ pub(super) const INCOMPLETE: &str = "the list of clients that are gone may be in
 
 fn summary(delivery: &Delivery) -> String {
     let connected = usize::try_from(delivery.connected.unwrap_or(0)).unwrap_or(usize::MAX);
-    let who = counted(connected, "application");
     let is_whole = delivery.nodes.iter().all(|node| node.answers);
-    let mut laggards = delivery.laggards.iter().flatten();
-    let has_laggards = laggards.any(|one| one.fresh_for.is_some_and(|time| !time.is_zero()));
-    let missed = delivery.absent.as_ref().and_then(missed);
-    let is_incomplete = delivery.absent.as_ref().and_then(|all| all.incomplete) == Some(true);
-    let may_miss = missed.is_some() || is_incomplete;
-    let mut text = match (connected, delivery.acknowledged.unwrap_or(0)) {
-        (0, _) if is_whole => "no application is connected".to_owned(),
-        (0, _) => "no application is connected to the reachable nodes".to_owned(),
-        (all, have) if have != all as u64 => format!("delivered to {have} of {who}"),
-        _ if is_whole && may_miss && !has_laggards => format!("delivered to {who}"),
-        _ if is_whole && has_laggards => {
-            format!("delivered to {who}, but not to those that poll or are disconnected")
+    let laggards = delivery.laggards.iter().flatten();
+    let have = delivery.acknowledged.unwrap_or(0);
+    let known = format!(
+        "delivered to {have} of {}",
+        counted(connected, "connected client")
+    );
+    let mut parts = vec![match connected {
+        0 if is_whole => "no application is connected".to_owned(),
+        0 => "no application is connected to the reachable nodes".to_owned(),
+        _ if delivery.to_all == Some(true) => {
+            format!("delivered to all: {}", counted(connected, "application"))
         }
-        _ if is_whole => format!("delivered to all: {who}"),
-        _ => format!("delivered to {who} on the reachable nodes"),
+        _ if is_whole => known,
+        _ => format!("{known} on the reachable nodes"),
+    }];
+    let absent = delivery.absent.clone().unwrap_or_default();
+    let is_rejected = |id: &String| absent.clients.iter().any(|client| client.id == *id);
+    let streamless =
+        laggards.filter(|one| one.state == LaggardState::Disconnected && !is_rejected(&one.id));
+    let part = |count: Option<u64>, what: &str| {
+        Some(format!("{} {what}", count.filter(|count| *count > 0)?))
     };
-    if let Some(unnamed @ 1..) = delivery.unnamed {
-        text += &format!("; {unnamed} unnamed (status unknown)");
-    }
-    text.extend(missed.map(|missed| format!("; {missed} may serve the old value")));
-    if let Some(exited @ 1..) = delivery.absent.as_ref().map(|all| all.probably_exited) {
-        text += &format!("; {exited} probably exited");
-    }
-    if is_incomplete {
-        text += &format!("; {INCOMPLETE}");
-    }
-    format!("{text}; {}", nodes(delivery))
+    parts.extend(part(delivery.unnamed, "unnamed (status unknown)"));
+    parts.extend(part(
+        Some(streamless.count() as u64),
+        "polling or just disconnected",
+    ));
+    parts.extend(part(absent.unconfirmed, "just connected"));
+    parts.extend(missed(&absent).map(|missed| format!("{missed} may serve the old value")));
+    parts.extend(part(absent.unknown_refused, "unknown and rejected"));
+    parts.extend(match &absent.closed_without_goodbye {
+        Some(services) => {
+            let names = shown(&some_of(&Vec::from_iter(services.keys().cloned()), 5));
+            part(
+                Some(services.values().sum()),
+                &format!("closed without a goodbye ({names})"),
+            )
+        }
+        // A node of 0.4.0.
+        None => part(Some(absent.probably_exited), "probably exited"),
+    });
+    parts.extend(part(absent.forgotten, "forgotten"));
+    parts.extend((absent.incomplete == Some(true)).then(|| INCOMPLETE.into()));
+    parts.push(nodes(delivery));
+    parts.join("; ")
 }
 
 /// `2 out of contact and 1 rejected`.
@@ -226,7 +245,7 @@ fn missed(absent: &AbsentClients) -> Option<String> {
 fn absent_row(client: &ClientStatus) -> Vec<Cell> {
     vec![
         client.id.as_str().into(),
-        Cell::painted(&client.state, Paint::Warn),
+        super::clients::absence(client.state.clone(), client.excused),
         or_dash(client.service.as_ref()).into(),
         or_dash(Some(client.version).filter(|version| *version > 0)).into(),
         or_dash(client.last_seen_at.as_deref().map(moment)).into(),
@@ -325,12 +344,12 @@ mod tests {
     fn a_summary_counts_those_who_have_it() {
         let of = |connected: u64, acknowledged: u64, unnamed: u64| {
             let nodes = json!([{"name": "n1", "answers": true, "applied": true}]);
-            let body = json!({"connected": connected, "acknowledged": acknowledged, "unnamed": unnamed, "nodes": nodes});
+            let body = json!({"connected": connected, "acknowledged": acknowledged, "unnamed": unnamed, "to_all": connected == acknowledged, "nodes": nodes});
             summary(&decode(&body).unwrap())
         };
         assert_eq!(of(0, 0, 0), "no application is connected; applied on n1");
         assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
-        assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 applications; 1 unnamed"));
+        assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 connected clients; 1 unnamed"));
         assert_eq!(seconds(Duration::from_millis(4_260)), "4.2 s");
     }
 
@@ -340,7 +359,21 @@ mod tests {
         let body = json!({"connected": 1, "acknowledged": 1, "nodes": [], "absent": absent});
         let said = summary(&decode(&body).unwrap());
         assert!(said.contains(INCOMPLETE), "{said}");
-        assert!(said.starts_with("delivered to 1 application; "), "{said}");
+        assert!(
+            said.starts_with("delivered to 1 of 1 connected client; "),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn a_summary_counts_those_that_closed_without_a_goodbye() {
+        let closed = json!({"billing": 2, "shop": 4});
+        let absent = json!({"out_of_contact": 0, "rejected": 0, "probably_exited": 1, "clients": [], "closed_without_goodbye": closed});
+        let body = json!({"connected": 20, "acknowledged": 20, "to_all": false, "absent": absent});
+        let said = summary(&decode(&body).unwrap());
+        let expected =
+            "delivered to 20 of 20 connected clients; 6 closed without a goodbye (billing, shop); ";
+        assert!(said.starts_with(expected), "{said}");
     }
 
     #[test]
@@ -350,7 +383,7 @@ mod tests {
         let body = json!({"connected": 2, "acknowledged": 2, "laggards": laggards, "nodes": nodes});
         let said = summary(&decode(&body).unwrap());
         assert!(
-            said.starts_with("delivered to 2 applications, but not"),
+            said.starts_with("delivered to 2 of 2 connected clients; 1 polling"),
             "{said}"
         );
     }
@@ -368,7 +401,7 @@ mod tests {
         };
         assert!(of(0).starts_with("no application is connected to the reachable nodes; "));
         let some = of(2);
-        assert!(some.starts_with("delivered to 2 applications on the reachable nodes; "));
+        assert!(some.starts_with("delivered to 2 of 2 connected clients on the reachable nodes; "));
         assert!(some.ends_with("no response from n1"));
     }
 }

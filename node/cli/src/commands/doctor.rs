@@ -14,6 +14,7 @@ mod judge;
 mod look;
 mod member;
 mod policies;
+mod relay;
 mod releases;
 mod seen;
 mod webhooks;
@@ -49,7 +50,7 @@ pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> 
     );
     let seen = seen?;
     let mut found = judge::judge(&seen);
-    if seen.base.is_some() {
+    if seen.base.is_some() && !seen.is_at_relay() {
         found.extend(policies);
         found.extend(events);
         found.extend(releases);

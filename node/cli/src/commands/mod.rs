@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod change_sets;
+pub mod clients;
 pub mod cluster;
 pub mod delivery;
 pub mod doctor;
@@ -19,6 +20,6 @@ mod review;
 mod switch;
 pub(crate) mod token;
 mod traffic;
-pub mod usage;
+mod usage;
 pub mod watch;
 pub mod write;

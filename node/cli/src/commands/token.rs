@@ -14,8 +14,8 @@ use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
+use crate::commands::clients::{client_name, may_omit_absent};
 use crate::commands::objects::lists;
-use crate::commands::usage::{client_name, may_omit_absent};
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
@@ -75,6 +75,10 @@ pub struct CreateCommand {
     /// Name to show in lists and in the history
     #[arg(long)]
     name: Option<String>,
+
+    /// Service of the clients that use a server or browser token, in place of the name that they send
+    #[arg(long, value_name = "NAME")]
+    service: Option<String>,
 
     /// Reject the token after a duration such as 90d, or from an RFC 3339 time
     #[arg(long, value_name = "WHEN", value_parser = parse_expiry)]
@@ -157,7 +161,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     let mut value = token.value();
     let (field, roles) = roles(command.role.as_deref(), &command.project)?;
     let given = json!({
-        "name": command.name, field: roles, "expires_at": command.expires,
+        "name": command.name, "service": command.service, field: roles, "expires_at": command.expires,
         "application": command.app, "rate_limit": command.rate_limit, "relay": relay,
     });
     set_given(&mut value, &given);
@@ -168,6 +172,7 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         .await;
     let option = |pointer: &str| match pointer {
         "/name" => Some("--name".to_owned()),
+        "/service" => Some("--service".to_owned()),
         "/environments" => Some("--env".to_owned()),
         "/roles" => Some("--role".to_owned()),
         "/limited_roles" => Some("--role or --project".to_owned()),

@@ -1,17 +1,16 @@
-//! Stale flags and connected clients.
+//! Stale flags.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{ClientList, ClientStatus, FlagUsage, ops};
+use pennon_client::api::{FlagUsage, ops};
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
-use crate::input::values::EnvArgs;
-use crate::output::terminal::{Cell, Paint, or_dash, shown};
+use crate::output::terminal::{or_dash, shown};
 use crate::remote::connection::Asking;
 
 #[derive(Args, Debug)]
@@ -91,129 +90,5 @@ impl StaleArgs {
             asking.terminal.note(shown(&format!("unknown in {why}")));
         }
         Ok(())
-    }
-}
-
-#[derive(Args, Debug)]
-pub struct ClientsCommand {
-    #[command(flatten)]
-    scope: EnvArgs,
-    /// Keep running, and print the list again whenever a lag or a connection changes
-    #[arg(long)]
-    watch: bool,
-}
-
-impl ClientsCommand {
-    pub async fn run(&self, asking: &Asking) -> Result<(), Failure> {
-        let mut last = None;
-        loop {
-            let list = ops::ListClients::new(&self.scope.env);
-            let found = asking.call(list).await?.into_inner();
-            let mut compared = found.clone();
-            for client in compared.items.iter_mut().chain(&mut compared.others) {
-                client.last_seen_at = None;
-            }
-            if last.replace(compared) != last {
-                print_clients(asking, &found)?;
-            }
-            if !self.watch {
-                return Ok(());
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    }
-}
-
-fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
-    if !asking.terminal.is_table() {
-        return asking.terminal.value(list);
-    }
-    let behind = list.items.iter().filter(|one| one.lag > 0).count();
-    asking.terminal.line(format!(
-        "{} of {} clients have version {}",
-        list.total.saturating_sub(behind),
-        list.total,
-        list.changed_at
-    ))?;
-    let is_rejected = |id: &str| {
-        list.others
-            .iter()
-            .any(|one| one.id == id && one.state == "rejected")
-    };
-    let present = list
-        .items
-        .iter()
-        .filter(|one| one.state == "connected" || !is_rejected(&one.id));
-    let (exited, others): (Vec<_>, Vec<_>) = list
-        .others
-        .iter()
-        .partition(|one| one.state == "probably-exited");
-    let header = [
-        "CLIENT", "NODE", "STATE", "VERSION", "LAG", "SERVICE", "LIBRARY", "TOKEN",
-    ];
-    print_rows(asking, &header, present.chain(others).map(client_row))?;
-    if !exited.is_empty() {
-        let line = format!("{} probably exited in the last 10 minutes", exited.len());
-        asking.terminal.line(line)?;
-    }
-    if let more @ 1.. = list.others_total.saturating_sub(list.others.len()) {
-        asking.terminal.line(format!("{more} more are gone"))?;
-    }
-    if list.others_incomplete == Some(true) {
-        asking.terminal.line(super::delivery::INCOMPLETE)?;
-    }
-    Ok(())
-}
-
-fn client_row(client: &ClientStatus) -> Vec<Cell> {
-    let state = match (client.state.as_str(), &client.last_seen_at) {
-        ("out-of-contact" | "rejected", Some(time)) => Cell::painted(
-            format!("{} since {}", client.state, moment(time)),
-            Paint::Warn,
-        ),
-        (state, _) => state.into(),
-    };
-    // A remote caller has no snapshot.
-    let number = |number: u64| or_dash((client.state != "remote").then_some(number));
-    let library = match (
-        client.reports_counts,
-        &client.language,
-        &client.library_version,
-    ) {
-        (Some(false), ..) => "does not report counts".into(),
-        (_, Some(language), Some(version)) => format!("{language} {version}"),
-        _ => "-".to_owned(),
-    };
-    let paint = if client.lag == 0 {
-        Paint::Good
-    } else {
-        Paint::Warn
-    };
-    vec![
-        client.id.as_str().into(),
-        client.node.as_str().into(),
-        state,
-        number(client.version).into(),
-        Cell::painted(number(client.lag), paint),
-        or_dash(client.service.as_ref()).into(),
-        library.into(),
-        or_dash(client.token_name.as_ref().or(client.token.as_ref())).into(),
-    ]
-}
-
-/// Whether the list may lack clients that are gone, because a node's list was late or the response was truncated.
-pub(super) fn may_omit_absent(list: &ClientList) -> bool {
-    list.others_incomplete == Some(true) || list.others.len() < list.others_total
-}
-
-/// `ID (SERVICE)`.
-pub(super) fn client_name(client: &ClientStatus) -> String {
-    match client
-        .service
-        .as_ref()
-        .filter(|service| **service != client.id)
-    {
-        Some(service) => format!("{} ({service})", client.id),
-        None => client.id.clone(),
     }
 }

@@ -8,6 +8,7 @@
 //! What must hold: no change is left out or shown twice, also across reconnects (I8).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
@@ -42,13 +43,19 @@ pub struct WatchCommand {
 /// Follows an environment until a signal, or until the reader of the output goes away.
 pub async fn run(command: WatchCommand, asking: Asking) -> Result<(), Failure> {
     let mut signals = Signals::take()?;
-    tokio::select! {
+    let client = OnceLock::new();
+    let result = tokio::select! {
         _ = signals.next() => Ok(()),
-        result = follow(&command.scope.env, &asking) => result,
+        result = follow(&command.scope.env, &asking, &client) => result,
+    };
+    // Without a goodbye, no receipt would say "to all" for a day.
+    if let Some(client) = client.get() {
+        signals.unless_impatient(client.close()).await?;
     }
+    result
 }
 
-async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
+async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Result<(), Failure> {
     // What is read beside the stream is read by the same name, and leaves no doubt who has what.
     let id = format!("watch-{}-{:08x}", std::process::id(), rand::random::<u32>());
     let get = ops::GetSnapshot::new(env).client(id.as_str());
@@ -80,6 +87,7 @@ async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
         None => client,
     };
     let client = client.connect_deadline(asking.timeout).connect().await?;
+    let client = connected.get_or_init(|| client);
     let (mut statuses, mut before) = (client.status_watch(), client.status());
     say(
         asking,
@@ -89,7 +97,7 @@ async fn follow(env: &str, asking: &Asking) -> Result<(), Failure> {
     )?;
     loop {
         if before.version.is_some_and(|version| version > seen.version) {
-            show_changes(asking, &get, &mut seen, &client).await?;
+            show_changes(asking, &get, &mut seen, client).await?;
         }
         let Some(now) = statuses.next().await else {
             return Ok(());

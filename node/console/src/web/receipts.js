@@ -43,7 +43,7 @@ async function isSettled({ key, part, wait }, version, signal) {
   try {
     const said = await api.ask(api.path('environments', key, 'receipts'), { version, wait }, signal);
     fill(part, receipts(said));
-    return said.complete && said.settled_in_ms === 0;
+    return said.complete && said.settled_in_ms === 0 && !said.absent?.unconfirmed;
   } catch (why) {
     if (!signal.aborted) fill(part, h('p', { class: 'warn' }, `Delivery is unknown: ${why.message}. Retrying …`));
     return false;
@@ -60,7 +60,7 @@ export function receipts(said) {
   const where = said.nodes.every((node) => node.answers) ? '' : ' to reachable nodes';
   const people = connected === 0
     ? `No clients are connected${where}.`
-    : `${acknowledged} of ${counted(connected, 'client')} up to date.`;
+    : `${acknowledged} of ${counted(connected, said.to_all ? 'client' : 'connected client')} up to date.`;
   return h(
     'div', null,
     h('p', null, 'Nodes: ', nodes),
@@ -68,10 +68,24 @@ export function receipts(said) {
     h('p', { class: warning && 'warn' }, warning ? `Delivered to ${acknowledged}; ${warning}.` : people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
     warning && absentTable(absent, laggards),
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
-    absent?.probably_exited > 0 && hint(`${counted(absent.probably_exited, 'client')} probably exited.`),
+    absent && absentCounts(absent),
     absent?.incomplete && hint(INCOMPLETE),
     (connected > 0 || settles > 0 || warning) && settling(settles, Boolean(warning)),
   );
+}
+
+/** @param {number} count */
+export const unknownRefusedText = (count) => `${counted(count, 'unknown client')} rejected in the last 10 minutes`;
+
+/** The clients that a receipt counts without naming them. @param {AbsentClients} absent */
+function absentCounts({ closed_without_goodbye: closed = {}, unknown_refused: unknown = 0, unconfirmed = 0, forgotten = 0 }) {
+  const services = Object.entries(closed).map(([service, count]) => `${count} of ${service}`);
+  return [
+    unknown > 0 && h('p', { class: 'warn' }, `${unknownRefusedText(unknown)}.`),
+    services.length > 0 && hint(`Closed without a goodbye: ${services.slice(0, NAMED_MAX).join(', ')}${services.length > NAMED_MAX ? ', …' : '.'}`),
+    unconfirmed > 0 && hint(`${counted(unconfirmed, 'client')} just connected.`),
+    forgotten > 0 && hint(`${counted(forgotten, 'client')} forgotten.`),
+  ];
 }
 
 /** @param {number} settlesMs @param {boolean} hasAbsent */
@@ -92,7 +106,7 @@ function absentTable({ clients, out_of_contact: silent, rejected }, laggards) {
   const named = new Set(laggards.slice(0, NAMED_MAX).filter(({ state }) => state !== 'connected').map(({ id }) => id));
   const others = clients.filter(({ id, state }) => state !== 'rejected' || !named.has(id));
   const rows = others.slice(0, NAMED_MAX).map((one) => [
-    one.id, one.service, ABSENT_STATES.get(one.state), one.version || 'none yet', one.last_seen_at && moment(one.last_seen_at),
+    one.id, one.service, `${ABSENT_STATES.get(one.state)}${one.excused ? ' (excused)' : ''}`, one.version || 'none yet', one.last_seen_at && moment(one.last_seen_at),
   ]);
   const more = silent + rejected - (clients.length - others.length) - rows.length;
   return [rows.length > 0 && table(['Client', 'Service', 'State', 'Version', 'Last seen'], rows), more > 0 && h('p', null, `… and ${more} more`)];

@@ -7,9 +7,10 @@ use pennon_client::api::{ClientList, Mistake, UsageList};
 
 use super::finding::{Finding, State};
 use super::seen::EnvironmentSeen;
-use crate::commands::delivery::INCOMPLETE;
+use crate::commands::clients::{
+    client_name, incomplete, is_service, may_omit_absent, unknown_refused,
+};
 use crate::commands::objects::lists::moment;
-use crate::commands::usage::{client_name, may_omit_absent};
 use crate::output::terminal::{counted, some_of};
 
 const NAMED_MAX: usize = 5;
@@ -20,9 +21,9 @@ pub(super) fn applications(seen: &EnvironmentSeen, now: Timestamp) -> Vec<Findin
     let env = &seen.name;
     let mut found = Vec::new();
     if let Ok(list) = &seen.clients {
-        found.extend(gone(env, list));
+        found.extend(absent(env, list));
         if may_omit_absent(list) {
-            let text = format!("environment {env}: {INCOMPLETE}");
+            let text = format!("environment {env}: {}", incomplete(list));
             found.push(Finding::new(State::Unknown, "clients", text));
         }
         found.extend(expiring(env, list, now));
@@ -42,30 +43,46 @@ pub(super) fn applications(seen: &EnvironmentSeen, now: Timestamp) -> Vec<Findin
     found
 }
 
-fn gone(env: &str, list: &ClientList) -> impl Iterator<Item = Finding> {
-    let kinds = [
-        (
-            "out-of-contact",
-            "out of contact",
-            "If they still run, check their network and logs.",
-        ),
-        (
-            "rejected",
-            "rejected because a token is missing, expired or revoked",
-            "If they still run, give them a new token.",
-        ),
-    ];
-    kinds.into_iter().filter_map(move |(state, words, todo)| {
-        let clients = list.others.iter().filter(|one| one.state == state);
-        let names = Vec::from_iter(clients.map(client_name));
+/// One finding for each service and state.
+fn absent(env: &str, list: &ClientList) -> Vec<Finding> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for client in list.others.iter().filter(|one| one.excused != Some(true)) {
+        let (state, todo) = match client.state.as_str() {
+            "out-of-contact" => ("out of contact", "check their network and logs"),
+            "rejected" => (
+                "rejected because a token is missing, expired or revoked",
+                "give them a new token",
+            ),
+            _ => continue,
+        };
+        let noun = if client.language.as_deref() == Some("relay") {
+            "relay"
+        } else {
+            "client"
+        };
+        groups
+            .entry((&client.service, noun, state, todo))
+            .or_default()
+            .push(client.id.clone());
+    }
+    let known = groups.into_iter().map(|((service, noun, state, todo), ids)| {
+        let service = service.as_ref().map_or(String::new(), |name| format!(" of {name}"));
         let text = format!(
-            "environment {env}: {} {words}, and may serve old values: {}",
-            counted(names.len(), "client"),
-            some_of(&names, NAMED_MAX)
+            "environment {env}: {}{service} {state}, and may serve old values: {}",
+            counted(ids.len(), noun),
+            some_of(&ids, NAMED_MAX)
         );
-        let todo = format!("{todo} Full list: pennon clients --env {env}");
-        (!names.is_empty()).then(|| Finding::new(State::Warning, "clients", text).todo(todo))
-    })
+        let todo = format!("If they still run, {todo}; if not, use pennon clients forget. Full list: pennon clients --env {env}");
+        Finding::new(State::Warning, "clients", text).todo(todo)
+    });
+    let unknown = list.unknown_refused.map(|count| {
+        let text = format!("environment {env}: {}", unknown_refused(count));
+        Finding::new(State::Warning, "clients", text).todo(
+            "Look for authentication errors in the logs of applications and relays. \
+             After a recovery, replace the tokens that are newer than the backup.",
+        )
+    });
+    known.chain(unknown).collect()
 }
 
 fn expiring(env: &str, list: &ClientList, now: Timestamp) -> Vec<Finding> {
@@ -73,7 +90,7 @@ fn expiring(env: &str, list: &ClientList, now: Timestamp) -> Vec<Finding> {
         let time = time.parse::<Timestamp>();
         time.is_ok_and(|time| now < time && now.duration_until(time) < EXPIRY_NOTICE)
     };
-    let remote = list.others.iter().filter(|one| one.state == "remote");
+    let remote = list.others.iter().filter(|one| is_service(one));
     let mut tokens = BTreeMap::<_, Vec<_>>::new();
     for client in list.items.iter().chain(remote) {
         let token = client.token_name.as_ref().or(client.token.as_ref());

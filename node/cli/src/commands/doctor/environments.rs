@@ -47,6 +47,24 @@ pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
     each.chain(left).collect()
 }
 
+/// Whether a relay serves the environment of `--env` to this token.
+pub(super) fn at_relay(seen: &Seen) -> impl Iterator<Item = Finding> {
+    seen.environments.iter().flatten().map(|one| {
+        let (state, text) = match &one.served {
+            Ok(()) => (State::Good, "this token can fetch flags".to_owned()),
+            Err(refusal) => (
+                unserved(&one.name, refusal, &seen.access).0,
+                format!("cannot fetch flags: {}", refusal.why),
+            ),
+        };
+        Finding::new(
+            state,
+            "environment",
+            format!("environment {}: {text}", one.name),
+        )
+    })
+}
+
 fn environment(seen: &EnvironmentSeen, access: &Access) -> Finding {
     let (state, text, todo) = match (&seen.served, &seen.status) {
         (Err(refusal), _) => unserved(&seen.name, refusal, access),

@@ -28,6 +28,11 @@ pub(super) fn judge(seen: &Seen) -> Vec<Finding> {
     let Some(base) = seen.base else {
         return found;
     };
+    found.extend(seen.given.iter().filter_map(super::relay::relay));
+    if seen.is_at_relay() {
+        found.extend(super::environments::at_relay(seen));
+        return found;
+    }
     let cluster = &seen.given[base].cluster;
     found.push(token(&seen.access, cluster.as_ref().ok()));
     match cluster {
@@ -67,6 +72,9 @@ fn address(given: &Given, first: Option<(&str, &str)>) -> Finding {
         return Finding::new(State::Bad, CHECK, text).todo(
             "Remove one of them from --url or PENNON_URL to avoid mixing flags from two clusters.",
         );
+    }
+    if let Some(name) = node.numbers.relay_name() {
+        return Finding::new(State::Good, CHECK, format!("{url}: relay {name} responds"));
     }
     let name = node.numbers.about("node").unwrap_or("a node");
     if let (Some(_), None, Ready::No(why)) = (first, given.cluster_id(), &node.ready) {

@@ -297,7 +297,12 @@ async fn node(admin: &Admin, steps: &Steps) -> Result<Node, Silence> {
         }
         Err(_) => Default::default(),
     };
-    let is_node = numbers.about("node").is_some();
+    // A relay that is cut off is still ready by default.
+    let ready = match numbers.relay_name() {
+        Some(_) => admin.call(ops::CheckReady::new().r#for("stream")).await,
+        None => ready,
+    };
+    let is_node = numbers.about("node").or(numbers.relay_name()).is_some();
     let ready = match ready {
         Ok(ready) if ready.status == "ready" => Ready::Yes {
             warning: ready.into_inner().warning,

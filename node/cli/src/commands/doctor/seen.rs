@@ -144,6 +144,16 @@ pub(super) struct Clock {
     pub(super) most: SignedDuration,
 }
 
+impl Seen {
+    /// Whether only relays respond, which know nothing of the cluster's members or objects.
+    pub(super) fn is_at_relay(&self) -> bool {
+        let node = self
+            .base
+            .and_then(|at| self.given[at].place.node.as_ref().ok());
+        node.is_some_and(|node| node.numbers.relay_name().is_some())
+    }
+}
+
 impl Refusal {
     /// Whether the token is missing, unknown, or not for this.
     pub(super) fn is_denied(&self) -> bool {
@@ -187,6 +197,10 @@ impl Numbers {
             let number = number.split(' ').next()?.parse().ok()?;
             Some((labels, number))
         })
+    }
+
+    pub(super) fn relay_name(&self) -> Option<&str> {
+        value(self.all("pennon_relay_info").next()?.0, "node")
     }
 
     /// What the node says that it is: `node`, `release` or `cluster`.

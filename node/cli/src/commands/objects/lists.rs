@@ -350,6 +350,7 @@ fn restrictions(item: &Object) -> Cell {
     let mut all = token_roles(&token);
     all.extend(token.relay.map(|_| "for relays".into()));
     all.extend(token.application.map(|app| format!("app {app}")));
+    all.extend(token.service.map(|name| format!("service {name}")));
     all.extend(token.expires_at.map(|time| format!("until {time}")));
     all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
     all.join(", ").into()

@@ -3,7 +3,7 @@
 
 import { path } from '../api.js';
 import { counted, h, moment, zonedTime } from '../dom.js';
-import { ABSENT_STATES, INCOMPLETE, absentText } from '../receipts.js';
+import { ABSENT_STATES, INCOMPLETE, absentText, unknownRefusedText } from '../receipts.js';
 import { badge, card, heading, hint, pagedTable, polled } from '../ui/layout.js';
 import { snippet } from '../ui/snippet.js';
 import { mistakeList } from './usage.js';
@@ -30,6 +30,7 @@ function tokenCell({ token, token_name: name, token_expires_at: expiry }) {
 function versionCell({ state, version, lag }) {
   // A remote caller holds no snapshot.
   if (state === 'remote') return 'Evaluated by the node';
+  if (state === 'on-demand') return 'Not tracked';
   return [`${version} `, lag > 0 ? badge(`${counted(lag, 'version')} behind`, 'warn') : badge('Up to date', 'yes')];
 }
 
@@ -40,7 +41,8 @@ const clientTable = (clients, position) => pagedTable(['Client', 'Service', 'Lib
   [one.language && `${one.language} ${one.library_version}`, one.reports_counts === false && hint('Does not report counts')],
   tokenCell(one),
   [
-    ABSENT_STATES.has(one.state) ? badge(ABSENT_STATES.get(one.state) ?? '', 'warn') : one.state,
+    ABSENT_STATES.has(one.state) ? badge(ABSENT_STATES.get(one.state) ?? '', one.excused ? '' : 'warn') : one.state,
+    one.excused && hint('Excused: it causes no warning'),
     hint(`Node ${one.node}`, one.last_seen_at && [', seen ', moment(one.last_seen_at)]),
   ],
   versionCell(one),
@@ -74,7 +76,8 @@ export async function clientsPage(page) {
       listed.length > 0 && [h('h2', null, 'Other clients'), clientTable(listed, positions.others)],
       othersTotal > others.length && hint(`… and ${othersTotal - others.length} more`),
       exited > 0 && hint(`${counted(exited, 'client')} probably exited in the last 10 minutes.`),
-      found.others_incomplete && hint(INCOMPLETE),
+      found.unknown_refused && h('p', { class: 'warn' }, `${unknownRefusedText(found.unknown_refused)}.`),
+      (found.others_incomplete || found.missing_members) && hint(INCOMPLETE),
       total === 0 && listed.length === 0 && snippet(page),
     ];
   }

@@ -3,7 +3,7 @@
 
 import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
-import { ABSENT_STATES, INCOMPLETE } from '../receipts.js';
+import { ABSENT_STATES, INCOMPLETE, unknownRefusedText } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
 import { badge, card, environmentBadge, heading, hint, linkTo, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
@@ -52,15 +52,15 @@ function pendingItems(page, entries) {
 }
 
 /** Whether the list may lack clients that are gone. @param {ClientList} clients */
-const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete: isIncomplete }) => isIncomplete || others.length < total;
+const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete: isIncomplete, missing_members: missing }) => isIncomplete || Boolean(missing) || others.length < total;
 
 /** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
 function receiptText(clients, version) {
   const { items, total, others = [] } = clients;
-  const listed = [...items, ...others.filter(({ state }) => ABSENT_STATES.has(state))];
+  const listed = [...items, ...others.filter(({ state, excused }) => ABSENT_STATES.has(state) && !excused)];
   const have = listed.filter((one) => one.version >= version).length;
-  const isPartial = items.length < total || mayOmitAbsent(clients);
-  const text = `${have} of ${counted(listed.length, isPartial ? 'listed client' : 'client')} ${listed.length === 1 ? 'has' : 'have'} this.`;
+  const isPartial = items.length < total || mayOmitAbsent(clients) || Boolean(clients.unknown_refused);
+  const text = `${have} of ${counted(listed.length, isPartial || listed.length > items.length ? 'listed client' : 'connected client')} ${listed.length === 1 ? 'has' : 'have'} this.`;
   return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, isPartial && ' Others may lack it.');
 }
 
@@ -76,15 +76,16 @@ const killSwitchItems = (page, records, clients) => some(
 
 /** @param {Page} page @param {ClientList} clients */
 function clientItems(page, clients) {
-  const { others = [] } = clients;
+  const { others = [], unknown_refused: unknown } = clients;
+  const href = page.link('clients');
   const items = [...ABSENT_STATES].flatMap(([state, text]) => {
-    const own = others.filter((one) => one.state === state);
-    const services = [...new Set(own.map(({ service, id }) => service ?? id))];
-    const behind = own.filter(({ lag }) => lag > 0).length;
-    const names = services.slice(0, SHOWN_MAX).join(', ') + (services.length > SHOWN_MAX ? ', …' : '');
-    const title = h('a', { href: page.link('clients') }, `${counted(own.length, 'client')} ${text}`);
-    return own.length > 0 ? [item('Clients', 'warn', title, names, behind > 0 && `. ${behind} may serve old values.`)] : [];
+    const services = Map.groupBy(others.filter((one) => one.state === state && !one.excused), ({ service, id }) => service ?? id);
+    return some([...services], ([service, own]) => {
+      const behind = own.filter(({ lag }) => lag > 0).length;
+      return item('Clients', 'warn', h('a', { href }, `${counted(own.length, 'client')} ${text}`), service, behind > 0 && `. ${behind} may serve old values.`);
+    }, href);
   });
+  if (unknown) items.push(item('Clients', 'warn', h('a', { href }, unknownRefusedText(unknown)), 'A token is missing or invalid.'));
   return mayOmitAbsent(clients) ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
 }
 

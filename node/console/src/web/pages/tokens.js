@@ -23,6 +23,7 @@ import { reviewButton } from '../ui/review.js';
  * @property {string} [name]
  * @property {string} [description]
  * @property {string} [application]
+ * @property {string} [service]
  * @property {number} [rate_limit]
  */
 
@@ -41,9 +42,9 @@ const takesProjects = (role) => role === 'editor' || role === 'approver';
 const hex = (bytes) => Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('');
 
 /** The fields that give a token its rights. @type {(values: TokenForm) => Omit<Token, 'sha256'>} */
-const rightsOf = ({ role, environments, environment, projects, application }) => {
+const rightsOf = ({ role, environments, environment, projects, application, service }) => {
   if (role === 'admin') return { kind: role };
-  if (isForClients(role)) return { kind: role, environments: [environment], application };
+  if (isForClients(role)) return { kind: role, environments: [environment], application, service };
   /** @type {Omit<Token, 'sha256'>} */
   const writer = { kind: 'writer', environments: environments.length > 0 ? environments : ['*'] };
   if (role === 'on-call') return { ...writer, limited_roles: { '*': [role] } };
@@ -100,6 +101,7 @@ const scopeFields = (page, values) => {
     return row(
       select('Token environment', values.environment, [...environments, ['*', 'All environments']], (env) => { values.environment = env; }),
       field('Application', values, 'application', { placeholder: 'All flags' }),
+      field('Service', values, 'service', { placeholder: 'Named by each client' }),
     );
   }
   return values.role !== 'admin' && [
@@ -141,7 +143,7 @@ export async function tokensPage(page) {
     rolesOf(value).join(', '), scopeOf(value),
     [
       value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`),
-      value.rate_limit && hint(`${value.rate_limit} requests per second`),
+      value.service && hint(`Service ${value.service}`), value.rate_limit && hint(`${value.rate_limit} requests per second`),
     ],
     moment(at),
     reviewButton(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } })),

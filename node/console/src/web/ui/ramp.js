@@ -54,7 +54,7 @@ export function rolloutView(value) {
     canary?.is_serving && OPEN.includes(state) && h('p', null, 'Canary hosts: ', canary.hosts.map((host) => [badge(host, 'warn'), ' '])),
     !OPEN.includes(state) && lastEvidence(value),
     receipt && hint(
-      `${receipt.acknowledged} of ${receipt.connected} clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
+      `${receipt.acknowledged} of ${receipt.connected} connected clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
       receipt.unreachable_nodes.length > 0 && ` Unreachable nodes: ${receipt.unreachable_nodes.join(', ')}.`,
     ),
   ];

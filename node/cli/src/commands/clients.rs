@@ -1,0 +1,224 @@
+//! `pennon clients`: lists an environment's clients, and dismisses absent ones.
+
+use std::time::Duration;
+
+use clap::{ArgGroup, Args, Subcommand};
+use pennon_client::api::{ClientList, ClientStatus, ForgetTarget, ops};
+
+use super::objects::lists::{moment, print_rows};
+use crate::failure::Failure;
+use crate::output::terminal::{Cell, Paint, counted, or_dash, shown};
+use crate::remote::connection::Asking;
+
+#[derive(Args, Debug)]
+pub struct ClientsCommand {
+    #[command(subcommand)]
+    action: Option<ClientsAction>,
+    /// Environment
+    // Global, so that it can stand before or after `forget`. Clap cannot require such an option.
+    #[arg(short, long, env = "PENNON_ENV", value_name = "ENV", global = true)]
+    env: Option<String>,
+    /// Keep running, and print the list again whenever a lag or a connection changes
+    #[arg(long)]
+    watch: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum ClientsAction {
+    /// Stop warnings about an absent process, service or relay, until it is heard again
+    Forget(ForgetCommand),
+}
+
+#[derive(Args, Debug)]
+#[command(group = ArgGroup::new("target").required(true), after_help = "\
+Examples:
+  pennon clients forget web-7 --env production
+  pennon clients forget --service nightly-export --env production
+
+Receipts still count a forgotten client, because it did not say goodbye.")]
+struct ForgetCommand {
+    /// Client ID
+    #[arg(group = "target")]
+    client: Option<String>,
+    /// Forget every absent process of a service
+    #[arg(long, value_name = "NAME", group = "target")]
+    service: Option<String>,
+    /// Forget a relay, and the clients that it served last
+    #[arg(long, value_name = "NAME", group = "target")]
+    relay: Option<String>,
+}
+
+impl ForgetCommand {
+    async fn run(&self, asking: &Asking, env: &str) -> Result<(), Failure> {
+        let target = build!(ForgetTarget {
+            client: self.client.clone(),
+            service: self.service.clone(),
+            relay: self.relay.clone()
+        });
+        let forgotten = asking.call(ops::ForgetClients::new(env, &target)).await?;
+        let name = target
+            .client
+            .or(target.service)
+            .or(target.relay)
+            .unwrap_or_default();
+        let clients = counted(forgotten.clients as usize, "absent client");
+        let text = format!(
+            "forgot {} ({clients}) until it is heard again",
+            shown(&name)
+        );
+        asking.terminal.result(&forgotten.json(), text)
+    }
+}
+
+impl ClientsCommand {
+    pub async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let Some(env) = &self.env else {
+            return Err(Failure::usage(
+                "an environment is required: pass --env ENV, or set PENNON_ENV",
+            ));
+        };
+        if let Some(ClientsAction::Forget(command)) = &self.action {
+            return command.run(asking, env).await;
+        }
+        let mut last = None;
+        loop {
+            let list = ops::ListClients::new(env);
+            let found = asking.call(list).await?.into_inner();
+            let mut compared = found.clone();
+            for client in compared.items.iter_mut().chain(&mut compared.others) {
+                client.last_seen_at = None;
+            }
+            if last.replace(compared) != last {
+                print_clients(asking, &found)?;
+            }
+            if !self.watch {
+                return Ok(());
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
+
+fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
+    if !asking.terminal.is_table() {
+        return asking.terminal.value(list);
+    }
+    let behind = list.items.iter().filter(|one| one.lag > 0).count();
+    asking.terminal.line(format!(
+        "{} of {} clients have version {}",
+        list.total.saturating_sub(behind),
+        list.total,
+        list.changed_at
+    ))?;
+    let is_rejected = |id: &str| {
+        list.others
+            .iter()
+            .any(|one| one.id == id && one.state == "rejected")
+    };
+    let present = list
+        .items
+        .iter()
+        .filter(|one| one.state == "connected" || !is_rejected(&one.id));
+    let (exited, others): (Vec<_>, Vec<_>) = list
+        .others
+        .iter()
+        .partition(|one| one.state == "probably-exited");
+    let header = [
+        "CLIENT", "NODE", "STATE", "VERSION", "LAG", "SERVICE", "LIBRARY", "TOKEN",
+    ];
+    print_rows(asking, &header, present.chain(others).map(client_row))?;
+    if !exited.is_empty() {
+        let line = format!("{} probably exited in the last 10 minutes", exited.len());
+        asking.terminal.line(line)?;
+    }
+    if let more @ 1.. = list.others_total.saturating_sub(list.others.len()) {
+        asking.terminal.line(format!("{more} more are gone"))?;
+    }
+    if let Some(count) = list.unknown_refused {
+        asking.terminal.line(unknown_refused(count))?;
+    }
+    if list.others_incomplete == Some(true) || list.missing_members.is_some() {
+        asking.terminal.line(shown(&incomplete(list)))?;
+    }
+    Ok(())
+}
+
+fn client_row(client: &ClientStatus) -> Vec<Cell> {
+    let state = match (client.state.as_str(), &client.last_seen_at) {
+        ("out-of-contact" | "rejected", Some(time)) => absence(
+            format!("{} since {}", client.state, moment(time)),
+            client.excused,
+        ),
+        (state, _) => state.into(),
+    };
+    // An entry for a whole service has no version.
+    let number = |number: u64| or_dash((!is_service(client)).then_some(number));
+    let library = match (
+        client.reports_counts,
+        &client.language,
+        &client.library_version,
+    ) {
+        (Some(false), ..) => "does not report counts".into(),
+        (_, Some(language), Some(version)) => format!("{language} {version}"),
+        _ => "-".to_owned(),
+    };
+    let paint = if client.lag == 0 {
+        Paint::Good
+    } else {
+        Paint::Warn
+    };
+    vec![
+        client.id.as_str().into(),
+        client.node.as_str().into(),
+        state,
+        number(client.version).into(),
+        Cell::painted(number(client.lag), paint),
+        or_dash(client.service.as_ref()).into(),
+        library.into(),
+        or_dash(client.token_name.as_ref().or(client.token.as_ref())).into(),
+    ]
+}
+
+/// Whether the list may lack clients that are gone, because a node's list was late or the response was truncated.
+pub(super) fn may_omit_absent(list: &ClientList) -> bool {
+    list.others_incomplete == Some(true)
+        || list.missing_members.is_some()
+        || list.others.len() < list.others_total
+}
+
+/// `ID (SERVICE)`.
+pub(super) fn client_name(client: &ClientStatus) -> String {
+    match client
+        .service
+        .as_ref()
+        .filter(|service| **service != client.id)
+    {
+        Some(service) => format!("{} ({service})", client.id),
+        None => client.id.clone(),
+    }
+}
+
+pub(super) fn is_service(client: &ClientStatus) -> bool {
+    matches!(client.state.as_str(), "remote" | "on-demand")
+}
+
+/// The state of a client or relay that is out of contact or rejected.
+pub(super) fn absence(state: String, excused: Option<bool>) -> Cell {
+    match excused {
+        Some(true) => format!("{state} (excused)").into(),
+        _ => Cell::painted(state, Paint::Warn),
+    }
+}
+
+pub(super) fn unknown_refused(count: u64) -> String {
+    let clients = counted(count as usize, "unknown client");
+    format!("{clients} rejected in the last 10 minutes, for a token that is missing or invalid")
+}
+
+pub(super) fn incomplete(list: &ClientList) -> String {
+    let text = super::delivery::INCOMPLETE;
+    match &list.missing_members {
+        Some(names) => format!("{text}: no list from {}", names.join(", ")),
+        None => text.into(),
+    }
+}
