@@ -1,9 +1,10 @@
-"""A language without a client evaluates through a sidecar while every node is down."""
+"""Relays that cannot reach the cluster."""
 
 import http.client
 import os
 from pathlib import Path
 
+from drills.monitoring import monitored, query
 from rig.cluster import Cluster
 from rig.processes import run, until
 from rig.relay import relay
@@ -42,3 +43,21 @@ def test_php_evaluates_through_a_sidecar_during_a_full_outage(tmp_path):
             sidecar.start()
             sidecar.wait_for(address)
             assert evaluate() == ["false", "STALE"]
+
+
+def test_prometheus_fires_for_a_cut_off_relay_that_it_does_not_scrape(tmp_path):
+    with Cluster(tmp_path, 3) as cluster, monitored(cluster) as prometheus:
+        cluster.flag("checkout")
+        region, _ = relay(cluster, "eu", cluster.token("relay"))
+
+        def firing():
+            alerts = query(prometheus, 'ALERTS{alertstate="firing"}')
+            return [alert["alertname"] for alert in alerts]
+
+        with region:
+            connected = 'pennon_relays{state="connected"} == 1'
+            until(lambda: len(query(prometheus, connected)), 3)
+            assert firing() == []
+            with region.paused():
+                until(firing, ["PennonRelaySilent"])
+            until(firing, [])

@@ -123,6 +123,33 @@ groups:
           summary: "Relay {{ $labels.instance }} gets no changes from the cluster"
           runbook: docs/runbook.md#pennonrelaystale
 
+      # Every voter exports the whole fleet, so these fire also when a region's own metrics are lost.
+      - alert: PennonRelaySilent
+        expr: min by (job) (pennon_relays{state="out-of-contact"}) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} relays of {{ $labels.job }} are out of contact, and get no kill switch"
+          runbook: docs/runbook.md#pennonrelaysilent
+
+      - alert: PennonClientsSilent
+        expr: min by (job, environment) (pennon_clients{state="out-of-contact"}) > 0
+        for: 12m
+        labels: {severity: warning}
+        annotations:
+          summary: "A service in {{ $labels.environment }} has clients that fell silent and were not replaced; pennon doctor names it"
+          runbook: docs/runbook.md#pennonclientssilent
+
+      - alert: PennonClientsRejected
+        expr: >-
+          min by (job, environment) (pennon_clients{state="rejected"}) > 0
+          or min by (job) (pennon_relays{state="rejected"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} keeps refusing the tokens of {{ $value }} clients or relays"
+          runbook: docs/runbook.md#pennonclientsrejected
+
       - alert: PennonDiskFull
         expr: pennon_disk_free_bytes < pennon_disk_kept_bytes
         for: 1m
