@@ -169,7 +169,7 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.inspect('rollout');
   await ui.click('Cancel rollout');
   await ui.confirm('Cancel rollout');
-  await ui.sees('0 of 0 clients have the rollback');
+  await ui.sees('0 of 0 connected clients have the rollback');
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });
 
   // A new flag with the same key has no releases.

@@ -36,9 +36,9 @@ test('the overview lists what needs a person, and empties when that is done', as
   await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);
   await expect(page.locator('.changes summary').first()).toContainText('search in staging: turn off');
   const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
-  await ui.sees('0 of 1 client has this');
+  await ui.sees('0 of 1 connected client has this');
   await cluster.call('environments/staging/receipts', { client: 'shop-1', version: (await cluster.evaluate('u')).snapshot_version });
-  await ui.sees('1 of 1 client has this');
+  await ui.sees('1 of 1 connected client has this');
   await ui.inspect('overview');
   await stream.body.cancel();
   await cluster.call('environments/staging/flags/search:enable', {});

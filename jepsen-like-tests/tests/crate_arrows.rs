@@ -79,11 +79,19 @@ const NODE_CRATES: &[&str] = &[
 ];
 
 /// Libraries that these crates alone may name. The client has an example with axum; that it does not
-/// link it is a test of its own.
+/// link it is a test of its own. A test of the sinks uses it too.
 const OWNED: [(&str, &[&str]); 3] = [
     ("openraft", &["pennon-raft-store"]),
     ("sled", &["pennon-raft-store"]),
-    ("axum", &["pennon-server", "pennon-cli", "pennon-client"]),
+    (
+        "axum",
+        &[
+            "pennon-server",
+            "pennon-events",
+            "pennon-cli",
+            "pennon-client",
+        ],
+    ),
 ];
 
 /// Where the time of day is read, each with what for. It jumps, so nothing that has to be right may

@@ -146,7 +146,7 @@ operations! {
         new(environment: &str) -> ClientList;
     /// Dismisses absent clients until they are heard again.
     ForgetClients "forgetClients": Action Post "/v1/environments/{environment}/clients:forget"
-        new(environment: &str; target: ForgetTarget) -> Forgotten;
+        new(environment: &str; target: ForgetTarget) -> Forgotten { dry_run: bool };
 
     /// Lists the relays.
     ListRelays "listRelays": Read Get "/v1/cluster/relays"

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use pennon_evaluator::{Freshness, Subject, Version};
 use serde::de::DeserializeOwned;
-use tokio::sync::{Mutex, oneshot, watch};
+use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::cache::CacheStatus;
@@ -28,7 +28,18 @@ use crate::session::Session;
 use crate::snapshot::changes::Changes;
 use crate::snapshot::current::Current;
 use crate::snapshot::held::Held;
-use crate::transport::usage::CountFlusher;
+
+/// Asks the background task to report all counts. The task answers by dropping the request.
+pub(crate) struct CountFlusher(pub(crate) mpsc::Sender<oneshot::Sender<()>>);
+
+impl CountFlusher {
+    pub(crate) async fn flush(&self) {
+        let (request, done) = oneshot::channel();
+        if self.0.send(request).await.is_ok() {
+            let _ = done.await;
+        }
+    }
+}
 
 /// What the background task writes and everybody else reads.
 pub(crate) struct Shared {

@@ -11,6 +11,7 @@ use pennon_evaluator::wire::HEADER_USAGE;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 
+use crate::eval::flags::CountFlusher;
 use crate::exposures::Recorder;
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{Connection, NoAnswer, Outgoing};
@@ -35,18 +36,6 @@ impl SharedReporter {
 
 /// How many concurrent flushes share one report.
 const FLUSHES_MAX: usize = 1_024;
-
-/// Asks the background task to report all counts. The task answers by dropping the request.
-pub(crate) struct CountFlusher(mpsc::Sender<oneshot::Sender<()>>);
-
-impl CountFlusher {
-    pub(crate) async fn flush(&self) {
-        let (request, done) = oneshot::channel();
-        if self.0.send(request).await.is_ok() {
-            let _ = done.await;
-        }
-    }
-}
 
 /// Gives the outcome of a report, and whether a node rejected its token.
 type Sending = Pin<Box<dyn Future<Output = (Delivery, bool)> + Send>>;

@@ -598,7 +598,7 @@ fn a_kill_switch_says_who_has_it_and_who_has_not() {
     let told = node.run(enable).exits(7);
     let told = told
         .prints("enabled")
-        .prints("delivered to 0 of 1 application")
+        .prints("delivered to 0 of 1 connected client")
         .prints("silent")
         .prints("every client is up to date or reports STALE");
     assert!(

@@ -316,6 +316,10 @@ fn a_killed_relay_warns_until_it_is_forgotten() {
     node.run("clients forget --relay us --env prod")
         .exits(3)
         .complains("no absent relay");
+    node.run("clients forget --relay eu --env prod --dry-run")
+        .exits(0)
+        .prints("would forget eu");
+    assert!(warns());
     node.run("clients --env prod forget --relay eu")
         .exits(0)
         .prints("forgot eu");

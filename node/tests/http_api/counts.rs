@@ -144,7 +144,10 @@ async fn a_browser_adds_no_key_and_no_service() {
         r#"environment="prod",flag="pay",result="variant",name="off",service_name="token page""#;
     assert_eq!(
         samples,
-        [format!("pennon_flag_evaluations_total{{{labels}}} 1")]
+        [
+            &format!("pennon_flag_evaluations_total{{{labels}}} 1"),
+            r#"pennon_service_clients{environment="prod",service_name="token page",state="remote"} 1"#
+        ]
     );
     admin.create("/v1/environments/test", json!({})).await;
     let other = issue(&admin, NewToken::writer(["test"]), json!({})).await;

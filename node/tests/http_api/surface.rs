@@ -88,6 +88,17 @@ async fn every_route_answers_as_documented() {
     let receipt = json!({"client": "web", "version": version});
     let taken = api.post("/v1/environments/prod/receipts", receipt).await;
     assert_eq!(taken.status, StatusCode::NO_CONTENT);
+    api.get("/v1/environments/prod/snapshot?client=job")
+        .await
+        .ok();
+    tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+    let forgotten = api
+        .post(
+            "/v1/environments/prod/clients:forget",
+            json!({"client": "job"}),
+        )
+        .await;
+    assert_eq!(forgotten.ok().json, json!({"clients": 1}));
     let report = json!({"context": {}});
     api.post("/v1/environments/prod/page-reports", report)
         .await

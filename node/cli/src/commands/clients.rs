@@ -46,6 +46,9 @@ struct ForgetCommand {
     /// Forget a relay, and the clients that it served last
     #[arg(long, value_name = "NAME", group = "target")]
     relay: Option<String>,
+    /// Count the absent clients that match, and forget none
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl ForgetCommand {
@@ -55,7 +58,13 @@ impl ForgetCommand {
             service: self.service.clone(),
             relay: self.relay.clone()
         });
-        let forgotten = asking.call(ops::ForgetClients::new(env, &target)).await?;
+        let forget = ops::ForgetClients::new(env, &target).dry_run(self.dry_run.then_some(true));
+        let forgotten = asking.call(forget).await?;
+        let verb = if self.dry_run {
+            "would forget"
+        } else {
+            "forgot"
+        };
         let name = target
             .client
             .or(target.service)
@@ -63,7 +72,7 @@ impl ForgetCommand {
             .unwrap_or_default();
         let clients = counted(forgotten.clients as usize, "absent client");
         let text = format!(
-            "forgot {} ({clients}) until it is heard again",
+            "{verb} {} ({clients}) until it is heard again",
             shown(&name)
         );
         asking.terminal.result(&forgotten.json(), text)

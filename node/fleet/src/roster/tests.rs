@@ -24,7 +24,7 @@ struct ManualClock(AtomicU64);
 
 impl Clock for ManualClock {
     fn monotonic(&self) -> Duration {
-        Duration::from_millis(self.unix_ms())
+        Duration::from_millis(self.0.load(Ordering::Relaxed))
     }
 
     fn unix_ms(&self) -> u64 {
@@ -182,7 +182,7 @@ impl World {
     fn census(&self) -> Census {
         let running = self.relays.keys().chain([&NODE_RUN]);
         let situation = Situation {
-            now_ms: self.clock.unix_ms(),
+            now_ms: self.tick(),
             retention_ms: DAY * 60_000,
             bounds_ms: [(production(), 10_000)].into(),
             running: running.map(|run| (*run, u64::MAX)).collect(),

@@ -115,7 +115,7 @@ async fn a_dismissal_needs_an_editor_reaches_every_node_and_survives_a_restart()
     assert_eq!(fleet.forget(&fleet.admin, target()).await, 404);
     fleet.cut_off("relay");
     pause(UNTIL_STALE).await;
-    assert_eq!(fleet.forget(&fleet.admin, json!({})).await, 422);
+    assert_eq!(fleet.forget(&fleet.admin, json!({})).await, 400);
     for (rights, expected) in [
         (json!({"roles": {"*": "viewer"}}), 403),
         (json!({"limited_roles": {"*": ["on-call"]}}), 403),

@@ -184,7 +184,7 @@ impl Fleet {
 #[test]
 fn in_an_ordinary_week_no_warning_lasts_and_clean_up_can_call_a_flag_unused() {
     let mut fleet = Fleet::new(83);
-    let began_ms = fleet.world.clock.unix_ms();
+    let began_ms = fleet.world.tick();
     let mut streak = 0;
     let mut warned = 0;
     while fleet.minute < 7 * DAY {

@@ -12,7 +12,7 @@ fn running<const N: usize>(hosts: [&str; N]) -> (World, [Process; N]) {
 fn unreported(world: &World, minutes: u64) -> Vec<String> {
     world
         .census()
-        .unreported_services(&production(), world.clock.unix_ms() - minutes * 60_000)
+        .unreported_services(&production(), world.tick() - minutes * 60_000)
 }
 
 #[test]

@@ -193,6 +193,7 @@ fn allows(caller: &Caller, route: &Route, environment: Option<&str>) -> bool {
         (_, Permission::Relay) => token.is_relay(),
         (TokenKind::Admin, _) | (_, Permission::Public) => true,
         (_, Permission::Admin) => false,
+        (_, Permission::Roster) => environment.is_some_and(|name| caller.is_editor(name)),
         (TokenKind::Writer, Permission::Read) => environment.is_none() || within(),
         // Its handler looks at each write.
         (TokenKind::Writer, Permission::WriteEach) => true,
@@ -228,6 +229,10 @@ fn refused(call: &Call, caller: &Caller) -> Problem {
                 environment.unwrap_or("all environments")
             )
         }
+        (Permission::Roster, environment) => format!(
+            "the editor role for all projects in {}",
+            environment.unwrap_or_default()
+        ),
         (Permission::Relay, _) => {
             "a relay token; create one with pennon token create --kind relay".to_owned()
         }

@@ -41,6 +41,8 @@ pub(crate) enum Permission {
     },
     /// Change ground state; the handler holds each write in the body to what it is about.
     WriteEach,
+    /// Change the roster of one environment: the editor role for all its projects.
+    Roster,
     /// Report events: any token of the environment.
     Report,
     /// Follow the cluster and report for clients: a relay token.
@@ -58,6 +60,7 @@ impl Permission {
             Self::Evaluate => "evaluate",
             Self::Stream => "stream",
             Self::Report => "report",
+            Self::Roster => "roster",
             Self::Relay => "relay",
             Self::Write { scoped: true } => "write-environment",
             Self::Write { scoped: false } => "write",
@@ -192,12 +195,11 @@ impl Route {
             Permission::Admin
                 | Permission::Stream
                 | Permission::Report
+                | Permission::Roster
                 | Permission::Relay
                 | Permission::Public
         );
-        self.conditions.is_write()
-            || self.operation == ops::ForgetClients::SPEC.id
-            || (tells && self.method != Verb::Get)
+        self.conditions.is_write() || (tells && self.method != Verb::Get)
     }
 
     /// The query parameters.

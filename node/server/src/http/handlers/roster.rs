@@ -155,14 +155,6 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
 }
 
 pub(crate) async fn forget(call: Call) -> Result<Answer, Problem> {
-    let needs_editor = |environment: &str| match call.caller.is_editor(environment) {
-        true => Ok(()),
-        false => Err(Problem::forbidden(format!(
-            "{}, and this needs the editor role for all projects, in every environment of what it forgets",
-            access::described(&call.caller)
-        ))),
-    };
-    needs_editor(call.environment()?.as_str())?; // I12
     let asked: api::ForgetTarget =
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
     let (target, described) = match (&asked.client, &asked.service, &asked.relay) {
@@ -195,16 +187,22 @@ pub(crate) async fn forget(call: Call) -> Result<Answer, Problem> {
         );
         return Err(Problem::new(Slug::NotFound, why));
     };
-    for client in dismissal.clients() {
-        needs_editor(client.environment().as_str())?;
+    let may_forget = |client: &&Client| call.caller.is_editor(client.environment().as_str());
+    if !dismissal.clients().iter().all(may_forget) {
+        let caller = access::described(&call.caller);
+        let why =
+            format!("{caller}, and this needs the editor role in every environment of the relay");
+        return Err(Problem::forbidden(why)); // I12
     }
     let clients = dismissal
         .clients()
         .iter()
         .filter(|one| !one.is_relay)
         .count() as u64;
-    roster.forget(dismissal).await;
-    tracing::info!(environment = %read.key, what = ?target, clients, by = call.caller.name(), "forgot absent clients");
+    if !call.is_dry_run() {
+        roster.forget(dismissal).await;
+        tracing::info!(environment = %read.key, what = ?target, clients, by = call.caller.name(), "forgot absent clients");
+    }
     let body = json::text(&build!(api::Forgotten { clients }));
     Ok(Answer::text(StatusCode::OK, "application/json", body))
 }

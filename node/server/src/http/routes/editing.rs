@@ -2,7 +2,9 @@
 
 use pennon_client::api::{Operation, ops};
 
-use super::params::{FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS};
+use super::params::{
+    COUNT_ONLY, FLAG_FILTER, PREVIEW_ERRORS, READ, RESTORE_ERRORS, WRITE, WRITE_ERRORS,
+};
 use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
 use crate::http::handlers::{changes, counts, import, preview, roster, usage};
@@ -154,7 +156,8 @@ pub(super) const ROUTES: &[Route] = &[
         )
     },
     Route {
-        permission: Permission::Write { scoped: true },
+        permission: Permission::Roster,
+        query: &[READ, COUNT_ONLY],
         conditions: Conditions::Nothing,
         ..derived(
             ops::ForgetClients::SPEC,

@@ -200,6 +200,12 @@ pub(super) const DRY_RUN: &[Param] = &[param(
     "Check the request and respond with status 203 and a Preview, without changing anything.",
 )];
 
+pub(super) const COUNT_ONLY: &[Param] = &[param(
+    "dry_run",
+    ParamKind::Word(&["true", "false"]),
+    "Count what matches, without changing anything.",
+)];
+
 pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
     "approval",
     ParamKind::Word(&["override"]),
