@@ -1,4 +1,4 @@
-//! Evaluation counts: the reports of clients, the traffic of one flag, the mistakes of applications, and Prometheus.
+//! Evaluation counts: the traffic of one flag, the mistakes of applications, and Prometheus.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,15 +11,12 @@ use pennon_evaluator::document::Policy;
 use pennon_evaluator::{EnvironmentKey, HOST};
 use pennon_fleet::roster::{Census, ClientState};
 use pennon_fleet::usage::retirement::is_served;
-use pennon_fleet::usage::{REPORT_DELAY_MS, Selection, Summary, shortened};
+use pennon_fleet::usage::{REPORT_DELAY_MS, Selection, Summary};
 use pennon_fleet::usage_ledger::{HOUR_MS, ReadResult, Series, Step, Total};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
-use super::clients::{self, Reports};
 use super::objects::time;
-use super::preview::invalid;
-use super::stream;
 use super::usage::GATHER_MAX;
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
@@ -37,55 +34,6 @@ const CHANGES_MAX: usize = 100;
 const MISTAKES_MAX: usize = 100;
 /// A mistake that has not recurred for so long counts as fixed.
 const MISTAKE_AGE_MAX_MS: u64 = HOUR_MS;
-
-pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let report: api::UsageReport = serde_json::from_slice(&call.body).or_else(|_| {
-        // The slower parser locates the error, and accepts a byte order mark.
-        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)
-    })?;
-    let read = read::environment(&call, Consistency::Stale, None).await?;
-    let plane = call.plane()?;
-    let profile = clients::profile(&call, Reports::Counts);
-    plane
-        .sessions
-        .note_report(&read.key, &profile.service_name());
-    if clients::is_on_demand(&call) {
-        plane
-            .sessions
-            .note_service(&read.key, profile.clone(), true);
-    } else if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
-        let client = stream::evaluator(&call, &shortened_id(id))?;
-        plane
-            .sessions
-            .note_goodbye((read.key.clone(), client), profile.clone());
-    }
-    plane.usage.note(&read.key, &report.flags);
-    let lost = report.lost.filter(|count| *count > 0);
-    let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
-    let counts = report.counts.into_iter().flatten().map(|entry| {
-        // A later client may know more results.
-        let series = match ReadResult::from_report(&entry.result) {
-            Some(ReadResult::Bulk) => Series::without_flag(ReadResult::Bulk),
-            Some(result) if !entry.flag.is_empty() => Series {
-                flag: shortened(entry.flag),
-                result,
-                name: shortened(entry.name.unwrap_or_default()),
-            },
-            _ => Series::without_flag(ReadResult::Lost),
-        };
-        (series, entry.count)
-    });
-    let service = profile.service_name().into_owned();
-    let counts = Vec::from_iter(counts.chain(lost));
-    plane.usage.count(&read.key, &service, profile.host, counts);
-    Ok(Answer::empty(StatusCode::NO_CONTENT))
-}
-
-/// No stream or poll has a longer id.
-fn shortened_id(mut id: String) -> String {
-    id.truncate(id.floor_char_boundary(stream::CLIENT_LEN_MAX));
-    id
-}
 
 fn reader(service: &str, series: &Series, total: &Total) -> api::ServiceReads {
     build!(api::ServiceReads {

@@ -37,6 +37,7 @@ pub(super) mod snapshots;
 pub(super) mod states;
 pub(super) mod stream;
 pub(crate) mod usage;
+pub(crate) mod usage_reports;
 pub(super) mod warnings;
 pub(crate) mod webhooks;
 pub(super) mod write;

@@ -7,7 +7,7 @@ use super::params::{
 };
 use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{changes, counts, import, preview, roster, usage};
+use crate::http::handlers::{changes, counts, import, preview, roster, usage, usage_reports};
 
 const PERIOD: &[Param] = &[Param {
     name: "period",
@@ -96,7 +96,7 @@ pub(super) const ROUTES: &[Route] = &[
                 "",
             ),
             "Report which flags a client evaluated.",
-            |call| Box::pin(counts::post(call)),
+            |call| Box::pin(usage_reports::post(call)),
         )
     },
     Route {
