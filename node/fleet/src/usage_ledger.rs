@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -20,7 +22,7 @@ const UNKNOWN_PER_SERVICE_MAX: usize = 100;
 /// Stands for the services beyond the limits.
 const OTHER_SERVICES: &str = "(other services)";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReadResult {
     Variant,
     Default,
@@ -72,24 +74,36 @@ impl ReadResult {
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Series {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Series<Text = String> {
     /// Empty for bulk reads and lost ones.
-    pub flag: String,
+    pub flag: Text,
     pub result: ReadResult,
     /// The variant or the attribute.
-    pub name: String,
+    pub name: Text,
 }
 
-impl Series {
+impl<Text: AsRef<str> + Default> Series<Text> {
     pub fn without_flag(result: ReadResult) -> Self {
         Self {
-            flag: String::new(),
+            flag: Text::default(),
             result,
-            name: String::new(),
+            name: Text::default(),
+        }
+    }
+
+    /// The same series with another string type, owned or borrowed.
+    pub fn convert<'a, Other: From<&'a str>>(&'a self) -> Series<Other> {
+        Series {
+            flag: self.flag.as_ref().into(),
+            result: self.result,
+            name: self.name.as_ref().into(),
         }
     }
 }
+
+/// A series that borrows from a report, and its number of reads.
+pub type ReadCount<'a> = (Series<&'a str>, u64);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Total {
@@ -250,7 +264,8 @@ pub struct Counter {
     pub ledger: Ledger,
     /// How far the stored copy reaches.
     saved_ms: u64,
-    positions: BTreeMap<Series, u32>,
+    /// Short names are inline, which saves two cache misses per lookup.
+    positions: HashMap<Series<SmolStr>, u32>,
     /// By end and step. A bucket stays until it has ended and is saved.
     open: BTreeMap<(u64, Step), Vec<u64>>,
     /// How many series of unknown flags each service has added.
@@ -274,40 +289,80 @@ impl Counter {
         }
     }
 
-    /// Counts reads. What exceeds a limit is counted as lost, or for "other services".
+    /// Counts the reads of one series, at `read.last_ms`.
     pub fn add(&mut self, service: &str, series: Series, flag_exists: bool, read: Total) {
+        let reads = [(series.convert(), read.count)];
+        self.add_report(service, &reads, |_| flag_exists, read.last_ms);
+    }
+
+    /// Counts the reads of one report. What exceeds a limit is counted as lost, or for "other services".
+    pub(crate) fn add_report(
+        &mut self,
+        service: &str,
+        reads: &[ReadCount<'_>],
+        flag_exists: impl Fn(&str) -> bool,
+        now_ms: u64,
+    ) {
         let is_crowded =
             self.ledger.totals.len() >= SERVICES_MAX && !self.ledger.totals.contains_key(service);
         let service = if is_crowded { OTHER_SERVICES } else { service };
-        let result = series.result;
-        let Some(position) = self.position(service, series, flag_exists) else {
-            self.has_hit_limit = true;
-            if !result.is_about_attribute() {
-                self.add(service, Series::without_flag(ReadResult::Lost), true, read);
-            }
-            return;
-        };
         self.has_hit_limit |= is_crowded;
-        self.total(service, position).add(read);
-        // A clock that was set back must not reopen a saved bucket.
-        let time_ms = read.last_ms.max(self.head.until_ms);
-        for step in Step::ALL {
-            let counts = self.open.entry((step.end_after(time_ms), step));
-            let counts = counts.or_default();
-            counts.resize(self.ledger.series.len(), 0);
-            let count = &mut counts[position as usize];
-            *count = count.saturating_add(read.count);
+        let mut counts = Vec::with_capacity(reads.len());
+        for &(series, count) in reads {
+            let mut position = self.position(service, series, &flag_exists);
+            self.has_hit_limit |= position.is_none();
+            if position.is_none() && !series.result.is_about_attribute() {
+                position = self.position(service, Series::without_flag(ReadResult::Lost), |_| true);
+            }
+            counts.extend(position.map(|position| (position, count)));
+        }
+        if !counts.is_empty() {
+            self.add_to_totals(service, &counts, now_ms);
+            self.add_to_buckets(&counts, now_ms);
         }
     }
 
-    fn position(&mut self, service: &str, series: Series, flag_exists: bool) -> Option<u32> {
-        if let Some(position) = self.positions.get(&series) {
+    fn add_to_totals(&mut self, service: &str, counts: &[(u32, u64)], now_ms: u64) {
+        let mut totals = self.ledger.totals.get_mut(service);
+        for &(position, count) in counts {
+            let read = Total::at(now_ms, count);
+            if let Some(total) = totals.as_mut().and_then(|all| all.get_mut(&position)) {
+                total.add(read);
+            } else {
+                self.new_total(service, position).add(read);
+                totals = self.ledger.totals.get_mut(service);
+            }
+        }
+    }
+
+    fn add_to_buckets(&mut self, counts: &[(u32, u64)], now_ms: u64) {
+        // A clock that was set back must not reopen a saved bucket.
+        let time_ms = now_ms.max(self.head.until_ms);
+        for step in Step::ALL {
+            let bucket = self.open.entry((step.end_after(time_ms), step));
+            let bucket = bucket.or_default();
+            bucket.resize(self.ledger.series.len(), 0);
+            for &(position, count) in counts {
+                let sum = &mut bucket[position as usize];
+                *sum = sum.saturating_add(count);
+            }
+        }
+    }
+
+    fn position(
+        &mut self,
+        service: &str,
+        series: Series<&str>,
+        flag_exists: impl Fn(&str) -> bool,
+    ) -> Option<u32> {
+        let key = series.convert();
+        if let Some(position) = self.positions.get(&key) {
             return Some(*position);
         }
         if self.positions.len() >= SERIES_MAX && !series.flag.is_empty() {
             return None;
         }
-        if !flag_exists {
+        if !flag_exists(series.flag) {
             let in_all: usize = self.unknown.values().sum();
             let added = self.unknown.entry(service.into()).or_default();
             if in_all >= UNKNOWN_MAX || *added >= UNKNOWN_PER_SERVICE_MAX {
@@ -316,26 +371,18 @@ impl Counter {
             *added += 1;
         }
         let position = self.ledger.series.len() as u32;
-        self.ledger.series.push(series.clone());
-        self.positions.insert(series, position);
+        self.ledger.series.push(series.convert());
+        self.positions.insert(key, position);
         Some(position)
     }
 
-    fn total(&mut self, mut service: &str, position: u32) -> &mut Total {
-        let totals = &mut self.ledger.totals;
-        let has = |service| {
-            totals
-                .get(service)
-                .is_some_and(|of: &BTreeMap<_, _>| of.contains_key(&position))
-        };
-        if !has(service) {
-            if self.totals_len >= TOTALS_MAX {
-                self.has_hit_limit = true;
-                service = OTHER_SERVICES;
-            }
-            self.totals_len += 1;
+    fn new_total(&mut self, mut service: &str, position: u32) -> &mut Total {
+        if self.totals_len >= TOTALS_MAX {
+            self.has_hit_limit = true;
+            service = OTHER_SERVICES;
         }
-        let of_service = totals.entry(service.into()).or_default();
+        self.totals_len += 1;
+        let of_service = self.ledger.totals.entry(service.into()).or_default();
         of_service.entry(position).or_default()
     }
 
@@ -412,6 +459,30 @@ pub mod tests {
             counter.add(&format!("pod-{n}"), variant("f", "on"), true, read(1, 0));
         }
         assert_eq!(counter.ledger.totals[OTHER_SERVICES][&0].count, 7);
+    }
+
+    #[test]
+    fn a_series_that_a_report_repeats_has_one_total() {
+        let mut counter = Counter::new(1, "n1".into(), 0);
+        let [on, off] = ["on", "off"].map(|name| variant(&"long".repeat(20), name));
+        let reads = [(on.convert(), 1), (off.convert(), 2), (on.convert(), 4)];
+        counter.add_report("shop", &reads, |_| true, 10);
+        assert_eq!(counter.ledger.series, [on, off]);
+        let totals = [(0, read(5, 10)), (1, read(2, 10))];
+        assert_eq!(counter.ledger.totals["shop"], totals.into());
+        assert_eq!(Vec::from_iter(counter.open.into_values()), [[5, 2], [5, 2]]);
+    }
+
+    #[test]
+    fn a_report_that_reaches_the_limit_of_totals_keeps_its_earlier_ones() {
+        let mut counter = Counter::new(1, "n1".into(), 0);
+        counter.totals_len = TOTALS_MAX - 1;
+        let [on, off] = ["on", "off"].map(|name| variant("f", name));
+        let reads = [(on.convert(), 1), (off.convert(), 2), (on.convert(), 4)];
+        counter.add_report("shop", &reads, |_| true, 10);
+        let totals = &counter.ledger.totals;
+        assert_eq!(totals["shop"], [(0, read(5, 10))].into());
+        assert_eq!(totals[OTHER_SERVICES], [(1, read(2, 10))].into());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::PendingChange;
 
 use crate::protocol::sessions::{HostReads, Reader};
-use crate::usage_ledger::{ReadResult, Series};
+use crate::usage_ledger::{ReadCount, ReadResult};
 
 /// The hosts of one rollout that are kept, besides its canaries and the first of each service. The others wait for room.
 const HOSTS_MAX: usize = 2_000;
@@ -34,7 +34,7 @@ impl Hosts {
         view: &Machine,
         environment: &EnvironmentKey,
         reader: &Reader,
-        counts: &[(Series, u64)],
+        counts: &[ReadCount<'_>],
         now_ms: u64,
     ) {
         let mut all = self.lock();
@@ -60,7 +60,7 @@ fn reads_of(
     view: &Machine,
     environment: &EnvironmentKey,
     change: &PendingChange,
-    counts: &[(Series, u64)],
+    counts: &[ReadCount<'_>],
     now_ms: u64,
 ) -> Option<HostReads> {
     let ramp = change

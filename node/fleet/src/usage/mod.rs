@@ -16,16 +16,18 @@ use tokio::time::timeout;
 use self::counts::Counts;
 pub use self::gathered::{Gathered, describe_readers, minute};
 use self::hosts::Hosts;
+use self::last_reads::LastReads;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
 use crate::protocol::calls::{HostReadsCall, UsageCall};
 use crate::protocol::sessions::{HostReads, Reader};
-use crate::usage_ledger::{ReadResult, Series, Total};
+use crate::usage_ledger::{ReadCount, ReadResult, Series};
 
 mod archive;
 mod counts;
 mod gathered;
 mod hosts;
+mod last_reads;
 pub mod retirement;
 mod summary;
 
@@ -52,15 +54,20 @@ pub struct Usage {
 
 #[derive(Default)]
 struct Record {
-    used: LastUsed,
+    reads: LastReads,
     /// The names of clients that do not report counts. Each one's stream keeps its name alive.
     unreporting: Vec<Weak<str>>,
 }
 
 /// Limits a name from a client.
 pub fn shortened(mut name: String) -> String {
-    name.truncate(name.floor_char_boundary(NAME_LEN_MAX));
+    name.truncate(shortened_str(&name).len());
     name
+}
+
+/// Limits a borrowed name from a client.
+pub fn shortened_str(name: &str) -> &str {
+    &name[..name.floor_char_boundary(NAME_LEN_MAX)]
 }
 
 /// Where the reads that clients report, and those of remote evaluation, go.
@@ -72,13 +79,27 @@ pub trait UsageSink: Send + Sync {
     fn note(&self, environment: &EnvironmentKey, flags: &[String]);
 
     /// Counts the reads of a service, perhaps on one host.
+    fn count_borrowed(
+        &self,
+        environment: &EnvironmentKey,
+        service: &str,
+        host: Option<String>,
+        reads: &[ReadCount<'_>],
+    );
+
+    /// Like [`Self::count_borrowed`], for owned series.
     fn count(
         &self,
         environment: &EnvironmentKey,
         service: &str,
         host: Option<String>,
         reads: Vec<(Series, u64)>,
-    );
+    ) {
+        let reads = reads
+            .iter()
+            .map(|(series, count)| (series.convert(), *count));
+        self.count_borrowed(environment, service, host, &Vec::from_iter(reads));
+    }
 
     /// Records that a client may use any flag, now and while the result is held.
     fn note_unreported(&self, environment: &EnvironmentKey, client: String) -> Arc<str>;
@@ -93,27 +114,35 @@ impl UsageSink for Usage {
         self.note(environment, flags.iter().map(String::as_str));
     }
 
-    fn count(
+    fn count_borrowed(
         &self,
         environment: &EnvironmentKey,
         service: &str,
         host: Option<String>,
-        reads: Vec<(Series, u64)>,
+        reads: &[ReadCount<'_>],
     ) {
+        let view = self.context.raft.view();
+        let now_ms = self.context.time_ms();
         if let Some(host) = host {
             let reader = Reader {
                 service: service.into(),
                 host,
             };
-            self.hosts.note(
-                &self.context.raft.view(),
-                environment,
-                &reader,
-                &reads,
-                self.context.time_ms(),
-            );
+            self.hosts.note(&view, environment, &reader, reads, now_ms);
         }
-        self.count(environment, service, reads);
+        if reads.is_empty() {
+            return;
+        }
+        self.note(environment, reads.iter().map(|(series, _)| series.flag));
+        if reads.iter().any(|(one, _)| one.result == ReadResult::Bulk) {
+            self.with(environment.as_str(), |record, now| {
+                record.reads.note_unreported(now)
+            });
+        }
+        let exists = |flag: &str| flag.is_empty() || view.object(&ObjectId::flag(flag)).is_some();
+        self.counts.count(environment.as_str(), |counter| {
+            counter.add_report(service, reads, exists, now_ms);
+        });
     }
 
     fn note_unreported(&self, environment: &EnvironmentKey, client: String) -> Arc<str> {
@@ -146,41 +175,15 @@ impl Usage {
     /// Records the use of flags, ignoring those that do not exist.
     pub fn note<'a>(&self, environment: &EnvironmentKey, flags: impl IntoIterator<Item = &'a str>) {
         let view = self.context.raft.view();
-        let known = flags
-            .into_iter()
-            .filter(|flag| view.object(&ObjectId::flag(*flag)).is_some());
+        let exists = |flag: &str| view.object(&ObjectId::flag(flag)).is_some();
         self.with(environment.as_str(), |record, now| {
-            record
-                .used
-                .flags
-                .extend(known.map(|flag| (flag.into(), now)))
+            record.reads.note(flags, view.version(), exists, now);
         });
     }
 
     /// Counts the reads of a service.
     pub fn count(&self, environment: &EnvironmentKey, service: &str, reads: Vec<(Series, u64)>) {
-        if reads.is_empty() {
-            return;
-        }
-        let view = self.context.raft.view();
-        let mut exist = Vec::with_capacity(reads.len());
-        let last_ms = self.with(environment.as_str(), |Record { used, .. }, now| {
-            for (Series { flag, result, .. }, _) in &reads {
-                let exists = view.object(&ObjectId::flag(flag.as_str())).is_some();
-                exist.push(exists || flag.is_empty());
-                if exists {
-                    used.flags.insert(flag.clone(), now);
-                } else if *result == ReadResult::Bulk {
-                    used.unreported_ms = now;
-                }
-            }
-            now
-        });
-        self.counts.count(environment.as_str(), |counter| {
-            for ((series, count), exists) in reads.into_iter().zip(exist) {
-                counter.add(service, series, exists, Total::at(last_ms, count));
-            }
-        });
+        UsageSink::count(self, environment, service, None, reads);
     }
 
     /// Records that a client may use any flag, now and while the result is held.
@@ -200,7 +203,7 @@ impl Usage {
 
     fn note_active(&self, environment: &EnvironmentKey, client: &str) {
         let now_ms = self.with(environment.as_str(), |record, now| {
-            record.used.unreported_ms = now;
+            record.reads.note_unreported(now);
             now
         });
         self.counts.count(environment.as_str(), |counter| {
@@ -227,13 +230,14 @@ impl Usage {
                 .with_store(|store| store.last_used().ok().filter(|_| store.is_isolated()))
                 .await?;
             for (name, used) in saved.insert(BTreeMap::from_iter(all)).iter() {
-                self.with(name, |record, _| record.used.merge(used.clone()));
+                self.with(name, |record, _| record.reads.flushed().merge(used.clone()));
             }
         }
         let view = self.context.raft.view();
         view.compiled(environment)?;
         self.note_streams(environment);
-        Some(self.with(environment.as_str(), |Record { used, .. }, now| {
+        Some(self.with(environment.as_str(), |record, now| {
+            let used = record.reads.flushed();
             used.since_ms.get_or_insert(now);
             used.clone()
         }))
@@ -255,7 +259,9 @@ impl Usage {
             environment: environment.clone(),
         };
         let used = self.context.ask(member, call).await?;
-        self.with(environment.as_str(), |record, _| record.used.merge(used));
+        self.with(environment.as_str(), |record, _| {
+            record.reads.flushed().merge(used)
+        });
         match self.counts.are_kept() {
             true => Some(self.counts.pull(environment, member).await?.open),
             false => Some(None),
@@ -297,7 +303,7 @@ impl Usage {
             .summary
             .unclosed
             .retain(|head| !open.contains(&head.id));
-        gathered.used = self.with(name, |record, _| record.used.clone());
+        gathered.used = self.with(name, |record, _| record.reads.flushed().clone());
         gathered.add_counted_reads();
         gathered
     }

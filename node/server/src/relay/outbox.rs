@@ -13,7 +13,7 @@ use pennon_events::exposures::recorder::EventSink;
 use pennon_events::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
 use pennon_fleet::protocol::relays::{EVENTS_PATH, Reads, Record, Source};
 use pennon_fleet::usage::UsageSink;
-use pennon_fleet::usage_ledger::{ReadResult, Series};
+use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
 use pennon_raft_store::exposures::Event;
 
 /// The sums of one environment that wait for a report. Further ones are counted as lost.
@@ -159,12 +159,12 @@ impl UsageSink for Outbox {
         );
     }
 
-    fn count(
+    fn count_borrowed(
         &self,
         environment: &EnvironmentKey,
         service: &str,
         host: Option<String>,
-        reads: Vec<(Series, u64)>,
+        reads: &[ReadCount<'_>],
     ) {
         let State {
             environments,
@@ -172,13 +172,13 @@ impl UsageSink for Outbox {
             ..
         } = &mut *self.state();
         let waiting = environments.entry(environment.clone()).or_default();
-        for (series, count) in reads {
+        for &(series, count) in reads {
             let has_canary = canaries
                 .iter()
                 .any(|(key, flag)| key == environment && *flag == series.flag);
             waiting.add(
                 (service.into(), host.clone().filter(|_| has_canary)),
-                series,
+                series.convert(),
                 count,
             );
         }

@@ -2,8 +2,9 @@
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_fleet::usage::shortened;
-use pennon_fleet::usage_ledger::{ReadResult, Series};
+use pennon_fleet::usage::shortened_str;
+use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
+use serde::Deserialize;
 
 use super::clients::{self, Reports};
 use super::preview::invalid;
@@ -14,11 +15,72 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 
+/// An [`api::UsageReport`] whose counts borrow from the body, which saves three allocations for each.
+#[derive(Debug, PartialEq, Deserialize)]
+struct BorrowedReport<'a> {
+    flags: Vec<String>,
+    #[serde(borrow)]
+    counts: Option<Vec<BorrowedCount<'a>>>,
+    lost: Option<u64>,
+    client: Option<String>,
+    closing: Option<bool>,
+}
+
+#[derive(Debug, PartialEq, Deserialize)]
+struct BorrowedCount<'a> {
+    flag: &'a str,
+    result: &'a str,
+    name: Option<&'a str>,
+    count: u64,
+}
+
+impl<'a> BorrowedReport<'a> {
+    /// Borrows from the body if it can. A name with an escape, for example, needs a copy in `owned`.
+    fn parse(body: &'a [u8], owned: &'a mut Option<api::UsageReport>) -> Result<Self, Problem> {
+        if let Ok(text) = str::from_utf8(body)
+            && let Ok(report) = serde_json::from_str(text)
+        {
+            return Ok(report);
+        }
+        let report = owned.insert(serde_json::from_slice(body).or_else(|_| {
+            // The slower parser locates the error, and accepts a byte order mark.
+            serde_json::from_value(json::parse(body)?).map_err(invalid)
+        })?);
+        let counts = report.counts.iter().flatten().map(|entry| BorrowedCount {
+            flag: &entry.flag,
+            result: &entry.result,
+            name: entry.name.as_deref(),
+            count: entry.count,
+        });
+        Ok(Self {
+            flags: std::mem::take(&mut report.flags),
+            counts: Some(counts.collect()),
+            lost: report.lost,
+            client: report.client.take(),
+            closing: report.closing,
+        })
+    }
+}
+
+impl<'a> BorrowedCount<'a> {
+    fn reads(self) -> ReadCount<'a> {
+        // A later client may know more results.
+        let series = match ReadResult::from_report(self.result) {
+            Some(ReadResult::Bulk) => Series::without_flag(ReadResult::Bulk),
+            Some(result) if !self.flag.is_empty() => Series {
+                flag: shortened_str(self.flag),
+                result,
+                name: shortened_str(self.name.unwrap_or_default()),
+            },
+            _ => Series::without_flag(ReadResult::Lost),
+        };
+        (series, self.count)
+    }
+}
+
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let report: api::UsageReport = serde_json::from_slice(&call.body).or_else(|_| {
-        // The slower parser locates the error, and accepts a byte order mark.
-        serde_json::from_value(json::parse(&call.body)?).map_err(invalid)
-    })?;
+    let mut owned = None;
+    let report = BorrowedReport::parse(&call.body, &mut owned)?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let plane = call.plane()?;
     let profile = clients::profile(&call, Reports::Counts);
@@ -38,22 +100,13 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     plane.usage.note(&read.key, &report.flags);
     let lost = report.lost.filter(|count| *count > 0);
     let lost = lost.map(|count| (Series::without_flag(ReadResult::Lost), count));
-    let counts = report.counts.into_iter().flatten().map(|entry| {
-        // A later client may know more results.
-        let series = match ReadResult::from_report(&entry.result) {
-            Some(ReadResult::Bulk) => Series::without_flag(ReadResult::Bulk),
-            Some(result) if !entry.flag.is_empty() => Series {
-                flag: shortened(entry.flag),
-                result,
-                name: shortened(entry.name.unwrap_or_default()),
-            },
-            _ => Series::without_flag(ReadResult::Lost),
-        };
-        (series, entry.count)
-    });
+    let entries = report.counts.unwrap_or_default().into_iter();
+    let mut counts = Vec::from_iter(entries.map(BorrowedCount::reads));
+    counts.extend(lost);
     let service = profile.service_name().into_owned();
-    let counts = Vec::from_iter(counts.chain(lost));
-    plane.usage.count(&read.key, &service, profile.host, counts);
+    plane
+        .usage
+        .count_borrowed(&read.key, &service, profile.host, &counts);
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 
@@ -61,4 +114,33 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 fn shortened_id(mut id: String) -> String {
     id.truncate(id.floor_char_boundary(stream::CLIENT_LEN_MAX));
     id
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const REPORT: &str = r#"{"flags": ["old"], "lost": 2, "client": "c", "closing": true, "counts": [
+        {"flag": "f", "result": "variant", "name": "on", "count": 3},
+        {"flag": "", "result": "bulk", "count": 1}]}"#;
+
+    #[test]
+    fn a_plain_report_is_not_copied() {
+        let mut owned = None;
+        BorrowedReport::parse(REPORT.as_bytes(), &mut owned).unwrap();
+        assert_eq!(owned, None);
+    }
+
+    #[test]
+    fn an_escape_or_a_byte_order_mark_gives_the_same_report() {
+        for text in [
+            REPORT.replace("on", r"\u006fn"),
+            format!("\u{feff}{REPORT}"),
+        ] {
+            assert_eq!(
+                BorrowedReport::parse(text.as_bytes(), &mut None).unwrap(),
+                serde_json::from_str(REPORT).unwrap()
+            );
+        }
+    }
 }
