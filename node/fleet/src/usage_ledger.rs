@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
-use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_128;
 
 pub const MINUTE_MS: u64 = 60_000;
 pub const HOUR_MS: u64 = 60 * MINUTE_MS;
@@ -22,7 +22,7 @@ const UNKNOWN_PER_SERVICE_MAX: usize = 100;
 /// Stands for the services beyond the limits.
 const OTHER_SERVICES: &str = "(other services)";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ReadResult {
     Variant,
     Default,
@@ -74,7 +74,7 @@ impl ReadResult {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Series<Text = String> {
     /// Empty for bulk reads and lost ones.
     pub flag: Text,
@@ -90,6 +90,16 @@ impl<Text: AsRef<str> + Default> Series<Text> {
             result,
             name: Text::default(),
         }
+    }
+
+    /// Identifies the series. `buffer` is scratch space.
+    fn digest(&self, buffer: &mut Vec<u8>) -> u128 {
+        buffer.clear();
+        buffer.extend_from_slice(self.flag.as_ref().as_bytes());
+        // UTF-8 never has 0xff, so it marks the end of the flag.
+        buffer.extend_from_slice(&[0xff, self.result as u8]);
+        buffer.extend_from_slice(self.name.as_ref().as_bytes());
+        xxh3_128(buffer)
     }
 
     /// The same series with another string type, owned or borrowed.
@@ -264,8 +274,8 @@ pub struct Counter {
     pub ledger: Ledger,
     /// How far the stored copy reaches.
     saved_ms: u64,
-    /// Short names are inline, which saves two cache misses per lookup.
-    positions: HashMap<Series<SmolStr>, u32>,
+    /// By the digest of the series.
+    positions: HashMap<u128, u32>,
     /// By end and step. A bucket stays until it has ended and is saved.
     open: BTreeMap<(u64, Step), Vec<u64>>,
     /// How many series of unknown flags each service has added.
@@ -308,8 +318,11 @@ impl Counter {
         let service = if is_crowded { OTHER_SERVICES } else { service };
         self.has_hit_limit |= is_crowded;
         let mut counts = Vec::with_capacity(reads.len());
-        for &(series, count) in reads {
-            let mut position = self.position(service, series, &flag_exists);
+        for (&(series, count), known) in reads.iter().zip(self.known_positions(reads)) {
+            debug_assert!(
+                known.is_none_or(|at| self.ledger.series[at as usize].convert() == series)
+            );
+            let mut position = known.or_else(|| self.position(service, series, &flag_exists));
             self.has_hit_limit |= position.is_none();
             if position.is_none() && !series.result.is_about_attribute() {
                 position = self.position(service, Series::without_flag(ReadResult::Lost), |_| true);
@@ -320,6 +333,14 @@ impl Counter {
             self.add_to_totals(service, &counts, now_ms);
             self.add_to_buckets(&counts, now_ms);
         }
+    }
+
+    fn known_positions(&self, reads: &[ReadCount<'_>]) -> Vec<Option<u32>> {
+        let mut buffer = Vec::new();
+        let digests = Vec::from_iter(reads.iter().map(|(series, _)| series.digest(&mut buffer)));
+        // Most lookups miss the CPU's caches. In a short loop of their own, the misses overlap.
+        let position = |digest| self.positions.get(digest).copied();
+        digests.iter().map(position).collect()
     }
 
     fn add_to_totals(&mut self, service: &str, counts: &[(u32, u64)], now_ms: u64) {
@@ -355,7 +376,7 @@ impl Counter {
         series: Series<&str>,
         flag_exists: impl Fn(&str) -> bool,
     ) -> Option<u32> {
-        let key = series.convert();
+        let key = series.digest(&mut Vec::new());
         if let Some(position) = self.positions.get(&key) {
             return Some(*position);
         }
@@ -464,7 +485,7 @@ pub mod tests {
     #[test]
     fn a_series_that_a_report_repeats_has_one_total() {
         let mut counter = Counter::new(1, "n1".into(), 0);
-        let [on, off] = ["on", "off"].map(|name| variant(&"long".repeat(20), name));
+        let [on, off] = ["on", "off"].map(|name| variant("f", name));
         let reads = [(on.convert(), 1), (off.convert(), 2), (on.convert(), 4)];
         counter.add_report("shop", &reads, |_| true, 10);
         assert_eq!(counter.ledger.series, [on, off]);
@@ -483,6 +504,14 @@ pub mod tests {
         let totals = &counter.ledger.totals;
         assert_eq!(totals["shop"], [(0, read(5, 10))].into());
         assert_eq!(totals[OTHER_SERVICES], [(1, read(2, 10))].into());
+    }
+
+    #[test]
+    fn a_digest_depends_on_the_result_and_on_where_the_flag_ends() {
+        let digest = |series: Series| series.digest(&mut Vec::new());
+        assert_ne!(digest(variant("a\0", "b")), digest(variant("a", "\0b")));
+        let bulk = Series::without_flag(ReadResult::Bulk);
+        assert_ne!(digest(variant("", "")), digest(bulk));
     }
 
     #[test]

@@ -3,14 +3,14 @@
 use foldhash::HashMap;
 use pennon_evaluator::Version;
 use pennon_raft_store::exposures::LastUsed;
-use smol_str::SmolStr;
+use xxhash_rust::xxh3::xxh3_128;
 
 /// A [`LastUsed`] behind a write-back cache, so that a repeated read costs one hash lookup in place of two tree searches.
 #[derive(Default)]
 pub(super) struct LastReads {
     used: LastUsed,
-    /// Times that are not in `used` yet, of flags that exist at `version`.
-    cached: HashMap<SmolStr, u64>,
+    /// Times that are not in `used` yet, of flags that exist at `version`. By the digest of the flag.
+    cached: HashMap<u128, (String, u64)>,
     version: Option<Version>,
 }
 
@@ -26,11 +26,15 @@ impl LastReads {
         if self.version.replace(version) != Some(version) {
             self.flushed();
         }
-        for flag in flags {
-            if let Some(read_ms) = self.cached.get_mut(flag) {
+        // Hashing first keeps the loop short, so that the CPU overlaps its cache misses.
+        let with_digest = |flag: &'a str| (xxh3_128(flag.as_bytes()), flag);
+        let mut flags = Vec::from_iter(flags.into_iter().map(with_digest));
+        flags.dedup_by_key(|(digest, _)| *digest);
+        for (digest, flag) in flags {
+            if let Some((_, read_ms)) = self.cached.get_mut(&digest) {
                 *read_ms = now_ms;
             } else if exists(flag) {
-                self.cached.insert(flag.into(), now_ms);
+                self.cached.insert(digest, (flag.into(), now_ms));
             }
         }
     }
@@ -42,9 +46,8 @@ impl LastReads {
 
     /// The whole record.
     pub(super) fn flushed(&mut self) -> &mut LastUsed {
-        for (flag, read_ms) in self.cached.drain() {
-            self.used.flags.insert(flag.into(), read_ms);
-        }
+        let times = self.cached.drain().map(|(_, time)| time);
+        self.used.flags.extend(times);
         &mut self.used
     }
 }
