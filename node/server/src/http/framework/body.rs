@@ -157,14 +157,6 @@ pub(super) async fn weigh<'a>(
     if len <= FREE_LEN_MAX {
         return Ok(None);
     }
-    let pool = budgets.pool(len, !call.caller.may_see_rules());
-    // Every client sends usage reports, and only a refusal needs their exact size.
-    if matches!(call.route.permission, Permission::Stream) && len <= USUAL_LEN_MAX {
-        let values = values_upper_bound(&call.body);
-        if values <= json::values_max(call.plane()?.view().limits()) {
-            return pool.values.take(values).await.map(Some);
-        }
-    }
     call.size = match len > USUAL_LEN_MAX {
         true => call
             .plane()?
@@ -181,22 +173,8 @@ pub(super) async fn weigh<'a>(
         }
         _ => json::check_values(call.size.values, call.plane()?.view().limits())?,
     }
+    let pool = budgets.pool(len, !call.caller.may_see_rules());
     pool.values.take(call.size.values).await.map(Some)
-}
-
-/// Unlike [`Size`], this also counts punctuation inside strings, so the compiler can vectorize it.
-fn values_upper_bound(body: &[u8]) -> usize {
-    let starts_value = |byte: &u8| {
-        b"[{,:"
-            .iter()
-            .map(|mark| u8::from(mark == byte))
-            .sum::<u8>()
-    };
-    // The sum of a chunk fits in a byte.
-    let sums = body
-        .chunks(128)
-        .map(|chunk| chunk.iter().map(starts_value).sum::<u8>());
-    1 + sums.map(usize::from).sum::<usize>()
 }
 
 fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
@@ -210,23 +188,5 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Problem> {
             Err(Problem::new(Slug::UnsupportedMediaType, detail))
         }
         _ => Ok(()),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_upper_bound_exceeds_the_size_only_by_punctuation_in_strings() {
-        let nested = "[".repeat(1_000);
-        for (text, excess) in [
-            (r#"[1, {"a": [2, 3]}]"#, 0),
-            (r#"["a,b:c"]"#, 2),
-            (&nested, 0),
-        ] {
-            let body = text.as_bytes();
-            assert_eq!(values_upper_bound(body), Size::of(body).values + excess);
-        }
     }
 }
