@@ -26,7 +26,7 @@ use crate::consensus::state_machine::{
     apply_to, head_of, header_of, load_machine, membership_of, refill, write_records,
 };
 use crate::consensus::types::{StoredMembership, from_log, raft_log_id};
-use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause};
+use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause, UsagePart};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
@@ -380,6 +380,10 @@ fn recover_events(
         store.allow_tails();
     }
     store.record_loss(&Loss::new(LossCause::Recovery, 0, first.unix_ms));
+    if matches!(source, Source::Backup(_)) {
+        let part = UsagePart::put(UsagePart::RECOVERY_KEY.to_vec(), &first.unix_ms)?;
+        store.save_usage_parts(vec![part], Duration::ZERO)?;
+    }
     store.save(Duration::ZERO)?;
     Ok(damage)
 }

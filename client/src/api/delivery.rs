@@ -91,6 +91,8 @@ api_types! {
         absent?: super::AbsentClients,
         /// Whether every client that lacks the version has said goodbye, or runs on demand.
         to_all?: bool,
+        /// How many clients that poll have the version. They are not among the connected ones.
+        polled?: u64,
     }
 
     /// The result of waiting for `ack`.

@@ -236,6 +236,8 @@ api_types! {
         unconfirmed?: u64,
         /// How many were dismissed with `clients:forget`. They are in no other count.
         forgotten?: u64,
+        /// True for the client retention after a recovery from a backup. Clients that have not returned since are unknown.
+        recovered?: bool,
     }
 
     /// A client.

@@ -46,7 +46,10 @@ def test_php_evaluates_through_a_sidecar_during_a_full_outage(tmp_path):
 
 
 def test_prometheus_fires_for_a_cut_off_relay_that_it_does_not_scrape(tmp_path):
-    with Cluster(tmp_path, 3) as cluster, monitored(cluster) as prometheus:
+    with (
+        Cluster(tmp_path, 3, tls=True) as cluster,
+        monitored(cluster) as prometheus,
+    ):
         cluster.flag("checkout")
         region, _ = relay(cluster, "eu", cluster.token("relay"))
 

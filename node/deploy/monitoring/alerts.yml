@@ -127,7 +127,7 @@ groups:
       - alert: PennonRelaySilent
         expr: min by (job) (pennon_relays{state="out-of-contact"}) > 0
         for: 10m
-        labels: {severity: critical}
+        labels: {severity: warning}
         annotations:
           summary: "{{ $value }} relays of {{ $labels.job }} are out of contact, and get no kill switch"
           runbook: docs/runbook.md#pennonrelaysilent

@@ -167,7 +167,9 @@ impl Fleet {
     }
 
     async fn recover(&mut self, backup: &Backup) {
-        let (disk, _) = recover::recovered_as(&Source::Backup(backup), &recover::first());
+        let mut first = recover::first();
+        first.unix_ms = self.cluster.clock.unix_ms();
+        let (disk, _) = recover::recovered_as(&Source::Backup(backup), &first);
         recover::replace(&mut self.cluster, disk).await;
         pause(60).await;
     }
@@ -380,6 +382,18 @@ async fn a_client_whose_token_is_newer_than_the_backup_is_counted() {
     assert!(serves_flag(&web));
     fleet.assert_absent("/unknown_refused", json!(1)).await;
     fleet.assert_alert(REJECTED_CLIENTS).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_recovered_cluster_allows_for_clients_that_have_not_returned() {
+    let mut fleet = Fleet::start().await;
+    let web = fleet.client("web", "n0", &fleet.client_token).await;
+    let backup = fleet.backup().await;
+    fleet.cut_off("web");
+    fleet.recover(&backup).await;
+    fleet.disable().await;
+    assert!(serves_flag(&web));
+    fleet.assert_absent("/recovered", json!(true)).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -16,6 +16,10 @@ use crate::tail::Tail;
 pub struct UsagePart(Change);
 
 impl UsagePart {
+    /// Holds the time of a recovery from a backup, which has no roster.
+    #[doc(hidden)]
+    pub const RECOVERY_KEY: &[u8] = b"b";
+
     /// # Errors
     /// The value is too large.
     pub fn put(key: Vec<u8>, value: &impl Serialize) -> io::Result<Self> {

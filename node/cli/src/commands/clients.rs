@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{ClientList, ClientStatus, ForgetTarget, ops};
 
 use super::objects::lists::{moment, print_rows};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, counted, or_dash, shown};
 use crate::remote::connection::Asking;
 
@@ -59,7 +59,15 @@ impl ForgetCommand {
             relay: self.relay.clone()
         });
         let forget = ops::ForgetClients::new(env, &target).dry_run(self.dry_run.then_some(true));
-        let forgotten = asking.call(forget).await?;
+        let forgotten = asking
+            .call(forget)
+            .await
+            .map_err(|failure| match self.client {
+                Some(_) if failure.exit() == Exit::NotFound => {
+                    failure.hint("For a service or a relay, pass --service NAME or --relay NAME.")
+                }
+                _ => failure,
+            })?;
         let verb = if self.dry_run {
             "would forget"
         } else {

@@ -191,12 +191,12 @@ fn summary(delivery: &Delivery) -> String {
         "delivered to {have} of {}",
         counted(connected, "connected client")
     );
+    let in_all = connected + delivery.polled.unwrap_or(0) as usize;
+    let is_to_all = delivery.to_all == Some(true) && in_all > 0;
     let mut parts = vec![match connected {
+        _ if is_to_all => format!("delivered to all: {}", counted(in_all, "application")),
         0 if is_whole => "no application is connected".to_owned(),
         0 => "no application is connected to the reachable nodes".to_owned(),
-        _ if delivery.to_all == Some(true) => {
-            format!("delivered to all: {}", counted(connected, "application"))
-        }
         _ if is_whole => known,
         _ => format!("{known} on the reachable nodes"),
     }];
@@ -207,10 +207,14 @@ fn summary(delivery: &Delivery) -> String {
     let part = |count: Option<u64>, what: &str| {
         Some(format!("{} {what}", count.filter(|count| *count > 0)?))
     };
+    parts.extend(part(
+        delivery.polled.filter(|_| !is_to_all),
+        "got it by polling",
+    ));
     parts.extend(part(delivery.unnamed, "unnamed (status unknown)"));
     parts.extend(part(
         Some(streamless.count() as u64),
-        "polling or just disconnected",
+        "polling or just disconnected may lack it",
     ));
     parts.extend(part(absent.unconfirmed, "just connected"));
     parts.extend(missed(&absent).map(|missed| format!("{missed} may serve the old value")));
@@ -227,6 +231,11 @@ fn summary(delivery: &Delivery) -> String {
         None => part(Some(absent.probably_exited), "probably exited"),
     });
     parts.extend(part(absent.forgotten, "forgotten"));
+    parts.extend(
+        absent
+            .recovered
+            .map(|_| "clients that have not returned since the recovery are unknown".into()),
+    );
     parts.extend((absent.incomplete == Some(true)).then(|| INCOMPLETE.into()));
     parts.push(nodes(delivery));
     parts.join("; ")
@@ -374,6 +383,15 @@ mod tests {
         let expected =
             "delivered to 20 of 20 connected clients; 6 closed without a goodbye (billing, shop); ";
         assert!(said.starts_with(expected), "{said}");
+    }
+
+    #[test]
+    fn pollers_that_have_the_version_are_counted() {
+        let said = |to_all| {
+            summary(&decode(&json!({"connected": 0, "polled": 4, "to_all": to_all})).unwrap())
+        };
+        assert!(said(true).starts_with("delivered to all: 4 applications; applied"));
+        assert!(said(false).contains("; 4 got it by polling; "));
     }
 
     #[test]

@@ -245,6 +245,8 @@ pub enum Mark {
     Unreported(EnvironmentKey, String),
     /// A person dismissed a service.
     Forgotten(EnvironmentKey, String),
+    /// The cluster was recovered from a backup, without its roster.
+    Recovered,
 }
 
 impl Mark {

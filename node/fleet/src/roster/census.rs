@@ -167,9 +167,8 @@ impl Client {
         let heard_ms = refused_ms.unwrap_or(seen_ms);
         let is_listed = match state {
             ClientState::Left | ClientState::Streaming | ClientState::Polling => true,
-            ClientState::Remote | ClientState::OnDemand => {
-                situation.is_recent(seen_ms) && is_accepted()
-            }
+            ClientState::Remote => situation.is_recent(seen_ms) && is_accepted(),
+            ClientState::OnDemand => situation.is_retained(seen_ms) && is_accepted(),
             _ if situation.is_retained(heard_ms) => true,
             ClientState::Closed => situation.is_recent(seen_ms),
             _ => refused_ms.is_some_and(|ms| situation.is_recent(ms)),
@@ -229,7 +228,10 @@ impl Census {
             let run = runs.get(&row.1.run).cloned();
             clients.extend(Client::new(row, run, refused_ms, situation));
         }
-        marks.retain(|mark, at_ms| !mark.is_refusal() || situation.is_recent(*at_ms));
+        marks.retain(|mark, at_ms| match mark {
+            Mark::Recovered => situation.is_retained(*at_ms),
+            _ => !mark.is_refusal() || situation.is_recent(*at_ms),
+        });
         excuses::judge(&mut clients, &relays, situation);
         let is_namesake =
             |a: &Client, b: &Client| a.id() == b.id() && a.environment() == b.environment();

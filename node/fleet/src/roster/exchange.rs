@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Roster;
 use crate::protocol::calls::RosterCall;
-use crate::protocol::sessions::Changes;
+use crate::protocol::sessions::{Changes, Mark};
 
 const ROUND: Duration = Duration::from_secs(2);
 /// A receipt waits no longer for the members' rosters. What has arrived by then is kept.
@@ -132,7 +132,12 @@ impl Roster {
             let stored = self.context.with_store(|store| {
                 // The store reports its own failures.
                 let found = store.usage_part::<Changes>(STORED_KEY).ok()?;
-                Some(found.map_or_else(Changes::default, |(all, tail)| all.with_tail(&tail)))
+                let mut all =
+                    found.map_or_else(Changes::default, |(all, tail)| all.with_tail(&tail));
+                let recovery = store.usage_part(UsagePart::RECOVERY_KEY).ok()?;
+                all.marks
+                    .extend(recovery.map(|(at_ms, _)| (Mark::Recovered, at_ms)));
+                Some(all)
             });
             let stored = stored.await.ok_or(())?;
             self.table().merge(stored);

@@ -2,17 +2,59 @@
 //!
 //! An excuse is a guess, so it never changes a receipt.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::census::{Client, ClientState, Situation};
 use super::relays::{Relay, relay_label};
 use super::{RECENT_MS, REFRESH_MS};
 use crate::protocol::sessions::Presence;
 
+/// A deploy starts a process before it stops the old one, and a node takes half a minute to notice a silent stream.
+const HEAD_START_MS: u64 = 2 * 60_000;
+
+/// A process or the run of a relay.
+#[derive(Clone, Copy)]
+pub(super) struct Lifetime {
+    pub(super) index: usize,
+    pub(super) started_ms: u64,
+    pub(super) seen_ms: u64,
+    pub(super) is_live: bool,
+}
+
+/// Pairs lost ones with those of `all` that started later. By index.
+pub(super) fn successors(lost: &[Lifetime], all: &[Lifetime]) -> BTreeMap<usize, usize> {
+    pair(
+        lost.iter().map(|one| (one.seen_ms, one.index)),
+        all.iter().map(|one| (one.started_ms, one.index)),
+    )
+}
+
+/// As [`successors`], and then with those that started just before the loss and still run.
+pub(super) fn replacements(lost: &[Lifetime], all: &[Lifetime]) -> BTreeMap<usize, usize> {
+    let mut pairs = successors(lost, all);
+    let used = BTreeSet::from_iter(pairs.values());
+    // Those that started together are siblings, of which none replaces another.
+    let earliest_ms = |one: &Lifetime| {
+        one.seen_ms
+            .saturating_sub(HEAD_START_MS)
+            .max(one.started_ms + HEAD_START_MS)
+    };
+    let unpaired = lost.iter().filter(|one| !pairs.contains_key(&one.index));
+    let unused = all
+        .iter()
+        .filter(|one| one.is_live && !used.contains(&one.index));
+    let early = pair(
+        unpaired.map(|one| (earliest_ms(one), one.index)),
+        unused.map(|one| (one.started_ms, one.index)),
+    );
+    pairs.extend(early);
+    pairs
+}
+
 /// Pairs each start with the latest earlier loss that has no pair yet. Both are a time and an index.
 ///
 /// Taking the latest keeps the pairs the same when older losses leave the roster.
-pub(super) fn replacements(
+fn pair(
     losses: impl Iterator<Item = (u64, usize)>,
     starts: impl Iterator<Item = (u64, usize)>,
 ) -> BTreeMap<usize, usize> {
@@ -93,16 +135,27 @@ impl Service {
         let processes = || self.processes.iter().map(|index| &clients[*index]);
         let is_running = processes().any(|one| one.state.is_live());
         let last_seen_ms = processes().map(|one| one.seen_ms).max().unwrap_or(0);
-        let is_job = processes().all(|one| one.seen_ms - one.session.started_ms() < RECENT_MS)
-            && processes().any(|one| !situation.is_recent(one.session.started_ms()));
-        let replaced = replacements(
-            self.lost
-                .iter()
-                .map(|index| (clients[*index].seen_ms, *index)),
-            self.processes
-                .iter()
-                .map(|index| (clients[*index].session.started_ms(), *index)),
-        );
+        let lifetime = |index: &usize| {
+            let client = &clients[*index];
+            let is_live = client.state.is_live();
+            let seen_ms = if is_live {
+                situation.now_ms
+            } else {
+                client.seen_ms
+            };
+            Lifetime {
+                index: *index,
+                started_ms: client.session.started_ms(),
+                seen_ms,
+                is_live,
+            }
+        };
+        let all = Vec::from_iter(self.processes.iter().map(lifetime));
+        let is_job = all
+            .iter()
+            .all(|one| one.seen_ms < one.started_ms + RECENT_MS)
+            && all.iter().any(|one| !situation.is_recent(one.started_ms));
+        let replaced = replacements(&Vec::from_iter(self.lost.iter().map(lifetime)), &all);
         // Nobody can see the exit of a process that polls, or that outlives its sidecar.
         let (mut excused, mut rest): (Vec<_>, Vec<_>) = self.lost.iter().partition(|index| {
             let client = &clients[**index];

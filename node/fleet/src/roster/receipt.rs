@@ -6,6 +6,7 @@ use pennon_client::api::AbsentClients;
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::census::{Census, Client, ClientState};
+use crate::protocol::sessions::Mark;
 
 pub struct Absences<'a> {
     /// Without the list of clients.
@@ -62,6 +63,7 @@ impl Census {
             .map(|key| self.unknown_clients(key))
             .sum();
         counts.unknown_refused = Some(unknown + self.unknown_relays()).filter(|count| *count > 0);
+        counts.recovered = self.marks.contains_key(&Mark::Recovered).then_some(true);
         counts.incomplete = self.is_incomplete.then_some(true);
         counts.missing_members = self.is_incomplete.then(|| self.missing.clone());
         debug_assert_eq!(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::census::{Client, ClientState, Situation};
-use super::excuses::replacements;
+use super::excuses::{Lifetime, replacements, successors};
 use crate::protocol::compat::ClientKey;
 use crate::protocol::sessions::{Mark, Presence, Run, Session};
 
@@ -108,7 +108,7 @@ pub(super) fn judge(
             version: relay.version,
             state,
             refused_ms: None,
-            is_excused: false,
+            is_excused: state.can_warn() && run.details.excused_ms >= Some(run.alive_ms),
             is_forgotten: false,
             is_listed: state != ClientState::Left,
         })
@@ -152,43 +152,35 @@ pub(super) fn judge(
 /// A start replaces one namesake that had ended. Otherwise it excuses one silent relay with its token, so the restart
 /// of one relay says nothing about another.
 fn excuse_replaced(relays: &mut [Relay]) {
-    let restarts = pairs(
-        relays,
-        Relay::name,
-        |index| !relays[index].state.is_live(),
-        |_| true,
-    );
+    let mut restarts = BTreeMap::new();
+    for all in groups(relays, Relay::name) {
+        let ended = Vec::from_iter(all.iter().copied().filter(|one| !one.is_live));
+        restarts.extend(successors(&ended, &all));
+    }
     let restarted = BTreeSet::from_iter(restarts.values());
-    let moves = pairs(
-        relays,
-        Relay::token,
-        |index| relays[index].state.can_warn() && !restarts.contains_key(&index),
-        |index| !restarted.contains(&index),
-    );
+    let is_lost =
+        |one: &Lifetime| relays[one.index].state.can_warn() && !restarts.contains_key(&one.index);
+    let mut moves = BTreeMap::new();
+    for mut all in groups(relays, Relay::token) {
+        let lost = Vec::from_iter(all.iter().copied().filter(is_lost));
+        all.retain(|one| !restarted.contains(&one.index));
+        moves.extend(replacements(&lost, &all));
+    }
     for (index, relay) in relays.iter_mut().enumerate() {
         relay.is_listed &= !restarts.contains_key(&index);
-        relay.is_excused = restarts.contains_key(&index) || moves.contains_key(&index);
+        relay.is_excused |= restarts.contains_key(&index) || moves.contains_key(&index);
     }
 }
 
-/// The [`replacements`] within each group of relays.
-fn pairs<'a, G: Ord>(
-    relays: &'a [Relay],
-    group: impl Fn(&'a Relay) -> G,
-    is_loss: impl Fn(usize) -> bool,
-    is_start: impl Fn(usize) -> bool,
-) -> BTreeMap<usize, usize> {
-    let mut groups = BTreeMap::<G, Vec<usize>>::new();
+fn groups<'a, G: Ord>(relays: &'a [Relay], group: impl Fn(&'a Relay) -> G) -> Vec<Vec<Lifetime>> {
+    let mut groups = BTreeMap::<G, Vec<_>>::new();
     for (index, relay) in relays.iter().enumerate() {
-        groups.entry(group(relay)).or_default().push(index);
+        groups.entry(group(relay)).or_default().push(Lifetime {
+            index,
+            started_ms: relay.run.started_ms(),
+            seen_ms: relay.seen_ms(),
+            is_live: relay.state.is_live(),
+        });
     }
-    let pairs = groups.values().flat_map(|members| {
-        let losses = members.iter().copied().filter(|index| is_loss(*index));
-        let starts = members.iter().copied().filter(|index| is_start(*index));
-        replacements(
-            losses.map(|index| (relays[index].seen_ms(), index)),
-            starts.map(|index| (relays[index].run.started_ms(), index)),
-        )
-    });
-    pairs.collect()
+    groups.into_values().collect()
 }

@@ -255,7 +255,8 @@ impl RosterTable {
         for client in &census.clients {
             let known = client.session.details;
             // A missing member may know that the client is still there.
-            let is_excused = client.is_excused && !client.is_relay && census.missing.is_empty();
+            let is_excused =
+                client.is_excused && client.refused_ms.is_none() && census.missing.is_empty();
             let excused_ms = is_excused.then(|| client.heard_ms());
             let refused_ms = client.refused_ms;
             if excused_ms > known.excused_ms || refused_ms > known.refused_ms {

@@ -60,8 +60,9 @@ function receiptText(clients, version) {
   const listed = [...items, ...others.filter(({ state, excused }) => ABSENT_STATES.has(state) && !excused)];
   const have = listed.filter((one) => one.version >= version).length;
   const isPartial = items.length < total || mayOmitAbsent(clients) || Boolean(clients.unknown_refused);
+  const gone = others.filter((one) => (one.excused || one.state === 'probably-exited') && one.version < version).length;
   const text = `${have} of ${counted(listed.length, isPartial || listed.length > items.length ? 'listed client' : 'connected client')} ${listed.length === 1 ? 'has' : 'have'} this.`;
-  return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, isPartial && ' Others may lack it.');
+  return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, gone > 0 && ` ${gone} left without a goodbye.`, isPartial && ' Others may lack it.');
 }
 
 /** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */
@@ -82,7 +83,8 @@ function clientItems(page, clients) {
     const services = Map.groupBy(others.filter((one) => one.state === state && !one.excused), ({ service, id }) => service ?? id);
     return some([...services], ([service, own]) => {
       const behind = own.filter(({ lag }) => lag > 0).length;
-      return item('Clients', 'warn', h('a', { href }, `${counted(own.length, 'client')} ${text}`), service, behind > 0 && `. ${behind} may serve old values.`);
+      const title = h('a', { href }, `${counted(own.length, own[0].language === 'relay' ? 'relay' : 'client')} ${text}: ${service}`);
+      return item('Clients', 'warn', title, behind > 0 && `${behind} may serve old values.`);
     }, href);
   });
   if (unknown) items.push(item('Clients', 'warn', h('a', { href }, unknownRefusedText(unknown)), 'A token is missing or invalid.'));

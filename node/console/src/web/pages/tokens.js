@@ -143,7 +143,7 @@ export async function tokensPage(page) {
     rolesOf(value).join(', '), scopeOf(value),
     [
       value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`),
-      value.service && hint(`Service ${value.service}`), value.rate_limit && hint(`${value.rate_limit} requests per second`),
+      value.relay && hint('For relays'), value.service && hint(`Service ${value.service}`), value.rate_limit && hint(`${value.rate_limit} requests per second`),
     ],
     moment(at),
     reviewButton(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } })),

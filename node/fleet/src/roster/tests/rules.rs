@@ -1,5 +1,6 @@
 use super::*;
 use crate::protocol::calls::RosterCall;
+use crate::protocol::sessions::Mark;
 
 /// A service whose processes on these hosts have run for an hour.
 fn running<const N: usize>(hosts: [&str; N]) -> (World, [Process; N]) {
@@ -43,6 +44,51 @@ fn each_later_start_in_the_service_excuses_one_process_for_good() {
     assert_eq!(world.warnings_after(1).len(), 2);
     assert_eq!(world.warnings_after(DAY - 5).len(), 2);
     assert_eq!(world.absent().unwrap().out_of_contact, 3);
+}
+
+#[test]
+fn a_replacement_may_start_two_minutes_early() {
+    for (minutes, expected) in [(1, 0), (3, 2)] {
+        let (mut world, old) = running(["a", "b"]);
+        let new = ["c", "d"].map(|host| world.start("shop", host));
+        world.wait(minutes);
+        drop(old.map(Process::fall_silent));
+        assert_eq!(world.warnings_after(1).len(), expected);
+        new.into_iter().for_each(Process::close);
+        assert_eq!(world.warnings_after(30).len(), expected);
+    }
+}
+
+#[test]
+fn neither_a_sibling_nor_a_process_that_is_lost_too_is_a_replacement() {
+    let (mut world, [old]) = running(["a"]);
+    let new = world.start("shop", "b");
+    let [sibling, _stays] = ["x", "y"].map(|host| world.start("billing", host));
+    world.wait(1);
+    drop([old, new, sibling].map(Process::fall_silent));
+    assert_eq!(world.warnings_after(1), ["a", "b", "x"]);
+}
+
+#[test]
+fn a_sidecar_that_a_deploy_kills_is_excused_for_good() {
+    let mut world = World::new();
+    let old = world.start_relay("old", "sidecars");
+    world.wait(60);
+    let new = world.start_relay("new", "sidecars");
+    world.lose_relay(old);
+    assert_eq!(world.warnings_after(1), NOBODY);
+    world.stop_relay(new);
+    assert_eq!(world.warnings_after(30), NOBODY);
+}
+
+#[test]
+fn a_recovery_prevents_to_all_for_the_retention() {
+    let mut world = World::new();
+    world.table().mark(Mark::Recovered, world.tick());
+    assert_eq!(world.warnings_after(DAY - 1), NOBODY);
+    assert_eq!(world.absent().unwrap().recovered, Some(true));
+    world.wait(2);
+    assert_eq!(world.absent(), None);
 }
 
 #[test]
@@ -235,7 +281,7 @@ fn on_demand_instances_are_one_entry_that_never_warns_or_prevents_to_all() {
     let states = Vec::from_iter(world.census().clients().map(|client| client.state));
     assert_eq!(states, [ClientState::OnDemand]);
     assert_eq!(world.absent(), None);
-    assert_eq!(world.wait(6).clients().count(), 0);
+    assert_eq!(world.wait(DAY).clients().count(), 0);
 }
 
 #[test]

@@ -295,6 +295,11 @@ async fn shown(
     census.is_incomplete |= view.version() < version;
     let absences = found.absences(&census, environments, version);
     let to_all = found.is_to_all(&absences);
+    let polled = census.clients().filter(|one| {
+        one.state == ClientState::Polling
+            && one.version >= version
+            && environments.contains(one.environment())
+    });
     let mut absent = absences.counts;
     for client in absences.clients.into_iter().take(NAMED_MAX) {
         let mut status = roster::shown(&view, client, version);
@@ -323,6 +328,7 @@ async fn shown(
         laggards: Some(named.map(|one| shown_laggard(one, version)).collect()),
         laggards_total: Some((delivery.laggards.len() + unlisted) as u64),
         nodes,
+        polled: Some(polled.count() as u64).filter(|count| *count > 0),
         to_all: Some(to_all),
         settled_in_ms: Some(delivery.settled_ms),
         absent: Some(absent).filter(|absent| *absent != Default::default())
