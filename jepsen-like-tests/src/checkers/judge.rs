@@ -384,12 +384,11 @@ impl<'a> Parts<'a> {
                 .map(|one| receipts::Received {
                     version: one.version,
                     at: one.at,
-                    settled_in: match one.settled_in_ms {
-                        0 => 0,
-                        ms => ms
-                            .saturating_add(demand.clocks_off_ms)
-                            .saturating_mul(1_000_000),
-                    },
+                    // Also a time of 0 can come from a fast clock, by which a client that left is already stale.
+                    settled_in: one
+                        .settled_in_ms
+                        .saturating_add(demand.clocks_off_ms)
+                        .saturating_mul(1_000_000),
                 })
                 .collect();
             let fresh = self.events.iter().filter_map(|event| match event {
