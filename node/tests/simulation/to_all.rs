@@ -329,6 +329,28 @@ async fn autoscaling_elsewhere_does_not_excuse_a_cut_off_region() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_relay_that_is_cut_off_before_its_first_report_is_named() {
+    let fleet = Fleet::start().await;
+    let follow = json!({"name": "eu", "run": 7, "base": null, "wanted": {}, "confirms": false});
+    let request = http::Request::post("/v1/relay:follow").header(
+        "Authorization",
+        format!("Bearer {}", fleet.relay_token.text()),
+    );
+    let response = ask(
+        &fleet.cluster.network,
+        1,
+        request.body(follow.to_string().into()).unwrap(),
+    )
+    .await;
+    assert_eq!(response.status(), 200);
+    pause(UNTIL_STALE).await;
+    fleet.disable().await;
+    fleet
+        .assert_absent("/clients/0/id", json!("relay eu"))
+        .await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_running_namesake_does_not_replace_a_cut_off_relay() {
     let fleet = Fleet::start().await;
     let _first = fleet.relay("relay-1", &fleet.relay_token).await;

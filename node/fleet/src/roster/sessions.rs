@@ -212,6 +212,18 @@ impl LocalSessions {
             .refresh_mark(Mark::RefusedRelay(token), self.time_ms());
     }
 
+    /// Whether the roster has this run in all of these environments.
+    pub fn knows_relay(&self, run: u64, relay: &RelayRun) -> bool {
+        let table = self.table();
+        let known = table.run(run).and_then(|run| run.relay.as_ref());
+        known.is_some_and(|known| {
+            relay
+                .floors
+                .keys()
+                .all(|key| known.floors.contains_key(key))
+        })
+    }
+
     /// Takes in a relay's report.
     pub fn note_relay(
         &self,

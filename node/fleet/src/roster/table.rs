@@ -55,6 +55,10 @@ impl RosterTable {
         all.map(|(key, (session, _))| (&**key, &**session))
     }
 
+    pub(super) fn run(&self, id: u64) -> Option<&Run> {
+        self.runs.get(&id).map(|(run, _)| &**run)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.by_revision.len()
     }
@@ -104,7 +108,7 @@ impl RosterTable {
     }
 
     fn put_run(&mut self, id: u64, run: &Run) {
-        let known = self.runs.get(&id).map(|(run, _)| &**run);
+        let known = self.run(id);
         let merged = known.unwrap_or(run).merged(run);
         if known == Some(&merged) {
             return;
@@ -289,7 +293,7 @@ impl RosterTable {
         let [mut expired, mut silent, mut closed, mut quiet, mut marks] = [const { Vec::new() }; 5];
         let mut runs_in_use = BTreeSet::new();
         for (session, revision) in self.sessions.values() {
-            let run = self.runs.get(&session.run).map(|(run, _)| &**run);
+            let run = self.run(session.run);
             let entry = (session.seen_ms(run), *revision);
             if is_past(entry.0, session.details) {
                 expired.push(entry);

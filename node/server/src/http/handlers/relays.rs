@@ -54,6 +54,18 @@ fn environments<'a>(call: &'a Call, view: &'a View) -> impl Iterator<Item = &'a 
     view.environments().filter(|key| covers(call, key.as_str()))
 }
 
+/// The calling relay, in every environment that it may serve, with nothing known of its clients.
+fn relay_run(call: &Call, view: &View, version: Version) -> RelayRun {
+    RelayRun {
+        profile: clients::profile(call, Reports::Counts),
+        floors: environments(call, view)
+            .map(|key| (key.clone(), Version::ZERO))
+            .collect(),
+        version,
+        has_stopped: false,
+    }
+}
+
 /// Answers when the relay lacks something, or after a heartbeat.
 pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     let (
@@ -107,12 +119,17 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     if !call.caller.stands(&view) {
         return Err(access::fallen(&call.caller)); // I12
     }
-    core.tracker.relays.serve(
-        run,
-        &shortened(name),
-        environments(&call, &view).cloned(),
-        core.now(),
-    );
+    let name = shortened(name);
+    // It may serve these environments, and be cut off, before its next report.
+    let served = relay_run(&call, &view, have);
+    if !core.plane.sessions.knows_relay(run, &served) {
+        core.plane
+            .sessions
+            .note_relay((run, 0), &name, served, Changes::default());
+    }
+    core.tracker
+        .relays
+        .serve(run, &name, environments(&call, &view).cloned(), core.now());
     let millis = |time: Duration| time.as_millis() as i64;
     // Rounded toward the past.
     let fresh_ms = fresh_at.map(|at| millis(at) - millis(call.started()) - 1);
@@ -161,12 +178,9 @@ pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
                 .unwrap_or(Version::ZERO),
         )
     });
-    let relay = RelayRun {
-        profile: clients::profile(&call, Reports::Counts),
-        floors: floors.collect(),
-        version: report.version,
-        has_stopped: report.has_stopped,
-    };
+    let mut relay = relay_run(&call, &view, report.version);
+    relay.floors.extend(floors);
+    relay.has_stopped = report.has_stopped;
     let changes = Changes {
         sessions: report.sessions,
         ..Changes::default()
