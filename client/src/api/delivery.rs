@@ -93,6 +93,8 @@ api_types! {
         to_all?: bool,
         /// How many clients that poll have the version. They are not among the connected ones.
         polled?: u64,
+        /// How many relays have the version.
+        relays?: u64,
     }
 
     /// The result of waiting for `ack`.

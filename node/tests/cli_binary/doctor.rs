@@ -309,6 +309,8 @@ fn a_killed_relay_warns_until_it_is_forgotten() {
     let node = Single::with_flag();
     let data = TempDir::new().unwrap();
     let (mut relay, _) = relay_of(&node, &data);
+    node.run("flag disable web/new:ui --env prod --ack delivered")
+        .prints("delivered to all: 1 relay;");
     relay.signal(Signal::KILL);
     let warns = || node.run("doctor").out.contains("1 relay out of contact");
     eventually("a warning", || warns().then_some(()));
@@ -324,7 +326,7 @@ fn a_killed_relay_warns_until_it_is_forgotten() {
         .exits(0)
         .prints("forgot eu");
     assert!(!warns());
-    node.run("flag disable web/new:ui --env prod --ack delivered")
+    node.run("flag enable web/new:ui --env prod --ack delivered")
         .exits(0)
         .prints("1 forgotten");
 }

@@ -192,8 +192,10 @@ fn summary(delivery: &Delivery) -> String {
         counted(connected, "connected client")
     );
     let in_all = connected + delivery.polled.unwrap_or(0) as usize;
-    let is_to_all = delivery.to_all == Some(true) && in_all > 0;
+    let relays = delivery.relays.unwrap_or(0) as usize;
+    let is_to_all = delivery.to_all == Some(true) && in_all + relays > 0;
     let mut parts = vec![match connected {
+        _ if is_to_all && in_all == 0 => format!("delivered to all: {}", counted(relays, "relay")),
         _ if is_to_all => format!("delivered to all: {}", counted(in_all, "application")),
         0 if is_whole => "no application is connected".to_owned(),
         0 => "no application is connected to the reachable nodes".to_owned(),

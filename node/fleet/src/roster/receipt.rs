@@ -90,7 +90,14 @@ impl Census {
                 *have_left.entry(id).or_insert(true) &= client.state == ClientState::Left;
             }
         }
-        have_left.retain(|_, have_left| *have_left);
+        for relay in self.relays.iter().filter(|relay| !relay.state.is_live()) {
+            for environment in relay.environments() {
+                *have_left
+                    .entry((environment, &relay.run.node))
+                    .or_insert(true) &= relay.state == ClientState::Left;
+            }
+        }
+        have_left.retain(|id, have_left| *have_left && ids.contains(id));
         have_left.into_keys().collect()
     }
 }

@@ -100,7 +100,6 @@ async fn a_stopping_sidecar_takes_the_goodbye_of_its_application() {
         web.close().await;
     };
     tokio::join!(sidecar.shutdown(), application);
-    pause(UNTIL_STALE).await;
     fleet.disable().await;
     let receipt = fleet.receipt(0).await;
     assert!(says_to_all(&receipt), "{receipt}");

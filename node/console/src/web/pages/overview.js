@@ -62,7 +62,7 @@ function receiptText(clients, version) {
   const isPartial = items.length < total || mayOmitAbsent(clients) || Boolean(clients.unknown_refused);
   const gone = others.filter((one) => (one.excused || one.state === 'probably-exited') && one.version < version).length;
   const text = `${have} of ${counted(listed.length, isPartial || listed.length > items.length ? 'listed client' : 'connected client')} ${listed.length === 1 ? 'has' : 'have'} this.`;
-  return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, gone > 0 && ` ${gone} left without a goodbye.`, isPartial && ' Others may lack it.');
+  return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, gone > 0 && ` ${gone} absent may lack it.`, isPartial && ' Others may lack it.');
 }
 
 /** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */

@@ -4,7 +4,7 @@
 //! What must hold: waiting never undoes a write, and an answer that is not complete says so and
 //! names who is missing; a list of names is bounded, with their number beside it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use http::StatusCode;
@@ -295,11 +295,14 @@ async fn shown(
     census.is_incomplete |= view.version() < version;
     let absences = found.absences(&census, environments, version);
     let to_all = found.is_to_all(&absences);
-    let polled = census.clients().filter(|one| {
-        one.state == ClientState::Polling
-            && one.version >= version
-            && environments.contains(one.environment())
-    });
+    let have_it = || {
+        census
+            .clients()
+            .filter(|one| one.version >= version && environments.contains(one.environment()))
+    };
+    let polled = have_it().filter(|one| one.state == ClientState::Polling);
+    let relays = have_it().filter(|one| one.is_relay && one.state.is_live());
+    let relays = BTreeSet::from_iter(relays.map(|one| one.session.run));
     let mut absent = absences.counts;
     for client in absences.clients.into_iter().take(NAMED_MAX) {
         let mut status = roster::shown(&view, client, version);
@@ -329,6 +332,7 @@ async fn shown(
         laggards_total: Some((delivery.laggards.len() + unlisted) as u64),
         nodes,
         polled: Some(polled.count() as u64).filter(|count| *count > 0),
+        relays: Some(relays.len() as u64).filter(|count| *count > 0),
         to_all: Some(to_all),
         settled_in_ms: Some(delivery.settled_ms),
         absent: Some(absent).filter(|absent| *absent != Default::default())
