@@ -246,7 +246,10 @@ impl LocalSessions {
                 ..session.details
             };
         }
-        changes.marks.retain(|(mark, _)| matches!(mark, Mark::Refused(key, _) | Mark::Reported(key, _) if is_own(key)));
+        changes.marks.retain(|(mark, _)| match mark {
+            Mark::Refused(key, _) | Mark::Reported(key, _) => is_own(key),
+            _ => false,
+        });
         let alive = Run {
             node: relay_label(name),
             alive_ms: self.time_ms(),

@@ -57,12 +57,13 @@ impl Gathered {
                 .values()
                 .all(|readers| !readers.contains_key(service))
         });
-        self.unheard.extend(services.iter().take(NAMED_MAX).map(|service| {
-            format!(
-                "service {service} ends without reporting its reads; close its client before it exits, \
-                 or use pennon clients forget if it no longer runs"
-            )
-        }));
+        self.unheard
+            .extend(services.iter().take(NAMED_MAX).map(|service| {
+                format!(
+                    "service {service} ends without reporting its reads; close its client \
+                     before it exits, or use pennon clients forget if it no longer runs"
+                )
+            }));
         if let more @ 1.. = services.len().saturating_sub(NAMED_MAX) {
             self.unheard.push(format!(
                 "{more} more services end without reporting their reads"

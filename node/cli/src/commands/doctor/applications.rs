@@ -65,16 +65,23 @@ fn absent(env: &str, list: &ClientList) -> Vec<Finding> {
             .or_default()
             .push(client.id.clone());
     }
-    let known = groups.into_iter().map(|((service, noun, state, todo), ids)| {
-        let service = service.as_ref().map_or(String::new(), |name| format!(" of {name}"));
-        let text = format!(
-            "environment {env}: {}{service} {state}, and may serve old values: {}",
-            counted(ids.len(), noun),
-            some_of(&ids, NAMED_MAX)
-        );
-        let todo = format!("If they still run, {todo}; if not, use pennon clients forget. Full list: pennon clients --env {env}");
-        Finding::new(State::Warning, "clients", text).todo(todo)
-    });
+    let known = groups
+        .into_iter()
+        .map(|((service, noun, state, todo), ids)| {
+            let service = service
+                .as_ref()
+                .map_or(String::new(), |name| format!(" of {name}"));
+            let text = format!(
+                "environment {env}: {}{service} {state}, and may serve old values: {}",
+                counted(ids.len(), noun),
+                some_of(&ids, NAMED_MAX)
+            );
+            let todo = format!(
+                "If they still run, {todo}; if not, use pennon clients forget. \
+             Full list: pennon clients --env {env}"
+            );
+            Finding::new(State::Warning, "clients", text).todo(todo)
+        });
     let unknown = list.unknown_refused.map(|count| {
         let text = format!("environment {env}: {}", unknown_refused(count));
         Finding::new(State::Warning, "clients", text).todo(
