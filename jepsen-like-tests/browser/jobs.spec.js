@@ -185,7 +185,7 @@ test('follow a change to clients, and archive a flag that none uses', { tag: '@c
   await ui.inspect('flags');
   await ui.field('checkout in staging').click();
   await ui.click('Turn off');
-  await ui.sees('0 of 1 client up to date');
+  await ui.sees('0 of 1 connected client up to date');
   await ui.click('Close');
   await ui.open('clients');
   await ui.sees('has reached 0 of 1 client');

@@ -113,7 +113,7 @@ fn all_required(schema: &mut Schema) {
         fields.retain(|name, _| name != "imported" && name != "project");
         let names = fields
             .keys()
-            .filter(|name| *name != "absent")
+            .filter(|name| !["absent", "to_all", "polled", "relays"].contains(&name.as_str()))
             .cloned()
             .collect();
         schema.insert("required".into(), names);
