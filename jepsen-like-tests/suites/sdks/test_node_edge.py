@@ -85,15 +85,16 @@ def test_a_worker_survives_a_cancelled_poll(cluster: Cluster) -> None:
         until(lambda: get("/a/u")["fresh"])
 
 
-def test_delivery_lists_a_worker_and_does_not_wait_for_it(cluster: Cluster) -> None:
+def test_a_worker_runs_on_demand_and_is_no_laggard(cluster: Cluster) -> None:
     cluster.write(put("environment", "production", {"staleness_bound_ms": 300_000}))
     cluster.flag("a")
     with worker(cluster, "--conditions=workerd") as get:
         until(lambda: get("/a/u")["fresh"])
         delivery = cluster.write(put("policy", "a", OFF), ack="delivered")["delivery"]
-    assert delivery["complete"]
-    [laggard] = delivery["laggards"]
-    assert laggard["id"].startswith("edge-") and laggard["state"] == "disconnected"
+    assert delivery["to_all"] and delivery["laggards"] == []
+    assert delivery["settled_in_ms"] > 0
+    [listed] = cluster.call("environments/production/clients")["others"]
+    assert listed["state"] == "on-demand"
 
 
 def test_the_application_can_pass_the_module(cluster: Cluster) -> None:
