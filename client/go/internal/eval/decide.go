@@ -22,6 +22,8 @@ type Env struct {
 	Unusable func(name string)
 	// Host is $host for a subject without one, unless it is empty.
 	Host string
+	// Problems, unless nil, collects every attribute that an evaluation could not use. Such an Env cannot be shared.
+	Problems map[usage.Problem]bool
 }
 
 // Reason says which step of the evaluation order gave the result.
@@ -112,6 +114,9 @@ type evaluation struct {
 func (e *evaluation) note(result usage.Result, a *attribute) {
 	if e.unusable == nil {
 		e.unusable, e.unusableAs = a, result
+	}
+	if e.env.Problems != nil {
+		e.env.Problems[usage.Problem{Result: result, Attribute: a.name}] = true
 	}
 }
 

@@ -65,12 +65,25 @@ func (s *Snapshot) Apply(delta *Delta) (*Snapshot, error) {
 	if delta.From != s.Version || delta.To <= s.Version {
 		return nil, fmt.Errorf("%w: from %d to %d, but the client has %d", ErrGap, delta.From, delta.To, s.Version)
 	}
-	next := &Snapshot{Version: delta.To, Digest: s.Digest, flags: maps.Clone(s.flags), others: maps.Clone(s.others), lastID: s.lastID}
-	named := slices.Clone(delta.Removals)
-	for _, key := range delta.Removals {
+	next, err := s.WithChanges(delta.Upserts, delta.Removals)
+	if err != nil {
+		return nil, err
+	}
+	if err := next.Check(delta.Digest); err != nil {
+		return nil, err
+	}
+	next.Version = delta.To
+	return next, nil
+}
+
+// WithChanges returns a changed copy at the same version. It checks no digest.
+func (s *Snapshot) WithChanges(upserts []rawjson.Value, removals []Key) (*Snapshot, error) {
+	next := &Snapshot{Version: s.Version, Digest: s.Digest, flags: maps.Clone(s.flags), others: maps.Clone(s.others), lastID: s.lastID}
+	named := slices.Clone(removals)
+	for _, key := range removals {
 		next.remove(key)
 	}
-	for _, upsert := range delta.Upserts {
+	for _, upsert := range upserts {
 		source, err := s.withEdits(upsert)
 		if err != nil {
 			return nil, err
@@ -84,9 +97,6 @@ func (s *Snapshot) Apply(delta *Delta) (*Snapshot, error) {
 	}
 	if slices.SortFunc(named, compareKeys); len(slices.Compact(named)) != len(named) {
 		return nil, errors.New("a state occurs twice")
-	}
-	if err := next.Check(delta.Digest); err != nil {
-		return nil, err
 	}
 	next.linkAll()
 	return next, nil

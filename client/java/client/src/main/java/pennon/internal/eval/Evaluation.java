@@ -1,9 +1,11 @@
 package pennon.internal.eval;
 
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.function.LongSupplier;
 import pennon.internal.usage.Counter;
 import pennon.internal.usage.Result;
@@ -22,6 +24,7 @@ public final class Evaluation {
   private Map<Node, Object> memo;
   private List<Randomized> randomized;
   private Counter.Problem problem;
+  private Set<Counter.Problem> allProblems;
 
   /** The clock gives Unix milliseconds. It is read at most once, and only for {@code $now}. */
   public Evaluation(Snapshot snapshot, Attributes subject, LongSupplier clock) {
@@ -59,9 +62,18 @@ public final class Evaluation {
     return problem;
   }
 
+  /** Returns a set to which {@link #decide} then adds every attribute that it cannot use. */
+  public Set<Counter.Problem> collectProblems() {
+    allProblems = new HashSet<>();
+    return allProblems;
+  }
+
   void note(Result result, Operand attribute) {
     if (problem == null) {
       problem = attribute.problem(result);
+    }
+    if (allProblems != null) {
+      allProblems.add(attribute.problem(result));
     }
   }
 

@@ -38,6 +38,15 @@ public final class Snapshot {
   /** Applies a delta, or throws {@link InvalidDataException}. Unchanged states are shared. */
   public Snapshot apply(
       long to, List<? extends Upsert> upserts, List<StateKey> removals, Digest expected) {
+    Snapshot next = withChanges(upserts, removals);
+    if (!next.digest.equals(expected)) {
+      throw new InvalidDataException("the digest is " + next.digest + ", not " + expected);
+    }
+    return next.withVersion(to);
+  }
+
+  /** As {@link #apply}, at the same version and without checking a digest. */
+  public Snapshot withChanges(List<? extends Upsert> upserts, List<StateKey> removals) {
     Map<StateKey, State> next = new HashMap<>(states);
     Set<StateKey> changed = new HashSet<>();
     for (Upsert upsert : upserts) {
@@ -55,12 +64,7 @@ public final class Snapshot {
     for (State state : next.values()) {
       sum = sum.plus(state.hash());
     }
-    if (!sum.equals(expected)) {
-      throw new InvalidDataException("the digest is " + sum + ", not " + expected);
-    }
-    return changed.isEmpty()
-        ? withVersion(to)
-        : new Snapshot(to, sum, next, new Graph(next.values()));
+    return changed.isEmpty() ? this : new Snapshot(version, sum, next, new Graph(next.values()));
   }
 
   public Snapshot withVersion(long newVersion) {
