@@ -1,6 +1,7 @@
 // Package pennon evaluates Pennon feature flags locally, on a snapshot that it streams in the background.
 //
-// Create one [Client] per process with [Connect], and share it. Evaluations take no lock, do no IO and never fail.
+// Create one [Client] per process with [Connect], and share it. Evaluations do no IO and never fail. They take no lock,
+// except to count a sampled read during a live review.
 package pennon
 
 import (

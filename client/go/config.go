@@ -78,6 +78,8 @@ type Config struct {
 	// OnDemand marks a process that can be frozen or discarded without notice, such as a serverless function. Nodes do not
 	// wait for its receipts or warn when it disappears, and Flush also sends its evaluation counts.
 	OnDemand bool
+	// DisableLiveReview stops the client from evaluating proposed changes beside the served flags and reporting the counts.
+	DisableLiveReview bool
 
 	// Token is a server token. It takes precedence over TokenFile.
 	Token string
@@ -112,7 +114,8 @@ type Config struct {
 }
 
 // ConfigFromEnv reads PENNON_URL and PENNON_FALLBACK_URL (comma-separated), PENNON_ENV, PENNON_TOKEN,
-// PENNON_TOKEN_FILE, PENNON_CA_FILE, PENNON_PROXY and PENNON_ON_DEMAND. You can change the result before you connect.
+// PENNON_TOKEN_FILE, PENNON_CA_FILE, PENNON_PROXY, PENNON_ON_DEMAND and PENNON_LIVE_REVIEW.
+// You can change the result before you connect.
 func ConfigFromEnv() Config {
 	return Config{
 		URLs:         listVariable("PENNON_URL"),
@@ -123,6 +126,8 @@ func ConfigFromEnv() Config {
 		CAFile:       variable("PENNON_CA_FILE"),
 		Proxy:        variable("PENNON_PROXY"),
 		OnDemand:     slices.Contains([]string{"1", "true"}, strings.ToLower(variable("PENNON_ON_DEMAND"))),
+
+		DisableLiveReview: slices.Contains([]string{"0", "false"}, strings.ToLower(variable("PENNON_LIVE_REVIEW"))),
 	}
 }
 
@@ -196,6 +201,7 @@ func (c *Config) settings() (s live.Settings, err error) {
 	}
 	s.Environment, s.Application, s.ClientID, s.StalenessMax = c.Environment, c.Application, c.ClientID, c.StalenessMax
 	s.Service, s.Host, s.OnDemand = c.Service, c.Host, c.OnDemand
+	s.DisableLiveReview = c.DisableLiveReview
 	s.Polling = map[Polling]session.Polling{PollingNever: session.PollingNever, PollingOnly: session.PollingOnly}[c.Polling]
 	for i, url := range slices.Concat(c.URLs, c.FallbackURLs) {
 		endpoint, err := transport.ParseEndpoint(url)

@@ -139,6 +139,7 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 	if held == nil {
 		return all
 	}
+	f.shared.Proposals.ReadAll(eval.Subject(subject), f.shared.Env(held))
 	held.EachFlag(func(node *eval.Node) {
 		if node.IsArchived() {
 			return
@@ -170,6 +171,9 @@ func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value
 		return Value{}
 	}
 	node := held.Flag(flag)
+	if f.shared.Proposals.Any() {
+		f.shared.Proposals.Read(flag, eval.Subject(subject), f.shared.Env(held))
+	}
 	if f.isDefaultIfStale(node) && !held.IsFresh(nowAtLatest()) {
 		f.countUndecided(flag, node, usage.Default)
 		return Value{}
@@ -191,6 +195,9 @@ func (f *Flags) details(flag string, subject Subject, record recording, fits fun
 		return Details{Reason: ReasonNotReady, Age: AgeUnknown}
 	}
 	node := held.Flag(flag)
+	if f.shared.Proposals.Any() {
+		f.shared.Proposals.Read(flag, eval.Subject(subject), f.shared.Env(held))
+	}
 	d := f.beforeDecision(held, node, nowAtLatest())
 	switch {
 	case d.Reason == ReasonStale:

@@ -48,6 +48,7 @@ type Driver struct {
 	reporter  reporter
 
 	reports         chan report
+	proposals       chan queuedProposal
 	wake            broadcast.Nudge
 	hasNewToken     atomic.Bool
 	cancelRequest   context.CancelFunc
@@ -80,6 +81,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 		}),
 		saver:          &saver{logger: shared.Logger},
 		reports:        make(chan report),
+		proposals:      make(chan queuedProposal, queuedProposalsMax),
 		wake:           make(broadcast.Nudge, 1),
 		cancelRequest:  func() {},
 		cancelReceipt:  func() {},
@@ -103,6 +105,7 @@ func Start(settings Settings, shared *Shared) *Driver {
 	d.shared.Status.Store(d.status())
 	d.spawn(func() { d.run(ctx) })
 	d.spawn(func() { d.reporter.run(ctx) })
+	d.spawn(func() { d.runReviews(ctx) })
 	d.spawn(func() { d.housekeep(ctx) })
 	go func() {
 		defer close(d.uploadsStopped)
@@ -296,6 +299,8 @@ func (d *Driver) perform(ctx context.Context, effect session.Effect) {
 		d.saver.begin(held, func(ok bool) {
 			d.send(ctx, transport.Report{Event: session.Event{Kind: session.Saved, OK: ok}})
 		})
+	case session.Review:
+		d.queueProposal(effect.Message.Proposal, held.Snapshot)
 	case session.Probe:
 		d.spawn(func() {
 			limited, cancel := context.WithTimeout(ctx, session.ProbeTimeMax)

@@ -12,6 +12,7 @@ import (
 	"pennon/internal/broadcast"
 	"pennon/internal/eval"
 	"pennon/internal/events"
+	"pennon/internal/review"
 	"pennon/internal/session"
 	"pennon/internal/usage"
 )
@@ -32,6 +33,8 @@ type Shared struct {
 	Recorder *events.Recorder
 	Counts   *usage.Counts
 	Logger   *slog.Logger
+
+	Proposals review.Proposals
 
 	env, envWithHost   eval.Env
 	loggedAttributes   loggedNames

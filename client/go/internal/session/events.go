@@ -58,6 +58,7 @@ const (
 	Acknowledge                   // Receipt, Endpoint, Version, Readable
 	Save                          // write Held to the cache
 	Probe                         // Endpoint; not in the traces
+	Review                        // Message: a proposal to compare with Held; not in the traces
 )
 
 // Effect is something to do.
@@ -70,4 +71,5 @@ type Effect struct {
 	Readable  uint64
 	ClusterID string
 	Receipt   uint64
+	Message   *wire.Message
 }

@@ -23,6 +23,12 @@ func (s *Session) onMessage(m *wire.Message, now time.Duration) []Effect {
 		s.stream.visibility = m.Visibility
 		return nil
 	}
+	if m.Name == wire.ProposalEvent {
+		if s.held == nil {
+			return nil
+		}
+		return []Effect{{Kind: Review, Message: m}}
+	}
 	changed, err := s.take(m, s.stream.proof(m, now), now)
 	if err != nil {
 		s.polls.streamCame()

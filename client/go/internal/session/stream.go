@@ -112,7 +112,7 @@ func (s *stream) proof(m *wire.Message, now time.Duration) proof {
 
 func (s *stream) note(m *wire.Message, now time.Duration) {
 	s.heardAt, s.messageAt = now, now
-	if m.Name == wire.VisibilityEvent {
+	if m.Name == wire.VisibilityEvent || m.Name == wire.ProposalEvent {
 		return // It has no times, and a buffering proxy may pass it on with the hello.
 	}
 	s.underway = clamp(now-s.started-m.Open, 0, s.underway)

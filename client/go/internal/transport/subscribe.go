@@ -51,7 +51,11 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 
 func (t *Transport) subscription(effect session.Effect, needsUpgrade bool) request {
 	r := request{endpoint: effect.Endpoint, query: url.Values{"client": {t.ClientID}}, header: t.usageHeader()}
-	r.header.Set(headerEncodings, "tables, edits, visibility")
+	encodings := "tables, edits, visibility"
+	if effect.Kind == session.Connect && !t.DisableLiveReview {
+		encodings += ", proposals"
+	}
+	r.header.Set(headerEncodings, encodings)
 	if t.Application != "" {
 		r.query.Set("app", t.Application)
 	}

@@ -44,6 +44,8 @@ type Settings struct {
 	Token       *Token
 	TLS         *tls.Config
 	Proxy       *url.URL
+
+	DisableLiveReview bool
 }
 
 // Transport is safe for concurrent use. It follows no redirects, so a token goes only to the configured endpoints.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"pennon/internal/review"
 	"pennon/internal/usage"
 	"pennon/internal/wire"
 )
@@ -53,6 +54,13 @@ func (t *Transport) ReportUsage(ctx context.Context, endpoint int, report usage.
 		return usage.NotCounted, err
 	}
 	return usage.Uncertain, err
+}
+
+// ReportProposals sends the counts of live reviews.
+func (t *Transport) ReportProposals(ctx context.Context, endpoint int, counts []review.Count) *wire.Error {
+	body := encode(map[string]any{"flags": []string{}, "client": t.ClientID, "proposals": counts})
+	_, err := t.post(ctx, request{endpoint: endpoint, resource: "usage", header: t.usageHeader(), body: body})
+	return err
 }
 
 func countedNothing(err *wire.Error) bool {

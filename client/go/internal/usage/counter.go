@@ -30,6 +30,8 @@ var resultNames = [...]string{"", "variant", "default", "not_found", "wrong_type
 // IsError reports whether a mistake gave the caller its default.
 func (r Result) IsError() bool { return r == NotFound || r == WrongType }
 
+func (r Result) String() string { return resultNames[r] }
+
 // MarshalText gives the name in reports.
 func (r Result) MarshalText() ([]byte, error) { return []byte(resultNames[r]), nil }
 

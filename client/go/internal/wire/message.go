@@ -2,6 +2,7 @@
 package wire
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"net/http"
@@ -29,6 +30,8 @@ const (
 	Acknowledge = "acknowledge"
 	// VisibilityEvent has no times, because it proves nothing about freshness.
 	VisibilityEvent = "visibility"
+	// ProposalEvent is decoded later, so that it cannot delay or fail the stream.
+	ProposalEvent = "proposal"
 )
 
 // The intents of a hello.
@@ -57,6 +60,7 @@ type Message struct {
 	Retry  time.Duration
 
 	Visibility *Visibility // also in a poll's response
+	Proposal   []byte      // for DecodeProposal
 }
 
 // Millis converts milliseconds with saturation.
@@ -120,6 +124,9 @@ var namesByIntent = map[string]string{IntentNone: Heartbeat, IntentChanges: Delt
 
 // DecodeEvent returns nil without an error for an event of a later release.
 func DecodeEvent(name string, data []byte) (*Message, error) {
+	if name == ProposalEvent {
+		return &Message{Name: name, Proposal: bytes.Clone(data)}, nil
+	}
 	d, m := newDecoder(data), &Message{Name: name}
 	switch {
 	case name == VisibilityEvent:
