@@ -66,7 +66,7 @@ public class Client extends Flags implements AutoCloseable {
   /**
    * Starts configuring a client from {@code PENNON_URL}, {@code PENNON_FALLBACK_URL}, {@code
    * PENNON_ENV}, {@code PENNON_TOKEN} or {@code PENNON_TOKEN_FILE}, {@code PENNON_CA_FILE}, {@code
-   * PENNON_PROXY} and {@code PENNON_ON_DEMAND}.
+   * PENNON_PROXY}, {@code PENNON_ON_DEMAND} and {@code PENNON_LIVE_REVIEW}.
    *
    * @throws IllegalArgumentException if {@code PENNON_URL} is not set
    */

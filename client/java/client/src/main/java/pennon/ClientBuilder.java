@@ -50,6 +50,7 @@ public final class ClientBuilder {
   private String service;
   private String host;
   private boolean isOnDemand;
+  private boolean hasLiveReview = true;
   private Supplier<Token> token = Token::none;
   private Supplier<SSLContext> tls = () -> null;
   private String proxy;
@@ -91,6 +92,7 @@ public final class ClientBuilder {
     variable.apply("PENNON_CA_FILE").map(Path::of).ifPresent(builder::caFile);
     variable.apply("PENNON_PROXY").ifPresent(builder::proxy);
     builder.onDemand(variable.apply("PENNON_ON_DEMAND").orElse("").matches("(?i)1|true"));
+    builder.liveReview(!variable.apply("PENNON_LIVE_REVIEW").orElse("").matches("(?i)0|false"));
     return builder;
   }
 
@@ -151,6 +153,15 @@ public final class ClientBuilder {
    */
   public ClientBuilder onDemand(boolean onDemand) {
     isOnDemand = onDemand;
+    return this;
+  }
+
+  /**
+   * Whether the client evaluates proposed changes beside the served flags and reports the counts.
+   * The default is true.
+   */
+  public ClientBuilder liveReview(boolean enabled) {
+    hasLiveReview = enabled;
     return this;
   }
 
@@ -281,6 +292,7 @@ public final class ClientBuilder {
             name(service, "OTEL_SERVICE_NAME", ClientBuilder::programName),
             name(host, "PENNON_HOST", ClientBuilder::hostName),
             isOnDemand,
+            hasLiveReview,
             token.get(),
             tls.get(),
             proxy == null ? null : Addresses.proxy(proxy),

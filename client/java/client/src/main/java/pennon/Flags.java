@@ -12,16 +12,17 @@ import pennon.internal.eval.Node;
 import pennon.internal.eval.Outcome;
 import pennon.internal.events.Recorder;
 import pennon.internal.operators.Numbers;
+import pennon.internal.review.Proposals;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Held;
 import pennon.internal.usage.Counter;
 import pennon.internal.usage.Result;
 
 /**
- * Evaluates flags: a {@link Client}, or one version of it from {@link Client#pin}. No method takes
- * a lock, does IO or throws. A getter returns its default if the flag is missing, has another type,
- * or must not be served while stale. The first two are logged once per flag, and record no
- * exposure.
+ * Evaluates flags: a {@link Client}, or one version of it from {@link Client#pin}. No method does
+ * IO or throws, and none takes a lock except to count a sampled read during a live review. A getter
+ * returns its default if the flag is missing, has another type, or must not be served while stale.
+ * The first two are logged once per flag, and record no exposure.
  */
 public abstract class Flags {
   private static final Predicate<Object> ANY = value -> true;
@@ -29,11 +30,13 @@ public abstract class Flags {
   final Clock clock;
   final StalePolicy stalePolicy;
   final Recorder recorder;
+  private final Proposals proposals;
 
   Flags(Clock clock, StalePolicy stalePolicy, Recorder recorder) {
     this.clock = clock;
     this.stalePolicy = stalePolicy;
     this.recorder = recorder;
+    proposals = recorder.proposals();
   }
 
   /** Null before the first snapshot. */
@@ -132,6 +135,7 @@ public abstract class Flags {
       return all;
     }
     long unixMillis = clock.wallMillis().getAsLong();
+    proposals.readAll(attributes(subject, held), () -> unixMillis);
     for (Node node : held.snapshot().flags()) {
       if (!node.isArchived()) {
         Evaluation evaluation =
@@ -192,8 +196,13 @@ public abstract class Flags {
   /** Reads the clock only if the result depends on it. */
   private Object value(String flag, Subject subject, Predicate<Object> fits) {
     Held held = held();
-    Node node = held == null ? null : held.snapshot().flag(flag);
-    if (held == null || (isDefaultWhenStale(node) && !held.isFresh(clock.now()))) {
+    if (held == null) {
+      countDefault(flag, null);
+      return null;
+    }
+    Node node = held.snapshot().flag(flag);
+    review(flag, subject, held);
+    if (isDefaultWhenStale(node) && !held.isFresh(clock.now())) {
       countDefault(flag, node);
       return null;
     }
@@ -213,6 +222,7 @@ public abstract class Flags {
       countDefault(flag, null);
       return new Details(Outcome.NOT_READY, -1, null, null, 0);
     }
+    review(flag, subject, held);
     long now = clock.now();
     Node node = held.snapshot().flag(flag);
     if (isDefaultWhenStale(node) && !held.isFresh(now)) {
@@ -227,6 +237,12 @@ public abstract class Flags {
         new Evaluation(held.snapshot(), attributes(subject, held), clock.wallMillis());
     Outcome outcome = read(held, node, evaluation, fits, isExposureForced);
     return new Details(outcome, evaluation.bucket(), node, held, now);
+  }
+
+  private void review(String flag, Subject subject, Held held) {
+    if (proposals.any()) {
+      proposals.read(flag, attributes(subject, held), clock.wallMillis());
+    }
   }
 
   private void countDefault(String flag, Node node) {

@@ -10,37 +10,57 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
 
-/** A node that a test scripts on its own thread. It responds only to streams and polls. */
+/** A node that a test scripts on its own thread. */
 final class FakeNode implements AutoCloseable {
   private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"));
   private final List<Socket> sockets = new ArrayList<>();
   private Socket current;
+  private BufferedReader in;
 
   FakeNode() throws IOException {
     server.setSoTimeout(60_000);
   }
 
+  String url() {
+    return "http://127.0.0.1:" + server.getLocalPort();
+  }
+
   ClientBuilder client() {
-    return Client.builder("http://127.0.0.1:" + server.getLocalPort()).environment("production");
+    return Client.builder(url()).environment("production");
   }
 
   /** Waits for the next stream or poll, and returns the request's head. */
   String accept() throws IOException {
+    return accept("GET /v1/");
+  }
+
+  /** Leaves requests without this prefix unanswered. */
+  String accept(String prefix) throws IOException {
     while (true) {
       current = server.accept();
       current.setSoTimeout(60_000);
       sockets.add(current);
-      BufferedReader in =
+      in =
           new BufferedReader(
               new InputStreamReader(current.getInputStream(), StandardCharsets.UTF_8));
       StringBuilder head = new StringBuilder();
       for (String line = in.readLine(); line != null && !line.isEmpty(); line = in.readLine()) {
         head.append(line).append('\n');
       }
-      if (head.indexOf("GET /v1/") == 0) {
+      if (head.indexOf(prefix) == 0) {
         return head.toString();
       }
     }
+  }
+
+  /** Reads the ASCII body of the last request. */
+  String body(String head) throws IOException {
+    int length = Integer.parseInt(head.replaceFirst("(?si).*content-length: (\\d+).*", "$1"));
+    StringBuilder body = new StringBuilder();
+    while (body.length() < length) {
+      body.append((char) in.read());
+    }
+    return body.toString();
   }
 
   /** Refuses polls, accepts a stream and sends its hello. Returns the request's head. */

@@ -15,6 +15,7 @@ import pennon.internal.eval.Exposures;
 import pennon.internal.eval.Node;
 import pennon.internal.eval.Outcome;
 import pennon.internal.operators.Texts;
+import pennon.internal.review.Proposals;
 import pennon.internal.usage.Counts;
 
 /**
@@ -44,6 +45,7 @@ public final class Recorder {
   private final AtomicLong recorded = new AtomicLong();
   private final AtomicReference<RecentExposures> recent = new AtomicReference<>();
   private final Counts counts = new Counts();
+  private final Proposals proposals = new Proposals();
   private final Losses losses = new Losses();
   private volatile Thread consumer;
   private volatile boolean isClosed;
@@ -197,5 +199,9 @@ public final class Recorder {
 
   public Counts counts() {
     return counts;
+  }
+
+  public Proposals proposals() {
+    return proposals;
   }
 }

@@ -12,6 +12,7 @@ public record Config(
     String service,
     String host,
     boolean isOnDemand,
+    boolean hasLiveReview,
     Token token,
     SSLContext tls,
     Addresses.Proxy proxy,

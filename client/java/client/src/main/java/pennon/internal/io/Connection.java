@@ -5,6 +5,7 @@ import java.net.http.HttpRequest;
 import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.SortedMap;
 import java.util.concurrent.CompletableFuture;
@@ -21,6 +22,7 @@ import pennon.internal.Log;
 import pennon.internal.Threads;
 import pennon.internal.json.Fields;
 import pennon.internal.json.InvalidDataException;
+import pennon.internal.review.Proposals;
 import pennon.internal.session.Clock;
 import pennon.internal.session.Effect;
 import pennon.internal.session.Event;
@@ -46,6 +48,7 @@ final class Connection {
   private final Http http;
   private final Requests requests;
   private final Session session;
+  private final Reviewer reviewer;
 
   /** Writes the cache elsewhere, and completes with whether that worked. */
   private final Function<Held, CompletableFuture<Boolean>> saver;
@@ -65,6 +68,7 @@ final class Connection {
   private Probes probes;
 
   private final List<Exchange> probeRequests = new ArrayList<>();
+  private final List<Exchange> proposalReports = new ArrayList<>();
 
   private ScheduledFuture<?> timer;
   private long timerAt;
@@ -82,6 +86,7 @@ final class Connection {
       Current current,
       Http http,
       Requests requests,
+      Proposals proposals,
       Function<Held, CompletableFuture<Boolean>> saver,
       Runnable onNewToken) {
     this.config = config;
@@ -92,6 +97,7 @@ final class Connection {
     this.saver = saver;
     this.onNewToken = onNewToken;
     session = new Session(config.session(), () -> ThreadLocalRandom.current().nextDouble());
+    reviewer = new Reviewer(clock, proposals, counts -> execute(() -> reportProposals(counts)));
     current.publish(session.link());
     thread.setRemoveOnCancelPolicy(true);
   }
@@ -166,6 +172,8 @@ final class Connection {
     execute(
         () -> {
           isStopped = true;
+          reviewer.stop();
+          proposalReports.forEach(Exchange::cancel);
           cancelProbes();
           perform(new Effect.Disconnect());
           Link link = session.link();
@@ -302,6 +310,10 @@ final class Connection {
       saver
           .apply(session.held())
           .whenComplete((done, e) -> execute(() -> tell(new Event.Saved(e == null && done))));
+    } else if (effect instanceof Effect.Review review) {
+      if (config.hasLiveReview()) {
+        reviewer.offer(review);
+      }
     } else if (effect instanceof Effect.Probe) {
       cancelProbes();
       IntStream.range(0, config.session().firstChoices()).forEach(this::probeFirstChoice);
@@ -408,6 +420,16 @@ final class Connection {
               tell(new Event.ReceiptEnded(acknowledge.receipt(), response.failure() == null));
             });
     receipt.start(http.forRequests(), requests.receipt(acknowledge, blocked()));
+  }
+
+  /** Ignores the response, because a failed report is never repeated. */
+  private void reportProposals(List<Map<String, Object>> counts) {
+    Exchange report = new Fetch(http, this::execute, RESPONSE_BYTES_MAX, response -> {});
+    report.start(http.forRequests(), requests.proposalCounts(endpoint(), counts));
+    proposalReports.add(report);
+    // All have the same timeout, so the oldest is the one that is due.
+    thread.schedule(
+        () -> proposalReports.remove(0).cancel(), UsageReporter.REQUEST_MAX, TimeUnit.NANOSECONDS);
   }
 
   private Held blocked() {

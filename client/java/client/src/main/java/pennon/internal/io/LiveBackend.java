@@ -60,6 +60,7 @@ public final class LiveBackend implements Backend {
             current,
             http,
             requests,
+            recorder.proposals(),
             held -> CompletableFuture.supplyAsync(() -> file.save(held), disk),
             sender::hurry);
   }

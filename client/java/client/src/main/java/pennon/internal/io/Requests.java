@@ -46,7 +46,8 @@ final class Requests {
     }
     HttpRequest.Builder request =
         identified(connect.endpoint(), resource.toString(), connect.poll() ? blocked : null);
-    withUsage(request).header("Pennon-Encodings", "tables, edits, visibility");
+    String proposals = config.hasLiveReview() && !connect.poll() ? ", proposals" : "";
+    withUsage(request).header("Pennon-Encodings", "tables, edits, visibility" + proposals);
     request.header("Accept", connect.poll() ? "application/json" : "text/event-stream");
     if (connect.poll()) {
       request.header("Accept-Encoding", "gzip");
@@ -83,6 +84,12 @@ final class Requests {
         .header("Content-Type", "application/json")
         .POST(new WatchedBody(body, beforeWrite))
         .build();
+  }
+
+  HttpRequest proposalCounts(int endpoint, List<Map<String, Object>> counts) {
+    byte[] body =
+        Json.write(Map.of("flags", List.of(), "client", config.clientId(), "proposals", counts));
+    return post(withUsage(identified(endpoint, "usage", null)), body);
   }
 
   private HttpRequest.Builder withUsage(HttpRequest.Builder request) {

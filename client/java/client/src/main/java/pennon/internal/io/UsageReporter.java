@@ -14,7 +14,7 @@ import pennon.internal.usage.Pending.Delivery;
 /** Sends the counts: new results soon after the start, then all every minute, and at the end. */
 final class UsageReporter {
   private static final long INTERVAL_MAX = 60 * SECOND;
-  private static final long REQUEST_MAX = 3 * SECOND;
+  static final long REQUEST_MAX = 3 * SECOND;
 
   /** For all endpoints together. */
   private static final long GOODBYE_MAX = 5 * SECOND;

@@ -1,5 +1,7 @@
 package pennon.internal.session;
 
+import pennon.internal.eval.Snapshot;
+
 /** What the host of a session must do, in order. */
 public sealed interface Effect {
   /** Aborts the stream or poll, and the receipt in flight. */
@@ -14,6 +16,9 @@ public sealed interface Effect {
 
   /** Sends a receipt. While flags are blocked, its version stays behind the applied one. */
   record Acknowledge(long receipt, int endpoint, long version) implements Effect {}
+
+  /** Passes a proposal message to the live review. */
+  record Review(byte[] data, Snapshot held) implements Effect {}
 
   /** Writes the disk cache. */
   record Save() implements Effect {}

@@ -28,6 +28,9 @@ public sealed interface Event {
   /** A stream's visibility message, which proves nothing about freshness. */
   record Visible(long attempt, Visibility visibility) implements Event {}
 
+  /** A proposal message. It is decoded later, so that it cannot delay or fail the stream. */
+  record Proposed(long attempt, byte[] data) implements Event {}
+
   /** {@code visibility} is null if the response has none. */
   record Polled(
       long attempt,

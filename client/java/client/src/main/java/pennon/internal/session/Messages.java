@@ -32,6 +32,9 @@ public final class Messages {
     if (event.equals("visibility")) {
       return new Event.Visible(attempt, Visibility.read(parse(data)));
     }
+    if (event.equals("proposal")) {
+      return new Event.Proposed(attempt, data);
+    }
     if (!EVENTS.contains(event)) {
       return null;
     }

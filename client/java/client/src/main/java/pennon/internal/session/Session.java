@@ -199,6 +199,10 @@ public final class Session {
     } else if (event instanceof Event.Visible visible && isOpen(visible.attempt())) {
       attempt.heard(now);
       attempt.visibility = visible.visibility();
+    } else if (event instanceof Event.Proposed proposed
+        && isOpen(proposed.attempt())
+        && held() != null) {
+      effects.add(new Effect.Review(proposed.data(), held().snapshot()));
     } else if (event instanceof Event.Polled polled && isOpen(polled.attempt()) && attempt.isPoll) {
       onPolled(polled, now);
     } else if (event instanceof Event.Failed failed && isCurrent(failed.attempt())) {
