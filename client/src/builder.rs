@@ -61,6 +61,7 @@ pub struct ClientBuilder {
     service: Option<String>,
     host: Option<String>,
     is_on_demand: bool,
+    has_live_review: bool,
     language: &'static str,
     cache_file: Option<PathBuf>,
     bootstrap: Option<Vec<u8>>,
@@ -87,7 +88,7 @@ impl Client {
     }
 
     /// Connects as the environment variables say: `PENNON_URL` (URLs with commas between them),
-    /// `PENNON_FALLBACK_URL`, `PENNON_ENV`, `PENNON_PROXY`, `PENNON_ON_DEMAND`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
+    /// `PENNON_FALLBACK_URL`, `PENNON_ENV`, `PENNON_PROXY`, `PENNON_ON_DEMAND`, `PENNON_LIVE_REVIEW`, and `PENNON_TOKEN` or `PENNON_TOKEN_FILE`; with the feature `tls` also
     /// `PENNON_CA_FILE`, whom to trust in the place of those that the system trusts.
     ///
     /// # Errors
@@ -119,6 +120,7 @@ impl ClientBuilder {
             service: None,
             host: None,
             is_on_demand: false,
+            has_live_review: true,
             language: "rust",
             cache_file: None,
             bootstrap: None,
@@ -156,6 +158,8 @@ impl ClientBuilder {
         builder.proxy = set("PENNON_PROXY");
         builder.is_on_demand = set("PENNON_ON_DEMAND")
             .is_some_and(|value| matches!(&*value.trim().to_lowercase(), "1" | "true"));
+        builder.has_live_review = !set("PENNON_LIVE_REVIEW")
+            .is_some_and(|value| matches!(&*value.trim().to_lowercase(), "0" | "false"));
         if let Some(token) = set("PENNON_TOKEN") {
             builder = builder.token(token);
         } else if let Some(path) = set("PENNON_TOKEN_FILE") {
@@ -309,6 +313,12 @@ impl ClientBuilder {
     /// for its receipts or warn when it disappears, and [`Client::flush`] also sends its evaluation counts.
     pub fn on_demand(mut self, is_on_demand: bool) -> ClientBuilder {
         self.is_on_demand = is_on_demand;
+        self
+    }
+
+    /// Whether to evaluate proposed changes for live reviews, and report counts of their results. The default is `true`.
+    pub fn live_review(mut self, takes_part: bool) -> ClientBuilder {
+        self.has_live_review = takes_part;
         self
     }
 
@@ -597,7 +607,9 @@ impl ClientBuilder {
             counters: Counters::default(),
         };
         let mut usage = Usage::new(
-            origin.on_demand(self.is_on_demand),
+            origin
+                .on_demand(self.is_on_demand)
+                .live_review(self.has_live_review),
             Arc::clone(exposures.recorder()),
             Arc::clone(&endpoints),
             Arc::clone(&self.connector),

@@ -34,7 +34,7 @@ use http_body_util::BodyExt;
 use hyper::body::{Frame, Incoming};
 use pennon_client_core::probes::Probes;
 use pennon_client_core::request::Requests;
-use pennon_client_core::response::{expect_frames, pull_with};
+use pennon_client_core::response::{expect_frames, pull_frames};
 use pennon_evaluator::wire::Visibility;
 use pennon_evaluator::wire::{FrameDecoder, HEADER_NODE, PROTOCOL_FRAMES};
 use pennon_evaluator::{EnvironmentKey, Version};
@@ -127,16 +127,17 @@ impl Driver {
             };
             let wake = self.session.wake_at(now).into_iter().chain([exposures]);
             let wake = wake.chain(self.session.probes_at().filter(|_| choosing.is_none()));
-            alarm.set(wake.chain(self.reload_token_at()).min(), now);
             let held = self.session.held().map(Arc::as_ref);
             self.usage
                 .report(requests!(self), self.session.endpoint(), held, now);
+            let wake = wake.chain(self.usage.wake_at());
+            alarm.set(wake.chain(self.reload_token_at()).min(), now);
             let event = tokio::select! {
                 biased;
                 _ = &mut gone => break,
                 probes = once(&mut choosing) => self.on_probed(&probes),
                 () = alarm.ring() => Event::Tick,
-                event = self.link.next(&mut self.session) => event,
+                event = self.link.next(&mut self.session, &self.shared) => event,
                 event = self.receipts.next() => event,
                 event = saved(&mut self.cache) => event,
                 () = self.exposures.next() => Event::Tick,
@@ -461,7 +462,7 @@ pub(crate) enum Link {
 
 impl Link {
     /// Waits for the next thing to tell the session. Dropping the future loses nothing.
-    async fn next(&mut self, session: &mut Session) -> Event {
+    async fn next(&mut self, session: &mut Session, shared: &Shared) -> Event {
         loop {
             match self {
                 Link::Closed | Link::Dialed { .. } => std::future::pending().await,
@@ -501,8 +502,15 @@ impl Link {
                     source,
                     decoder,
                 } => {
-                    let note = &mut |visibility| session.on_visibility(*attempt, Some(visibility));
-                    let event = match (pull_with(*attempt, decoder, note), &mut *source) {
+                    let note = &mut |frame| {
+                        session.on_frame(
+                            *attempt,
+                            frame,
+                            shared.exposures.counts(),
+                            shared.clock.now(),
+                        )
+                    };
+                    let event = match (pull_frames(*attempt, decoder, note), &mut *source) {
                         (Some(event), _) => event,
                         (None, Source::Body(connection, body)) => {
                             let frame = connection.drive(body.frame()).await;
@@ -515,7 +523,9 @@ impl Link {
                     };
                     // Most messages come in one piece: then that they came is no event of its own.
                     let event = match event {
-                        Event::Bytes { .. } => pull_with(*attempt, decoder, note).unwrap_or(event),
+                        Event::Bytes { .. } => {
+                            pull_frames(*attempt, decoder, note).unwrap_or(event)
+                        }
                         _ => event,
                     };
                     if let (Event::Message { .. }, Source::Bare(bare)) = (&event, source) {

@@ -372,6 +372,15 @@ impl<'a> Page<'a> {
             counts.read_without_snapshot(flag);
             return (outcome, None);
         };
+        if counts.proposals.are_active() {
+            observe(
+                held,
+                self.terms.clock,
+                self.terms.exposures,
+                Some(flag),
+                subject,
+            );
+        }
         let snapshot = &held.snapshot;
         (outcome.at, outcome.freshness) = held.judge_by(self.terms.clock); // I5
         let mut fault = FirstFault::default();
@@ -411,7 +420,11 @@ impl<'a> Page<'a> {
         &self,
         subject: &'s Subject,
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
-        self.terms.exposures.counts().bulk_read();
+        let counts = self.terms.exposures.counts();
+        counts.bulk_read();
+        if let Some(held) = self.held.filter(|_| counts.proposals.are_active()) {
+            observe(held, self.terms.clock, self.terms.exposures, None, subject);
+        }
         self.decide_all(subject, self.held.and_then(|held| self.supplied(held)))
     }
 
@@ -514,6 +527,23 @@ impl<'a> Page<'a> {
         let on_stale = held.snapshot.answer(decision).on_stale;
         self.terms.policy == StalePolicy::ReturnDefault || on_stale == OnStale::Default // I5
     }
+}
+
+/// Counts a read of one flag, or of all, for the live reviews.
+#[cold]
+#[inline(never)]
+fn observe(
+    held: &Held,
+    clock: &dyn Clock,
+    recorder: &Recorder,
+    flag: Option<&str>,
+    subject: &Subject,
+) {
+    let supplied = recorder.supplied().filter(|_| held.is_confirmed());
+    recorder
+        .counts()
+        .proposals
+        .observe(flag, subject, supplied, &|| clock.unix_ms());
 }
 
 impl std::fmt::Debug for Page<'_> {

@@ -15,6 +15,8 @@ pub mod evaluation;
 pub mod exposures;
 pub mod platform;
 pub mod probes;
+#[doc(hidden)]
+pub mod proposals;
 pub mod reporter;
 pub mod request;
 pub mod response;

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderValue};
-use pennon_evaluator::wire::HEADER_USAGE;
+use pennon_evaluator::wire::{HEADER_ENCODINGS, HEADER_USAGE};
 use serde::Serialize;
 use serde_json::json;
 
 use crate::error::Error;
+use crate::proposals::ProposalCount;
 use crate::request::{Outgoing, Requests, segment};
 use crate::snapshot::held::Held;
 use crate::usage::{Counts, Key, ReadResult, shortened};
@@ -24,6 +25,7 @@ const INTERVAL_MIN: Duration = Duration::from_secs(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Shorter, because an edge runtime discards a client without notice.
 const INTERVAL_ON_DEMAND: Duration = Duration::from_secs(10);
+const INTERVAL_PROPOSALS: Duration = Duration::from_millis(500);
 const ENTRIES_MAX: usize = 2_000;
 const UNKNOWN_KEYS_MAX: usize = 100;
 
@@ -53,6 +55,18 @@ impl Origin {
     pub fn on_demand(mut self, is_on_demand: bool) -> Origin {
         if is_on_demand {
             self.0.insert("pennon-on-demand", HeaderValue::from(1));
+        }
+        self
+    }
+
+    /// Asks for the proposals of live reviews. The host must pass them to `Session::on_frame`.
+    #[doc(hidden)]
+    pub fn live_review(mut self, takes_part: bool) -> Origin {
+        if takes_part {
+            self.0.insert(
+                HEADER_ENCODINGS,
+                HeaderValue::from_static("patch, deflate, visibility, proposals"),
+            );
         }
         self
     }
@@ -105,6 +119,7 @@ enum Phase {
     Closed,
 }
 
+#[derive(Default)]
 struct Report {
     entries: Vec<Entry>,
     lost: u64,
@@ -135,6 +150,9 @@ pub struct Reporter {
     is_gap_due: bool,
     next_at: Duration,
     interval: Duration,
+    /// Counts of live reviews to send now, and when to take the next.
+    proposals: Vec<ProposalCount>,
+    proposals_at: Option<Duration>,
 }
 
 impl Reporter {
@@ -149,12 +167,32 @@ impl Reporter {
 
     /// Makes counts due by the timer: new results early on, then all of them every minute.
     pub fn tick(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
+        self.collect_proposals(counts, now);
         if self.phase != Phase::Open || self.accepted == Accepted::Nothing || now < self.next_at {
             return;
         }
         self.interval = (self.interval * 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
         self.next_at = now.saturating_add(self.interval);
         self.collect(counts, held, self.interval == INTERVAL_MAX);
+    }
+
+    /// When `tick` is due for a live review.
+    #[doc(hidden)]
+    pub fn wake_at(&self) -> Option<Duration> {
+        self.proposals_at
+    }
+
+    fn collect_proposals(&mut self, counts: &Counts, now: Duration) {
+        if self.proposals_at.take_if(|at| *at <= now).is_some() {
+            counts.proposals.expire(now);
+            // While a slow report holds up the last ones, the counters go on adding.
+            if self.proposals.is_empty() {
+                self.proposals = counts.proposals.take();
+            }
+        }
+        if counts.proposals.are_active() {
+            self.proposals_at.get_or_insert(now + INTERVAL_PROPOSALS);
+        }
     }
 
     /// Instead of `tick`, for a client without timers: new results are due at once.
@@ -246,6 +284,14 @@ impl Reporter {
             Phase::Closing { failures, .. } => (failures, true),
             Phase::Closed => return None,
         };
+        if !is_closing && self.due.is_empty() && !self.proposals.is_empty() {
+            let proposals = self
+                .proposals
+                .split_off(self.proposals.len().saturating_sub(ENTRIES_MAX));
+            let body = json!({ "flags": [], "client": requests.client_id, "proposals": proposals });
+            self.in_flight = Some(Report::default());
+            return Some((offset, requests.usage_counts(body)));
+        }
         let is_goodbye = is_closing && self.due.len() <= ENTRIES_MAX;
         let entries = std::iter::from_fn(|| self.due.pop_first()).take(ENTRIES_MAX);
         let mut report = Report {

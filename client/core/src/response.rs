@@ -95,17 +95,33 @@ pub fn pull_with(
     decoder: &mut FrameDecoder,
     on_visibility: &mut dyn FnMut(Visibility),
 ) -> Option<Event> {
+    pull_frames(attempt, decoder, &mut |frame| {
+        if let Frame::Visibility(visibility) = frame {
+            on_visibility(visibility);
+        }
+    })
+}
+
+/// As [`pull_with`], for every frame that is no event. A proposal gives a tick, because it starts a timer.
+#[doc(hidden)]
+pub fn pull_frames(
+    attempt: Attempt,
+    decoder: &mut FrameDecoder,
+    on_frame: &mut dyn FnMut(Frame),
+) -> Option<Event> {
     match decoder.pull_frame() {
         Ok(Some(Frame::Message(ages, message))) => Some(Event::Message {
             attempt,
             ages,
             message,
         }),
+        Ok(Some(proposal @ Frame::Proposal(_))) => {
+            on_frame(proposal);
+            Some(Event::Tick)
+        }
         Ok(Some(other)) => {
-            if let Frame::Visibility(visibility) = other {
-                on_visibility(visibility);
-            }
-            pull_with(attempt, decoder, on_visibility)
+            on_frame(other);
+            pull_frames(attempt, decoder, on_frame)
         }
         Ok(None) => None,
         Err(error) => {

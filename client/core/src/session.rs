@@ -33,7 +33,7 @@ mod stream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_evaluator::wire::{Ages, Intent, StreamMessage, Visibility};
+use pennon_evaluator::wire::{Ages, Frame, Intent, StreamMessage, Visibility};
 use pennon_evaluator::{EnvironmentKey, Freshness, Version};
 
 use self::choice::Choice;
@@ -51,6 +51,7 @@ use self::stream::{HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
 use crate::error::Error;
 use crate::snapshot::held::{Held, Restored};
+use crate::usage::Counts;
 
 /// The longest time to reach an endpoint.
 const DIAL_TIME_MAX: Duration = Duration::from_secs(3);
@@ -316,6 +317,23 @@ impl Session {
     pub fn on_visibility(&mut self, attempt: Attempt, visibility: Option<Visibility>) {
         if let Some(stream) = self.stream(attempt) {
             stream.visibility = visibility.map(Arc::new);
+        }
+    }
+
+    /// Takes a frame that is no event. A proposal goes only to the counts, and changes nothing that is held. (I15)
+    #[doc(hidden)]
+    pub fn on_frame(&mut self, attempt: Attempt, frame: Frame, counts: &Counts, now: Duration) {
+        match frame {
+            Frame::Visibility(visibility) => self.on_visibility(attempt, Some(visibility)),
+            Frame::Proposal(message) => {
+                if let Some(held) = &self.held
+                    && let Err(why) = counts.proposals.receive(message, &held.snapshot, now)
+                {
+                    let warning = format!("cannot take part in a live review: {why}");
+                    counts.warn_once(&warning, || warning.clone());
+                }
+            }
+            _ => {}
         }
     }
 

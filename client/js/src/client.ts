@@ -16,7 +16,7 @@ const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
-const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'onDemand', 'connectTimeoutMs'];
+const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'onDemand', 'liveReview', 'connectTimeoutMs'];
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
@@ -98,6 +98,7 @@ export class Client extends BaseClient {
       fallbackUrls: options.fallbackUrls ?? variable('FALLBACK_URL'),
       proxy: options.proxy ?? variable('PROXY'),
       onDemand: options.onDemand ?? /^(1|true)$/i.test(variable('ON_DEMAND') ?? ''),
+      liveReview: options.liveReview ?? !/^(0|false)$/i.test(variable('LIVE_REVIEW') ?? ''),
     });
   }
 

@@ -22,9 +22,9 @@ export class Connection {
     urls: string | readonly string[],
     options: Options,
   ) {
-    const { tokenFile, cacheFile, bootstrap, clientId, polling, onDemand } = options;
+    const { tokenFile, cacheFile, bootstrap, clientId, polling, onDemand, liveReview } = options;
     const fallbackUrls = typeof options.fallbackUrls === 'string' ? options.fallbackUrls.split(',') : options.fallbackUrls;
-    const settings = { ...connectionOptions(urls, options), fallbackUrls, clientId, polling, onDemand, seed: [...crypto.randomBytes(32)] };
+    const settings = { ...connectionOptions(urls, options), fallbackUrls, clientId, polling, onDemand, liveReview, seed: [...crypto.randomBytes(32)] };
     settings.service ??= programName();
     settings.host ??= os.hostname();
     if (tokenFile !== undefined && settings.token !== undefined) {

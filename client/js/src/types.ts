@@ -48,6 +48,8 @@ export interface Options extends CommonOptions {
   polling?: 'auto' | 'never' | 'only';
   /** Marks a serverless function or job. Nodes do not wait for its receipts or warn when it disappears, and `flush` also sends counts. */
   onDemand?: boolean;
+  /** Whether to evaluate proposed changes for live reviews, and report counts of their results. The default is true. */
+  liveReview?: boolean;
   /** How long `Client.connect` waits for the first snapshot. The default is 10,000. */
   connectTimeoutMs?: number;
 }

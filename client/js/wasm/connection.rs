@@ -104,7 +104,8 @@ impl Connection {
                 options.service.as_deref(),
                 options.host.as_deref(),
             )
-            .on_demand(options.on_demand),
+            .on_demand(options.on_demand)
+            .live_review(options.live_review != Some(false)),
             reporter: Reporter::default(),
             freshness_log: FreshnessLog::default(),
             exchanges: BTreeMap::new(),
@@ -299,7 +300,10 @@ impl Connection {
             reply["pollAt"] = json!(wake.filter(|_| !is_asking).map(to_ms));
             reply["polls"] = json!(self.polls);
         }
-        let wake = wake.into_iter().chain(self.uploads.wake_at());
+        let wake = wake
+            .into_iter()
+            .chain(self.uploads.wake_at())
+            .chain(self.reporter.wake_at());
         let wake = wake.chain(self.usage_in_flight().map(|(_, deadline)| deadline));
         let probes_at = self.session.probes_at().filter(|_| !self.is_closed);
         let wake = wake.chain(self.probes.as_ref().map(Probes::wake_at).or(probes_at));
@@ -507,10 +511,18 @@ impl Connection {
             let len_max = match (&mut exchange.purpose, exchange.status?) {
                 (Purpose::Stream(attempt, decoder), StatusCode::OK) => {
                     decoder.push(std::mem::take(&mut bytes));
-                    let note =
-                        &mut |visibility| self.session.on_visibility(*attempt, Some(visibility));
-                    match response::pull_with(*attempt, decoder, note) {
-                        Some(event @ Event::Message { .. }) => self.tell(event, flags),
+                    let note = &mut |frame| {
+                        self.session.on_frame(
+                            *attempt,
+                            frame,
+                            flags.recorder.counts(),
+                            HostClock.now(),
+                        )
+                    };
+                    match response::pull_frames(*attempt, decoder, note) {
+                        Some(event @ (Event::Message { .. } | Event::Tick)) => {
+                            self.tell(event, flags)
+                        }
                         other => return other.or(Some(Event::Bytes { attempt: *attempt })),
                     }
                     continue;

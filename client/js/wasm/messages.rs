@@ -121,6 +121,7 @@ pub(crate) struct Options {
     pub(crate) edge: bool,
     #[serde(default)]
     pub(crate) on_demand: bool,
+    pub(crate) live_review: Option<bool>,
     pub(crate) seed: [u8; 32],
 }
 

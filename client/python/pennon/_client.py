@@ -41,6 +41,7 @@ class Client(Flags):
         service: str | None = None,
         host: str | None = None,
         on_demand: bool = False,
+        live_review: bool = True,
         ca_file: str | os.PathLike[str] | None = None,
         proxy: str | None = None,
         cache_file: str | os.PathLike[str] | None = None,
@@ -72,6 +73,7 @@ class Client(Flags):
             "service": service or _default_service(),
             "host": host,
             "on_demand": on_demand,
+            "live_review": live_review,
             "ca": Path(ca_file).read_bytes() if ca_file else None,
             "proxy": proxy,
             "cache_file": os.path.abspath(cache_file) if cache_file else None,
@@ -117,6 +119,8 @@ class Client(Flags):
                 options["token_file"] = path
         on_demand = os.environ.get("PENNON_ON_DEMAND", "").strip().lower()
         options.setdefault("on_demand", on_demand in ("1", "true"))
+        live_review = os.environ.get("PENNON_LIVE_REVIEW", "").strip().lower()
+        options.setdefault("live_review", live_review not in ("0", "false"))
         return Client(**options)
 
     def _connect(self, timeout: float) -> None:

@@ -20,6 +20,7 @@ pub(crate) struct Options {
     service: String,
     host: Option<String>,
     on_demand: bool,
+    live_review: bool,
     ca: Option<Vec<u8>>,
     proxy: Option<String>,
     cache_file: Option<PathBuf>,
@@ -50,6 +51,7 @@ impl Options {
             .language("python")
             .service(&self.service)
             .on_demand(self.on_demand)
+            .live_review(self.live_review)
             .stale_policy(stale_policy(&self.stale_policy)?)
             .polling(choose("polling", &self.polling, &polling)?)
             .exposures(choose("exposures", &self.exposures, &exposures)?);

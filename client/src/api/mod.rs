@@ -24,6 +24,7 @@ mod exposures;
 mod fields;
 mod history;
 mod import;
+mod live;
 mod objects;
 #[macro_use]
 mod operation;
@@ -40,6 +41,6 @@ mod values;
 
 pub use self::{
     alerts::*, cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
-    exposures::*, history::*, import::*, objects::*, operation::*, outlines::*, preview::*,
-    problems::*, releases::*, requests::*, usage::*, values::*,
+    exposures::*, history::*, import::*, live::*, objects::*, operation::*, outlines::*,
+    preview::*, problems::*, releases::*, requests::*, usage::*, values::*,
 };

@@ -59,6 +59,12 @@ impl<O: Operation> DryRun<O> {
         request.set("dry_run", Some(true));
         Self(request, PhantomData)
     }
+
+    /// Starts or continues the live review of a write. The response has only [`Preview::live`].
+    pub fn live(mut self) -> Self {
+        self.0.set("live", Some(true));
+        self
+    }
 }
 
 impl<O: Operation> Operation for DryRun<O> {
@@ -83,6 +89,13 @@ impl<O> AsMut<Request> for DryRun<O> {
 /// With [`at`](Self::at) or [`Approval::Request`], the node stores a pending change and applies nothing yet; see
 /// [`Response::pending`](crate::admin::Response::pending).
 pub trait WriteOperation: Operation {
+    /// Makes the write fail unless it does what the live review with this fingerprint showed.
+    #[must_use]
+    fn reviewed<'a>(mut self, fingerprint: impl Into<Option<&'a str>>) -> Self {
+        self.as_mut().set("reviewed", fingerprint.into());
+        self
+    }
+
     /// Sets the reason that the history records.
     #[must_use]
     fn reason<'a>(mut self, reason: impl Into<Option<&'a str>>) -> Self {

@@ -214,6 +214,9 @@ operations! {
     /// Shows what a pending change does.
     ReviewPending "reviewPending": Read Get "/v1/pending-changes/{pending}/review"
         new(pending: &str) -> PendingReview;
+    /// Starts or continues the live review of a pending change.
+    ReviewPendingLive "reviewPendingLive": Read Get "/v1/pending-changes/{pending}/live"
+        new(pending: &str) -> LiveReview;
     /// Shows what the guards of a rollout see now.
     ReadGuards "readGuards": Read Get "/v1/pending-changes/{pending}/guards"
         new(pending: &str) -> GuardStatuses;

@@ -119,6 +119,8 @@ api_types! {
         effects: Vec<FlagEffect>,
         /// The number of affected flags.
         effects_total: usize,
+        /// With `live=true`, which leaves the other fields empty.
+        live?: super::LiveReview,
     }
 
     /// The caller has the roles for a change set. Its values and preconditions were not checked.

@@ -13,6 +13,8 @@ api_types! {
         client?: String,
         /// Whether this is its last report.
         closing?: bool,
+        /// The counts of live reviews, as the stream protocol defines them. Such a report has no others.
+        proposals?: Vec<serde_json::Value>,
     }
 
     /// How often a flag had one result.

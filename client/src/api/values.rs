@@ -68,6 +68,8 @@ api_types! {
         hold_disables?: bool,
         /// Whether to refuse the archive, deletion or change of type of a flag that was read here within 24 hours.
         protect_read_flags?: bool,
+        /// Whether applications evaluate proposed changes for live reviews. The default is true.
+        live_review?: bool,
         /// The maximum lag at which clients report FRESH. Default: 10000.
         staleness_bound_ms?: u32 [range(min = 1_000, max = 600_000)],
     }

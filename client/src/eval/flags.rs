@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) endpoints: Arc<[Endpoint]>,
     policy: StalePolicy,
-    exposures: Arc<Recorder>,
+    pub(crate) exposures: Arc<Recorder>,
     /// Only an on-demand client has one.
     pub(crate) count_flusher: Option<CountFlusher>,
     current: Current,

@@ -100,6 +100,10 @@ impl Usage {
         }
     }
 
+    pub(super) fn wake_at(&self) -> Option<Duration> {
+        self.reporter.lock().wake_at()
+    }
+
     fn start(&mut self, requests: Requests<'_>, endpoint: usize) {
         let Some((offset, request)) = self.reporter.lock().next(requests) else {
             return;

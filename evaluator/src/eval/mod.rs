@@ -6,6 +6,7 @@ pub(crate) mod explain;
 pub(crate) mod exposure;
 pub(crate) mod loaded;
 mod program;
+pub(crate) mod proposed;
 pub(crate) mod subject;
 mod table;
 pub(crate) mod usage;

@@ -31,6 +31,13 @@ pub(crate) struct OperandFault {
     pub(crate) is_missing: bool,
 }
 
+impl OperandFault {
+    #[inline]
+    pub(crate) fn hash(self) -> u64 {
+        self.name_hash ^ u64::from(self.is_missing)
+    }
+}
+
 /// Receives the first fault of an evaluation. Counting needs its name only once, so that is looked up separately.
 #[doc(hidden)]
 #[derive(Clone, Copy, Default)]
@@ -40,8 +47,7 @@ impl FirstFault {
     /// Identifies the attribute and its problem within this process.
     #[inline]
     pub fn hash(&self) -> Option<u64> {
-        self.0
-            .map(|fault| fault.name_hash ^ u64::from(fault.is_missing))
+        self.0.map(OperandFault::hash)
     }
 }
 
@@ -98,7 +104,10 @@ impl Snapshot {
     /// Names the fault of an evaluation on this snapshot.
     #[doc(hidden)]
     pub fn name_fault(&self, first: &FirstFault) -> Option<AttributeFault<'_>> {
-        let fault = first.0?;
+        self.name_operand(first.0?)
+    }
+
+    pub(crate) fn name_operand(&self, fault: OperandFault) -> Option<AttributeFault<'_>> {
         let (texts, operands) = match &self.table.at(fault.slot)?.loaded {
             Loaded::Flag(loaded) => (&loaded.flag.texts, &loaded.flag.operands),
             Loaded::Segment(loaded) => (&loaded.segment.texts, &loaded.segment.operands),

@@ -237,7 +237,7 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 8] = [
+    const FIELDS: [&'static str; 9] = [
         "key",
         "name",
         "description",
@@ -245,6 +245,7 @@ impl Environment {
         "require_approval",
         "hold_disables",
         "protect_read_flags",
+        "live_review",
         "staleness_bound_ms",
     ];
     /// The staleness bound of an environment that does not name one.
@@ -281,6 +282,7 @@ impl Environment {
         fields.boolean_or("require_approval", false, faults);
         fields.boolean_or("hold_disables", false, faults);
         fields.boolean_or("protect_read_flags", false, faults);
+        fields.boolean_or("live_review", true, faults);
         Some(Environment {
             name: fields.string("name", faults),
             description: fields.string("description", faults).unwrap_or_default(),

@@ -3,6 +3,7 @@
 pub(crate) mod freshness;
 mod json;
 mod patches;
+mod proposal;
 mod sse;
 mod visibility;
 pub mod wire;

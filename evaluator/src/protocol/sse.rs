@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::model::ids::EnvironmentKey;
 use crate::protocol::json::JsonEncoder;
-use crate::protocol::wire::{Ages, StreamMessage, Visibility};
+use crate::protocol::wire::{Ages, ProposalMessage, StreamMessage, Visibility};
 use crate::snapshot::encoding::{DecodeError, EncodedState};
 
 /// A message encoded once for all connections: each sends its own head, then the shared tail.
@@ -65,6 +65,24 @@ impl SharedEvent {
     /// Encodes what browsers may see.
     pub fn visibility(visibility: &Visibility) -> SharedEvent {
         Self::new("event: visibility\ndata: {".into(), &visibility.to_json())
+    }
+
+    #[doc(hidden)]
+    pub fn proposal(
+        environment: &EnvironmentKey,
+        message: &ProposalMessage,
+        encoder: JsonEncoder<'_>,
+    ) -> Result<SharedEvent, DecodeError> {
+        let read = |bytes: &Bytes| EncodedState::from_bytes(environment, bytes.clone());
+        let states: Vec<_> = message.upserts.iter().map(read).collect::<Result<_, _>>()?;
+        let fields = json!({
+            "id": message.id, "lease_ms": message.lease_ms, "flags": message.flags,
+            "upserts": [], "removals": message.removals,
+        });
+        Ok(Self::new(
+            "event: proposal\ndata: {".into(),
+            &encoder.object([fields], &states)?,
+        ))
     }
 
     /// `object` has at least one field: without its first brace it continues the head.

@@ -25,6 +25,7 @@ use crate::snapshot::encoding::{DecodeError, EncodedState, positional};
 use crate::snapshot::{ConfigSnapshot, Delta, Digest, SnapshotRefused};
 
 pub use crate::protocol::json::{JsonEncoder, PatternCache};
+pub use crate::protocol::proposal::ProposalMessage;
 pub use crate::protocol::sse::SharedEvent;
 pub use crate::protocol::visibility::Visibility;
 
@@ -50,7 +51,7 @@ pub const HEADER_CLIENT_INSTANCE: &str = "Pennon-Client-Instance";
 pub const HEADER_STATE_FORMAT: &str = "pennon-state-format";
 
 /// In a request: the optional encodings that the client reads, as a list of `patch` and `deflate` for frames, or of
-/// `tables` and `edits` for JSON, and `visibility` for both. In a JSON response: those that the node applies.
+/// `tables` and `edits` for JSON, and `visibility` and `proposals` for both. In a JSON response: those that the node applies.
 pub const HEADER_ENCODINGS: &str = "pennon-encodings";
 
 /// In a receipt or poll: the client has applied this version, but cannot evaluate all of its flags.
@@ -78,6 +79,7 @@ pub const FRAME_LEN_MAX_DEFAULT: u32 = 256 << 20;
 
 /// The kind of a frame whose body is a [`Visibility`] in JSON.
 const VISIBILITY_KIND: u8 = 7;
+const PROPOSAL_KIND: u8 = 8;
 
 /// Where `length` begins to count, and the crc to cover.
 const COVERED_FROM: usize = 8;
@@ -155,6 +157,8 @@ pub enum Frame {
     Message(Ages, StreamMessage),
     /// What browsers may see from the next snapshot, delta or heartbeat on.
     Visibility(Visibility),
+    /// A change to evaluate for a live review.
+    Proposal(ProposalMessage),
 }
 
 /// What follows a hello, relative to the version that the client said it has. Append only.
@@ -342,6 +346,16 @@ impl SharedFrame {
             VISIBILITY_KIND,
             FRAME_FORMAT,
             visibility.to_json().into_bytes(),
+        )
+    }
+
+    #[doc(hidden)]
+    pub fn proposal(message: &ProposalMessage) -> Result<SharedFrame, FrameError> {
+        let body = positional(u64::MAX).serialize(message);
+        Self::new(
+            PROPOSAL_KIND,
+            FRAME_FORMAT,
+            body.map_err(|error| FrameError::body(&error))?,
         )
     }
 
@@ -600,6 +614,10 @@ fn decode_covered(mut frame: &[u8], len_max: u32) -> Result<Frame, FrameError> {
         return visibility.map(Frame::Visibility);
     }
     let options = positional(frame.len() as u64);
+    if kind == PROPOSAL_KIND {
+        let message = options.deserialize(frame).map(Frame::Proposal);
+        return message.map_err(|error| FrameError::body(&error));
+    }
     let message: StreamMessage = options
         .deserialize(frame)
         .map_err(|error| FrameError::body(&error))?;

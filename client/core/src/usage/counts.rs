@@ -12,6 +12,7 @@ use smol_str::SmolStr;
 
 use super::shortened;
 use super::table::Table;
+use crate::proposals::Proposals;
 
 const CAPACITY_MIN: usize = 1_024;
 /// The most flags that are warned about.
@@ -61,6 +62,7 @@ impl Key {
 /// The reads of one client that are not yet in a report.
 #[derive(Default)]
 pub struct Counts {
+    pub(crate) proposals: Proposals,
     known: Table,
     /// Keys that were not in the snapshot. It does not grow, because an application can make up keys without end.
     unknown: Table,

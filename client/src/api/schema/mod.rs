@@ -30,6 +30,7 @@ pub fn definitions() -> Map<String, Value> {
         super::evaluation::register,
         super::events::register,
         super::experiments::register,
+        super::live::register,
         super::preview::register,
         super::import::register,
         super::descriptions::register,
