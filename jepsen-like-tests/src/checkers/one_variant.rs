@@ -19,6 +19,9 @@ use pennon_evaluator::{Snapshot, Subject};
 use super::{Complaints, Place, Verdict, faithful};
 use crate::history::{Evaluation, Event};
 
+/// The variant that live reviews propose, and nobody writes.
+pub(crate) const PROPOSED: &str = "proposed";
+
 /// How I7 can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rule {
@@ -71,6 +74,10 @@ pub fn check(events: &[Event], demand: Demand) -> Verdict<Rule> {
     let mut by_config: HashMap<Question<'_>, First<'_>> = HashMap::new();
     for one in evaluations.iter().copied() {
         let (environment, flag) = (&*one.environment, &*one.flag);
+        if one.variant.as_deref() == Some(PROPOSED) {
+            let what = format!("{flag} in {environment} served the proposal of a live review");
+            complaints.add_at(one, Rule::OtherThanReference, what); // I15
+        }
         let question = |version| (environment, flag, &*one.subject, version);
         let at_snapshot = question(one.snapshot_version);
         compare(

@@ -10,6 +10,7 @@ pub mod pairs;
 pub mod programs;
 pub mod registers;
 pub mod releases;
+mod reviews;
 pub mod streams;
 pub mod worst_day;
 

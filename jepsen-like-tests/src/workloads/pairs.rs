@@ -54,7 +54,7 @@ pub struct Pairs {
     served: Arc<Mutex<Vec<u64>>>,
 }
 
-/// Starts writers and readers under these client numbers.
+/// Starts writers and readers under these client numbers, and live reviews beside them.
 pub fn start(site: &Site, writers: &[u32], readers: &[u32], pairs: &Pairs) -> JoinSet<Result<()>> {
     let mut clients = JoinSet::new();
     for client in writers {
@@ -64,6 +64,13 @@ pub fn start(site: &Site, writers: &[u32], readers: &[u32], pairs: &Pairs) -> Jo
     for client in readers {
         let worker = Worker::new(site, *client, pairs);
         clients.spawn(worker.read_on());
+    }
+    if let Some(client) = writers.first() {
+        clients.spawn(super::reviews::run(
+            site.clone(),
+            *client,
+            (0..PAIRS).map(key).collect(),
+        ));
     }
     clients
 }

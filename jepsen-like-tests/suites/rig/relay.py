@@ -1,17 +1,9 @@
 """A real relay in front of a cluster."""
 
-import contextlib
-import http.client
+import urllib.request
 
 from rig.cluster import Cluster
 from rig.processes import PENNON, Server, free_addresses, until
-
-
-def readiness(address: str) -> int:
-    connection = http.client.HTTPConnection(address, timeout=5)
-    with contextlib.closing(connection):
-        connection.request("GET", "/readyz?for=stream")
-        return connection.getresponse().status
 
 
 def relay(
@@ -31,5 +23,10 @@ def relay(
         ),
         True,
     )
-    until(lambda: readiness(address), 200)
+    scheme = "https" if "--tls-cert" in options else "http"
+    direct = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}),
+        urllib.request.HTTPSHandler(context=cluster.tls),
+    )
+    until(lambda: direct.open(f"{scheme}://{address}/readyz?for=stream")).close()
     return server, address

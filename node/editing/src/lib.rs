@@ -20,6 +20,7 @@ pub mod kinds;
 pub mod lifecycle;
 pub mod limits;
 pub mod lint;
+pub mod live;
 pub mod managed;
 pub mod manifest;
 pub mod openfeature;

@@ -45,6 +45,12 @@ impl NodeContext {
             .any(|member| member.id == self.node && member.vote.counts())
     }
 
+    pub(crate) fn other_members(&self) -> Vec<Member> {
+        let members = self.raft.status().members.into_iter();
+        let others = members.filter(|one| one.id != self.node);
+        others.map(|one| one.member).collect()
+    }
+
     /// Runs blocking work on the store; `None` while it is unusable.
     pub async fn with_store<T: Send + 'static>(
         &self,

@@ -5,8 +5,13 @@
     reason = "items are public only for the node's other crates"
 )]
 
+#[macro_use(build)]
+extern crate pennon_evaluator;
+
 pub mod context;
+pub mod leases;
 pub mod protocol;
+pub mod reviews;
 pub mod roster;
 pub mod streams;
 pub mod usage;

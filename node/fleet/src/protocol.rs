@@ -4,4 +4,5 @@ pub mod calls;
 pub mod compat;
 pub mod messages;
 pub mod relays;
+pub mod reviews;
 pub mod sessions;

@@ -208,6 +208,32 @@ fn counts_and_rosters_are_frozen() {
         served_ms: 2,
         wrong_type_ms: 1,
     };
+    let processes = pennon_fleet::protocol::sessions::ProcessReads::new(reads, 4, Some(5));
+    frozen(
+        "process-reads-reply",
+        &Some(std::collections::BTreeMap::from([(
+            reader.clone(),
+            processes,
+        )])),
+    );
+    let offer = serde_json::json!({"id": "9c", "lease_ms": 5_000, "cutoffs": {"shop": 7}, "proposal": {
+        "id": "9c", "environment": "production", "flags": ["f"], "changes": [], "inputs": [], "base": 8,
+    }});
+    let offer = serde_json::from_value(offer).unwrap();
+    frozen(
+        "review",
+        &(
+            cluster(),
+            pennon_fleet::protocol::calls::ReviewCall { offer },
+        ),
+    );
+    let progress = serde_json::json!({"age_ms": 1, "counts": [[
+        ["shop", {"flag": "f", "bulk": false, "result": "moved", "before": "on"}],
+        {"count": {"reads": 2, "weight": 3}, "processes": [4]},
+    ]]});
+    let progress: pennon_fleet::protocol::reviews::ReviewProgress =
+        serde_json::from_value(progress).unwrap();
+    frozen("review-reply", &Some(progress));
     frozen(
         "host-reads-reply",
         &Some(std::collections::BTreeMap::from([(reader, reads)])),

@@ -31,6 +31,7 @@ mod import_crossings;
 mod incidents;
 mod input;
 mod large;
+mod live_reviews;
 mod managed;
 mod manual;
 mod members;

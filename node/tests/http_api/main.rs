@@ -32,6 +32,7 @@ mod host_values;
 mod import;
 mod json_encodings;
 mod kill_switch;
+mod live_reviews;
 mod markers;
 mod ofrep_stream;
 mod openfeature;

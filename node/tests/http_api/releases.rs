@@ -67,6 +67,7 @@ pub(crate) async fn exercise(api: &Api) {
         &action(&created, ""),
         &action(&created, "/history"),
         &action(&started, "/review"),
+        &action(&started, "/live"),
         &action(&started, "/guards"),
         "/v1/pending-changes",
         "/v1/webhooks",
@@ -134,7 +135,7 @@ async fn only_an_approver_of_the_environment_approves_and_history_names_both() {
             .await
             .problem(403, "forbidden");
     }
-    for path in ["", "/history", "/review", "/guards"] {
+    for path in ["", "/history", "/review", "/live", "/guards"] {
         elsewhere
             .get(&action(&created, path))
             .await

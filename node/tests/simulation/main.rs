@@ -24,6 +24,7 @@ mod history;
 mod large;
 mod learners;
 mod links;
+mod live_reviews;
 mod members;
 mod metrics;
 mod receipts;

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::Xxh3;
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
-use crate::model::level::SERVICES;
+use crate::model::level::{LIVE_REVIEWS, SERVICES};
 
 /// What a relay has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,6 +59,9 @@ impl Excerpt {
         for (id, _, value) in self.objects.iter_mut().flatten() {
             if level < SERVICES && id.stored_kind() == Kind::Token {
                 *value = with_fields(value, |name| name != "service");
+            }
+            if level < LIVE_REVIEWS && id.stored_kind() == Kind::Environment {
+                *value = with_fields(value, |name| name != "live_review");
             }
         }
         self

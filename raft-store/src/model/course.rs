@@ -20,6 +20,8 @@ pub(crate) struct Course<'a> {
     pub(crate) before: Option<Policy>,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
+    /// With it, half of their subjects do.
+    pub(crate) canary_experiment: Option<String>,
 }
 
 /// The circumstances in which a rollout is taken back.
@@ -77,7 +79,32 @@ pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> 
             "subjects get {served} now; choose one of: {}",
             others.join(", ")
         ),
-    )
+    )?;
+    let disabled = policy.filter(|policy| !policy.enabled && ramp.canary.is_some());
+    disabled.map_or(Ok(()), |policy| check_dormant(policy, &ramp.variant))
+}
+
+/// A rollout enables the flag, and with it the rules and targets that it has already.
+fn check_dormant(policy: &Policy, variant: &str) -> Result<(), Fault> {
+    let rule = policy
+        .rules
+        .iter()
+        .position(|rule| rule.serve.variants().any(|name| name == variant));
+    let what = match rule {
+        Some(at) => format!("rule {}", at + 1),
+        None if policy
+            .targets
+            .iter()
+            .any(|target| target.variant == variant) =>
+        {
+            "an individual target".into()
+        }
+        None => return Ok(()),
+    };
+    let why = format!(
+        "the flag is off, and once it is on, {what} would serve {variant} on every host; remove that first"
+    );
+    Err(Fault::new("/canary", why))
 }
 
 pub(crate) fn position(policy: &Policy, name: &str) -> Option<usize> {
@@ -269,15 +296,34 @@ impl Course<'_> {
             && self.continued() == other.continued()
     }
 
+    fn new_split(&self, name: &str, parts: u32) -> Rollout {
+        let ramp = self.ramp;
+        let mut new = Rollout::new([(&*ramp.variant, parts), (&*ramp.control, PARTS - parts)]);
+        new.bucketing.salt = Some(format!("experiment={name}"));
+        let attribute = ramp.bucket_by.iter().filter(|by| *by != SUBJECT_KEY);
+        new.bucketing.bucket_by = attribute.cloned().collect();
+        new
+    }
+
+    fn canary_serve(&self) -> Serve {
+        let Some(name) = &self.canary_experiment else {
+            return Serve::Variant(self.ramp.variant.clone());
+        };
+        let mut split = self.new_split(name, PARTS / 2);
+        split.experiment = name.parse().ok().map(|key| Experiment {
+            key,
+            layer: None,
+            holdout: None,
+        });
+        split.into()
+    }
+
     fn split(&self, step: usize) -> Rollout {
         let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
-        let mut split = self.continued().cloned().unwrap_or_else(|| {
-            let mut new = Rollout::new([(&*ramp.variant, parts), (&*ramp.control, PARTS - parts)]);
-            new.bucketing.salt = Some(format!("experiment={}", self.name));
-            let attribute = ramp.bucket_by.iter().filter(|by| *by != SUBJECT_KEY);
-            new.bucketing.bucket_by = attribute.cloned().collect();
-            new
-        });
+        let mut split = self
+            .continued()
+            .cloned()
+            .unwrap_or_else(|| self.new_split(&self.name, parts));
         let mut layer = layer_of(&split).cloned();
         if let (false, Ok(key), Ok(own)) = (
             ramp.metrics().is_empty(),
@@ -309,7 +355,7 @@ impl Course<'_> {
         if self.ramp.is_canary_step(step) {
             let hosts = self.hosts.iter().map(|host| host.as_str().into()).collect();
             let when = vec![Clause::new(Some(HOST), Op::In, hosts)];
-            let mut rule = Rule::new(when, Serve::Variant(self.ramp.variant.clone()));
+            let mut rule = Rule::new(when, self.canary_serve());
             rule.id = Some(self.name.clone());
             let control = Serve::Variant(self.ramp.control.clone());
             return ((!self.hosts.is_empty()).then_some(rule), Some(control));

@@ -27,7 +27,7 @@
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
-//! | 13 | the service of a token; clients that run on demand |
+//! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -118,6 +118,14 @@ pub const RECEIPT_PAGES: u32 = 12;
 /// The level from which a token can name a service, and receipts leave out clients that run on demand.
 #[doc(hidden)]
 pub const SERVICES: u32 = 13;
+
+/// The level from which guards judge a canary, and members know which processes read its flag.
+#[doc(hidden)]
+pub const CANARY_GUARDS: u32 = 13;
+
+/// The level from which there are live reviews, and an environment can turn them off.
+#[doc(hidden)]
+pub const LIVE_REVIEWS: u32 = 13;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

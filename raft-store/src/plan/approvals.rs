@@ -54,6 +54,7 @@ fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
         for (field, needs) in [
             ("hold_disables", KILL_SWITCHES),
             ("protect_read_flags", crate::model::level::USAGE_COUNTS),
+            ("live_review", crate::model::level::LIVE_REVIEWS),
             ("require_approval", RELEASES),
         ] {
             if level < needs && settings.get(field).is_some() {

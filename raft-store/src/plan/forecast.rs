@@ -138,6 +138,7 @@ impl<'a> Forecast<'a> {
                 name: course.name.clone(),
                 before: policy.clone(),
                 hosts: &[],
+                canary_experiment: None,
             };
             if !now.starts_like(&course) {
                 return None;

@@ -44,7 +44,9 @@ fn reads(change: &PendingChange, object: &ObjectId) -> bool {
             change.definitions.is_empty() && ramp.metric.as_deref() == Some(object.key())
         }
         _ => {
-            object.key() == change.rule_name()
+            [false, true]
+                .into_iter()
+                .any(|of_canary| object.key() == change.experiment_name(of_canary))
                 && change
                     .objects()
                     .any(|policy| policy.environment() == object.environment())

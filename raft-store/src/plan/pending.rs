@@ -407,14 +407,6 @@ impl Transition<'_> {
         self.note_gates();
         self.proceed();
         self.record_with_reason("resumed");
-        let canary_waits = self
-            .change
-            .canary
-            .as_ref()
-            .is_some_and(|one| one.is_waiting);
-        if canary_waits && self.change.state == PendingState::Active {
-            self.change.held = Some("waiting for the processes that read the flag".into());
-        }
         if self.change.step == 0 && !is_bound_by_approval(&self.change) {
             self.show_expected();
         }

@@ -16,6 +16,7 @@ use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
 use super::write::WriteArgs;
+use crate::commands::live::{self, LiveArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::Terminal;
 use crate::output::warnings;
@@ -240,6 +241,29 @@ impl<'a> ChangeSets<'a> {
         }
         warnings::report_general(&asking.terminal, &warnings);
         Ok(())
+    }
+
+    /// Runs the live review, and returns the options to write with.
+    pub(crate) async fn after_live(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+        live: LiveArgs,
+        asks: bool,
+    ) -> Result<WriteArgs, Failure> {
+        const TOO_LARGE: &str = "no live review: the writes need several change sets";
+        if self.writes.is_empty() || !(asks || live.is_given()) {
+            return Ok(why.clone());
+        }
+        if let [set] = &self.sets[..] {
+            let post = ops::PostChanges::new(&self.body(set)).base(why.base);
+            return why.with_live(live).after_live(asking, post, asks).await;
+        }
+        if live.is_gate() {
+            return Err(live::refused().hint(TOO_LARGE));
+        }
+        asking.terminal.note(TOO_LARGE);
+        Ok(why.clone())
     }
 
     /// Prints the effects, and returns the warnings. If the node cannot review the writes, a dry run is told so.

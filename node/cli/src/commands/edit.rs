@@ -27,6 +27,7 @@ use serde_json::{Value, json};
 pub use self::undo::UndoCommand;
 use super::write::{self, DRY_RUN, WriteArgs};
 use super::{delivery, review};
+use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
 use crate::output::terminal::is_interactive;
@@ -50,6 +51,9 @@ pub struct ReviewArgs {
     attributes: AttributeArgs,
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 impl ReviewArgs {
@@ -92,11 +96,17 @@ impl ReviewArgs {
             if preview.changes.is_empty() {
                 return terminal.result(&body, "nothing to change");
             }
+            let always = request.promote.is_some() || request.undo_since.is_some();
+            let why = match self.after_live(asking, &why, &preview, always).await {
+                Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
+                    continue;
+                }
+                why => why?,
+            };
             if self.why.is_dry_run() {
                 self.why.check_override(asking, &body["changes"]).await?;
                 return terminal.result(&body, DRY_RUN);
             }
-            let always = request.promote.is_some() || request.undo_since.is_some();
             let mut why = review::confirm(&why, &preview, self.yes, always)?.or(summary.into());
             if why.request_approval && !self.why.is_deferred() {
                 why = why.committed();
@@ -115,6 +125,21 @@ impl ReviewArgs {
             }
             return delivery::report(asking, written.delivery);
         }
+    }
+
+    /// Runs the live review of a previewed edit, and returns the options to write with.
+    async fn after_live(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+        preview: &Preview,
+        always: bool,
+    ) -> Result<WriteArgs, Failure> {
+        let post = ops::PostChanges::new(&json!(preview.changes)).base(why.base);
+        let asks = review::asks(why, preview, self.yes, always);
+        why.with_live(self.live)
+            .after_live(asking, post, asks)
+            .await
     }
 
     /// Adapts a preview, which is of the present, to a change that runs later.

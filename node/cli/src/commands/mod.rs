@@ -10,6 +10,7 @@ pub mod edit;
 pub mod evaluate;
 pub mod events;
 pub mod explain;
+mod live;
 pub mod login;
 pub mod objects;
 pub mod pending;

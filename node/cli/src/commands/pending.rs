@@ -21,6 +21,7 @@ use self::start::StartArgs;
 use super::edit::PolicyArgs;
 use super::review::Review;
 use super::write::{DryRunArgs, WriteArgs};
+use crate::commands::live::LiveWaitArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
@@ -80,7 +81,13 @@ pub enum PendingVerb {
     },
     /// Show a change with its diff and timeline
     #[command(alias = "show")]
-    Get(IdArgs),
+    Get {
+        #[command(flatten)]
+        target: IdArgs,
+
+        #[command(flatten)]
+        live: LiveWaitArgs,
+    },
     /// Approve another person's change
     Approve {
         #[command(flatten)]
@@ -94,6 +101,9 @@ pub enum PendingVerb {
         /// As an admin, approve your own change; audited
         #[arg(long = "override", requires = "reason")]
         is_override: bool,
+
+        #[command(flatten)]
+        live: LiveWaitArgs,
     },
     /// Cancel or reject a change, or dismiss one that has lapsed
     #[command(alias = "reject")]
@@ -133,6 +143,9 @@ pub enum RolloutCommand {
         yes: bool,
         #[command(flatten)]
         why: WriteArgs,
+
+        #[command(flatten)]
+        live: LiveWaitArgs,
     },
     /// Stop a rollout and take it back
     #[command(alias = "abort")]
@@ -306,20 +319,27 @@ impl PendingVerb {
             Self::Pause(args) => (args, Action::Pause),
             Self::Resume(args) => return args.run(asking, &args.action.target.id).await,
             Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
-            Self::Get(IdArgs { id }) => return print::show(asking, &id).await.map(drop),
+            Self::Get { target, live } => {
+                live.of_pending(asking, &target.id, false).await?;
+                return print::show(asking, &target.id).await.map(drop);
+            }
             Self::Approve {
                 action,
                 yes,
                 if_version,
                 is_override,
+                live,
             } => {
                 let (id, mut seen) = (&action.target.id, if_version);
-                if asking.terminal.is_table() && !action.dry.dry_run {
+                let is_shown = asking.terminal.is_table() && !action.dry.dry_run;
+                if is_shown {
                     seen = seen.or(Some(print::show(asking, id).await?));
                     asking.terminal.line("")?;
-                    if !yes && is_interactive() {
-                        agree("Approve?", "use --yes to approve")?;
-                    }
+                }
+                let asks = is_shown && !yes && is_interactive();
+                live.of_pending(asking, id, asks).await?;
+                if asks {
+                    agree("Approve?", "use --yes to approve")?;
                 }
                 let mut approve = ApprovePending::new(id)
                     .reason(action.reason.as_deref())
@@ -353,9 +373,19 @@ impl RolloutCommand {
                 )
                 .await;
             }
-            Self::Advance { target, yes, why } => {
+            Self::Advance {
+                target,
+                yes,
+                why,
+                live,
+            } => {
                 let advance = AdvanceRollout::new(&target.scope.env, &target.flag);
-                return take_shortcut(asking, advance, &why.with_review(Review::Ask { yes })).await;
+                return take_shortcut(
+                    asking,
+                    advance,
+                    &why.with_review(Review::Ask { yes }).with_live(live),
+                )
+                .await;
             }
             Self::Cancel(args) => (args.action, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),

@@ -26,6 +26,7 @@ use clap::Args;
 
 use self::export::export_to;
 use self::plan::Plan;
+use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::counted;
@@ -91,6 +92,9 @@ pub struct ApplyCommand {
 
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 #[derive(Args, Debug)]
@@ -148,7 +152,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         .why
         .applying_files()
         .with_base(plan.base.filter(|_| !command.force));
-    apply::write(&asking, &mut plan, &why, command.yes).await?;
+    apply::write(&asking, &mut plan, &why, command.live, command.yes).await?;
     match plan.not_applied.len() {
         count @ 1.. if command.strict => {
             let text = format!(

@@ -58,7 +58,10 @@ impl Review {
         };
         let preview = dry_run.await?.into_inner();
         print_aside(preview.clone())?;
-        confirm(why, &preview, yes, false)
+        let why = why
+            .after_live(asking, operation.clone(), asks(why, &preview, yes, false))
+            .await?;
+        confirm(&why, &preview, yes, false)
     }
 }
 
@@ -82,15 +85,12 @@ pub(super) fn confirm(
     always: bool,
 ) -> Result<WriteArgs, Failure> {
     let mut why = why.clone();
-    // The write will say what is missing.
-    if yes || preview.allowed == Some(false) {
+    // Without a terminal, `always` fails in `agree`.
+    if !(asks(&why, preview, yes, always) || always && !yes && preview.allowed != Some(false)) {
         return Ok(why);
     }
     let is_protected = !preview.protected.is_empty() && is_interactive();
     let requests = lacks_approval(&why, preview) && is_interactive();
-    if !(always || is_protected || requests) {
-        return Ok(why);
-    }
     let mut question = if requests {
         "Request approval?"
     } else {
@@ -106,6 +106,12 @@ pub(super) fn confirm(
         true => Ok(why.or(ask_reason()?)),
         false => Ok(why),
     }
+}
+
+/// Whether [`confirm`] asks on a terminal. If the write is not allowed, it will say what is missing.
+pub(super) fn asks(why: &WriteArgs, preview: &Preview, yes: bool, always: bool) -> bool {
+    let has_question = always || !preview.protected.is_empty() || lacks_approval(why, preview);
+    has_question && is_interactive() && !yes && !why.is_dry_run() && preview.allowed != Some(false)
 }
 
 /// Whether the write would be refused for lack of an approval.

@@ -11,6 +11,7 @@ use super::delivery;
 use super::edit::PolicyArgs;
 use super::review::Review;
 use super::write::{self, WriteArgs, send};
+use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Paint, shown};
@@ -25,6 +26,9 @@ pub struct EnableCommand {
 
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 #[derive(Args, Debug)]
@@ -62,7 +66,12 @@ impl EnableCommand {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let PolicyArgs { flag, scope } = &self.policy;
         let enable = ops::EnableFlag::new(&scope.env, flag);
-        let sent = send(asking, enable, &self.why.with_review(Review::Print)).await;
+        let sent = send(
+            asking,
+            enable,
+            &self.why.with_review(Review::Print).with_live(self.live),
+        )
+        .await;
         let answer = hints::at(asking, &ObjectName::policy(&scope.env, flag), sent).await?;
         let state = asking.terminal.paint("enabled", Paint::Good);
         report(asking, &scope.env, flag, &state, &answer)?;

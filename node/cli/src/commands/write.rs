@@ -21,6 +21,7 @@ use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
 
 use crate::commands::delivery;
+use crate::commands::live::LiveArgs;
 use crate::commands::review::{self, Review};
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_file;
@@ -45,6 +46,9 @@ pub struct PutCommand {
 
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 #[derive(Args, Clone, Debug)]
@@ -121,6 +125,14 @@ pub struct WriteArgs {
 
     #[arg(skip)]
     review: Review,
+
+    /// The live review that is still to run.
+    #[arg(skip)]
+    live: LiveArgs,
+
+    /// The fingerprint of the live review that passed the gate.
+    #[arg(skip)]
+    reviewed: Option<String>,
 }
 
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -172,6 +184,9 @@ pub struct ChangeCommand {
 
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 impl PutCommand {
@@ -200,7 +215,7 @@ impl PutCommand {
             place,
             &value,
             precondition,
-            &self.why.with_review(Review::Print),
+            &self.why.with_review(Review::Print).with_live(self.live),
         )
         .await
         .map_err(|failure| again(failure, place, "put"))
@@ -296,7 +311,12 @@ pub(crate) async fn current(asking: &Asking, place: &ObjectName) -> Result<Expec
 
 /// `pennon change`.
 pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failure> {
-    post_and_report(&asking, &read_file(&command.file)?, &command.why).await
+    post_and_report(
+        &asking,
+        &read_file(&command.file)?,
+        &command.why.with_live(command.live),
+    )
+    .await
 }
 
 async fn post_and_report(asking: &Asking, changes: &Value, why: &WriteArgs) -> Result<(), Failure> {
@@ -404,6 +424,29 @@ impl WriteArgs {
         }
     }
 
+    /// The same, with a live review before the write.
+    pub(crate) fn with_live(&self, live: impl Into<LiveArgs>) -> Self {
+        Self {
+            live: live.into(),
+            ..self.clone()
+        }
+    }
+
+    /// Runs that review, and returns the options to write with. `asks` says whether a question follows.
+    pub(crate) async fn after_live(
+        &self,
+        asking: &Asking,
+        operation: impl WriteOperation + Clone,
+        asks: bool,
+    ) -> Result<Self, Failure> {
+        let review = self.live.of_write(asking, self.on(operation), asks).await?;
+        let mut why = self.with_live(LiveArgs::default());
+        if self.live.is_gate() {
+            why.reviewed = review.map(|review| review.fingerprint);
+        }
+        Ok(why)
+    }
+
     /// The same, for change sets that must lift no kill switch after this version.
     pub fn with_base(&self, base: Option<Version>) -> Self {
         Self {
@@ -484,7 +527,9 @@ impl WriteArgs {
             _ => None,
         };
         let operation = operation.reason(self.reason.as_deref());
-        let operation = operation.applies_files(self.from_files);
+        let operation = operation
+            .applies_files(self.from_files)
+            .reviewed(self.reviewed.as_deref());
         operation.at(self.at.as_deref()).approval(approval)
     }
 
@@ -495,6 +540,7 @@ impl WriteArgs {
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
         let why = self.review.run(asking, self, &operation).await?;
+        let why = why.after_live(asking, operation.clone(), false).await?;
         let mut asking = asking.clone();
         asking.admin = match self.ack {
             Ack::Committed => asking.admin,

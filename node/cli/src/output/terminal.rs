@@ -110,6 +110,21 @@ pub struct Joined<A, B> {
     pub rest: B,
 }
 
+/// Fields for the result or error that the command prints as JSON or YAML.
+static RESULT_FIELDS: std::sync::Mutex<BTreeMap<&str, Value>> =
+    std::sync::Mutex::new(BTreeMap::new());
+
+fn result_fields() -> std::sync::MutexGuard<'static, BTreeMap<&'static str, Value>> {
+    RESULT_FIELDS
+        .lock()
+        .unwrap_or_else(std::sync::PoisonError::into_inner)
+}
+
+/// For a step that many commands share, each of which prints a result of its own.
+pub(crate) fn add_to_result(name: &'static str, value: Value) {
+    result_fields().insert(name, value);
+}
+
 /// Where a command writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
@@ -236,6 +251,14 @@ impl Terminal {
     }
 
     fn rendered(&self, value: &impl Serialize) -> String {
+        let rest = result_fields().clone();
+        match rest.is_empty() {
+            true => self.serialized(value),
+            false => self.serialized(&Joined { first: value, rest }),
+        }
+    }
+
+    fn serialized(&self, value: &impl Serialize) -> String {
         match self.format {
             Format::Yaml => serde_saphyr::to_string(value).unwrap_or_else(|_| pretty(value)),
             Format::Json | Format::Table => pretty(value),

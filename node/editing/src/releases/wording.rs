@@ -29,7 +29,8 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
     )];
     lines.extend(ramp.canary.map(|count| {
         let hosts = if count == 1 { "host" } else { "hosts" };
-        format!("Serve it on {count} canary {hosts} first; roll back if processes keep ending")
+        let share = if ramp.metrics().is_empty() { "" } else { ", to half of their subjects" };
+        format!("Serve it on {count} canary {hosts} first{share}; roll back if processes keep ending or hanging")
     }));
     lines.extend(ramp.from_percent.map(|percent| {
         let rule = ramp
@@ -49,7 +50,10 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
     if !ramp.is_guarded() {
         lines.push("No guard".into());
     } else if ramp.steps.last() == Some(&100.0) && !ramp.metrics().is_empty() {
-        let rest = if ramp.has_query() {
+        let rest = if ramp
+            .all_guards()
+            .any(|guard| guard.query.is_some() && !guard.names_canaries())
+        {
             "only queries apply"
         } else if ramp.canary.is_some() {
             "only exits of processes count"
@@ -69,7 +73,15 @@ fn rule(ramp: &Ramp, definitions: &BTreeMap<String, Metric>, guard: &RolloutGuar
         let repeats = ramp.failures.filter(|count| *count > 1);
         let repeats = repeats.map_or(String::new(), |count| format!(" {count} times in a row"));
         let query = guard.query.as_deref().unwrap_or_default();
-        return format!("Roll back if {query} {}{repeats}", bounds.join(" or "));
+        let when = if ramp.canary.is_some() && guard.names_canaries() {
+            ", at the canary step only"
+        } else {
+            ""
+        };
+        return format!(
+            "Roll back if {query} {}{repeats}{when}",
+            bounds.join(" or ")
+        );
     };
     let metric = definitions.get(key);
     let (verb, noun) = match metric.map(|metric| metric.direction) {

@@ -14,7 +14,8 @@ use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
 use super::messages::{Roll, Said, Tally, TallyQuery};
-use super::sessions::{Changes, HostReads, Reader};
+use super::reviews::{ReviewOffer, ReviewProgress};
+use super::sessions::{Changes, HostReads, ProcessReads, Reader};
 use crate::usage_ledger::{Known, LedgerNews, Update};
 
 // Receipts.
@@ -39,6 +40,13 @@ calls! {
     };
     /// Who has told the peer that it reads the flag of a rollout with a canary.
     "host-reads", Bulk: HostReadsCall { rollout: String } -> Option<BTreeMap<Reader, HostReads>>;
+    /// The same from feature level 13.
+    "process-reads", Bulk: ProcessReadsCall { rollout: String } -> Option<BTreeMap<Reader, ProcessReads>>;
+}
+
+calls! {
+    /// Starts or renews a live review. `None` if the peer has too many.
+    "review", Bulk: ReviewCall { offer: ReviewOffer } -> Option<ReviewProgress>;
 }
 
 // Usage. A response of `None` means that the peer's store is unavailable.

@@ -27,6 +27,11 @@ pub struct ClientKey {
 }
 
 impl ClientKey {
+    /// The same for a process's stream and its reports.
+    pub fn process_id(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(format!("{} {:?}", self.id(), self.instance).as_bytes())
+    }
+
     /// Replaces marker characters in the client's text with U+FFFD.
     pub fn new(id: &str, instance: Option<&str>, format: u8) -> Self {
         let unmarked = |text: &str| {

@@ -8,6 +8,7 @@ use pennon_raft_store::machine::{Excerpt, ExcerptBase};
 use pennon_raft_store::tail::{Field, Tail};
 use serde::{Deserialize, Serialize};
 
+use super::reviews::ServiceCounts;
 use super::sessions::{Key, Session};
 use crate::usage_ledger::Series;
 
@@ -34,6 +35,9 @@ pub struct Follow {
     /// The highest feature level that it knows. A relay of 0.4.0 states none.
     #[serde(default)]
     pub level: u32,
+    /// The live reviews that it has.
+    #[serde(default)]
+    pub proposals: Vec<String>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -61,6 +65,9 @@ pub struct Report {
     pub sessions_tail: Tail,
     pub has_more_sessions: bool,
     pub usage: Vec<(EnvironmentKey, Reads)>,
+    /// The new counts of each live review.
+    #[serde(default)]
+    pub proposals: BTreeMap<String, ServiceCounts>,
 }
 
 /// The receipts of a relay's clients in one environment. Its size does not depend on their number.
@@ -95,6 +102,9 @@ pub struct Reads {
     pub counts: Vec<(Source, Vec<(Series, u64)>)>,
     /// One of the active clients that do not report their reads.
     pub unreported: Option<String>,
+    /// The process of each entry of `counts`. A relay of 0.4.0 names none.
+    #[serde(default)]
+    pub processes: Vec<Option<u64>>,
 }
 
 /// The exposures of a relay's own evaluations.

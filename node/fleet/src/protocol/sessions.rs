@@ -91,6 +91,9 @@ pub struct Details {
     pub forgotten_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
+    /// Whether its stream takes part in live reviews. A relay of 0.4.0 does not say.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub takes_proposals: Option<bool>,
 }
 
 impl Details {
@@ -102,6 +105,7 @@ impl Details {
             excused_ms: self.excused_ms.max(other.excused_ms),
             forgotten_ms: self.forgotten_ms.max(other.forgotten_ms),
             is_on_demand: self.is_on_demand || other.is_on_demand,
+            takes_proposals: self.takes_proposals.max(other.takes_proposals),
         }
     }
 }
@@ -140,7 +144,7 @@ impl Session {
     }
 
     /// When its process was first heard.
-    pub(crate) fn started_ms(&self) -> u64 {
+    pub fn started_ms(&self) -> u64 {
         self.details
             .started_ms
             .unwrap_or(self.began_ms)
@@ -174,6 +178,7 @@ impl Session {
         );
         if !is_same {
             merged.details.serial = later.details.serial;
+            merged.details.takes_proposals = later.details.takes_proposals;
         }
         if is_same || has_instance {
             merged.version = later.version.max(earlier.version);
@@ -324,5 +329,54 @@ impl HostReads {
         self.read_ms = self.read_ms.max(other.read_ms);
         self.served_ms = self.served_ms.max(other.served_ms);
         self.wrong_type_ms = self.wrong_type_ms.max(other.wrong_type_ms);
+    }
+}
+
+/// The same with the number of reads, and the processes that reported them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProcessReads {
+    pub times: HostReads,
+    /// When the first of `count` reads were reported.
+    pub first_ms: u64,
+    pub count: u64,
+    /// The last report of each process. A node or relay of 0.4.0 does not name it, so that one counts for all.
+    processes: BTreeMap<Option<u64>, u64>,
+}
+
+impl ProcessReads {
+    const PROCESSES_MAX: usize = 256;
+
+    /// Of one report.
+    pub fn new(times: HostReads, count: u64, process: Option<u64>) -> Self {
+        Self {
+            times,
+            first_ms: times.read_ms,
+            count,
+            processes: BTreeMap::from([(process, times.read_ms)]),
+        }
+    }
+
+    pub fn last_of(&self, process: u64) -> Option<u64> {
+        self.processes
+            .get(&Some(process))
+            .max(self.processes.get(&None))
+            .copied()
+    }
+
+    pub fn merge(&mut self, other: Self) {
+        if self.count == 0 || other.first_ms < self.first_ms {
+            self.first_ms = other.first_ms;
+        }
+        self.times.merge(other.times);
+        self.count = self.count.saturating_add(other.count);
+        for (process, last_ms) in other.processes {
+            let known_ms = self.processes.entry(process).or_default();
+            *known_ms = last_ms.max(*known_ms);
+        }
+        if self.processes.len() > Self::PROCESSES_MAX {
+            let oldest_ms = self.processes.values().copied().min();
+            self.processes
+                .retain(|_, last_ms| Some(*last_ms) > oldest_ms);
+        }
     }
 }

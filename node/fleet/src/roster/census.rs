@@ -9,6 +9,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use super::relays::{self, Relay};
 use super::table::Rows;
 use super::{RECENT_MS, REFRESH_MS, excuses};
+use crate::protocol::compat::ClientKey;
 use crate::protocol::sessions::{Credential, Key, Mark, Presence, Profile, Run, Session};
 
 /// What the rows of the roster are judged against.
@@ -108,6 +109,14 @@ impl Client {
 
     pub fn id(&self) -> &str {
         self.key.1.id()
+    }
+
+    pub fn client_key(&self) -> &ClientKey {
+        &self.key.1
+    }
+
+    pub(crate) fn takes_proposals(&self) -> bool {
+        self.state == ClientState::Streaming && self.session.details.takes_proposals == Some(true)
     }
 
     pub fn profile(&self) -> &Profile {

@@ -118,14 +118,14 @@ impl LocalSessions {
         key: Key,
         version: Version,
         profile: Profile,
+        takes_proposals: bool,
         breakage: Breakage,
     ) -> StreamSession {
+        let mut session = self.session(Presence::Streaming, version, profile);
+        session.details.takes_proposals = Some(takes_proposals);
         StreamSession {
             sessions: self.clone(),
-            session: self.begin(
-                key.clone(),
-                self.session(Presence::Streaming, version, profile),
-            ),
+            session: self.begin(key.clone(), session),
             key,
             breakage,
             is_ended_by_node: false,

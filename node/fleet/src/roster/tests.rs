@@ -118,6 +118,7 @@ impl World {
             key.clone(),
             Version::ZERO,
             profile.clone(),
+            true,
             Breakage::default(),
         );
         Process {

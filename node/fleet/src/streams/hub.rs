@@ -13,6 +13,7 @@
 
 mod channel;
 mod cursor;
+mod proposals;
 pub mod receipts;
 mod shown;
 
@@ -39,9 +40,11 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
 pub use self::cursor::{Cursor, Step};
+pub use self::proposals::Participant;
 use self::receipts::{Receipts, Seat, Start};
 pub use self::shown::{Reads, heartbeat_of};
 pub use self::shown::{Scope, Shown};
+use crate::leases::Leases;
 use crate::protocol::compat::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
 use crate::streams::json::JsonEncodings;
@@ -71,6 +74,7 @@ pub struct Hub {
     goodbye: OnceLock<Duration>,
     receipts: Arc<Receipts>,
     reached: Mutex<Reached>,
+    pub leases: Arc<Leases>,
 }
 
 /// When this node had which version: the newest ones.
@@ -118,6 +122,7 @@ impl Hub {
         let receipts = Arc::new(Receipts::new(Start::at(clock.unix_ms()), again));
         let source = Source { confirm, clock };
         let hub = Arc::new(Self {
+            leases: Leases::new(source.clock.clone()).into(),
             source,
             channels: Mutex::default(),
             added: Notify::new(),
@@ -208,6 +213,7 @@ impl Hub {
             },
             wants_visibility: false,
             visibility: None,
+            participant: None,
             propagation: None,
             is_caught_up: false,
         }
@@ -233,6 +239,14 @@ impl Hub {
             .iter()
             .filter_map(|(scope, channel)| Some((scope.environment.clone(), channel.upgrade()?)));
         open.collect()
+    }
+
+    fn wake_reviewed(&self) {
+        for (environment, channel) in self.open_channels() {
+            if !self.leases.of(&environment).is_empty() {
+                channel.wake();
+            }
+        }
     }
 
     /// Offers the newest view to every channel; returns when to do so again at the latest, the proof that was offered,
@@ -274,6 +288,7 @@ impl Reached {
 /// Shows the channels what is committed, as it comes.
 async fn pump(hub: Arc<Hub>) {
     let mut views = hub.source.confirm.views();
+    let mut reviews = hub.leases.started.subscribe();
     loop {
         views.mark_unchanged();
         let (pause, fresh_at, wants_proof) = hub.offer_all();
@@ -285,6 +300,7 @@ async fn pump(hub: Arc<Hub>) {
             }
             // Not for every proof: readers ask for thousands a second.
             true = hub.source.confirm.proof_after(fresh_at), if wants_proof => {}
+            Ok(()) = reviews.changed() => hub.wake_reviewed(),
             () = hub.added.notified() => {}
             () = tokio::time::sleep(pause) => {}
         }
@@ -324,6 +340,8 @@ pub struct Streaming {
     pub reads: Reads,
     #[doc(hidden)]
     pub wants_visibility: bool,
+    #[doc(hidden)]
+    pub participant: Option<Box<Participant>>,
     /// The one that was sent last.
     visibility: Option<Arc<Visibility>>,
     #[doc(hidden)]
@@ -425,6 +443,7 @@ impl Streaming {
             }
             let now = self.now();
             match self.cursor.next(&shown, now) {
+                Step::Wait(_) if self.queue_proposal(&shown, now) => {}
                 Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
                 step => self.send(&shown, step).await?,
             }

@@ -15,7 +15,7 @@ const NAMED_MAX: usize = 5;
 
 #[derive(Debug, Default)]
 pub struct Gathered {
-    from_ms: u64,
+    pub(crate) from_ms: u64,
     pub used: LastUsed,
     pub summary: Summary,
     /// The members that gave nothing.
@@ -123,6 +123,16 @@ impl Gathered {
             "{client} does not report counts, and was active at {}",
             minute(*at_ms)
         ))
+    }
+
+    /// Why a flag without a read may still have been used in the period.
+    pub fn doubts(&self) -> Vec<String> {
+        let since = self.used.since_ms.filter(|since| *since > self.from_ms);
+        let since = since.map(|since| format!("usage is recorded only since {}", minute(since)));
+        self.unreachable()
+            .chain(since)
+            .chain(self.blind_spots())
+            .collect()
     }
 
     /// Who may have read any flag without a count for it.

@@ -10,7 +10,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::PendingChange;
 
-use crate::protocol::sessions::{HostReads, Reader};
+use crate::protocol::sessions::{HostReads, ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult};
 
 /// The hosts of one rollout that are kept, besides its canaries and the first of each service. The others wait for room.
@@ -21,10 +21,10 @@ const SILENCE_MAX_MS: u64 = 5 * 60_000;
 
 /// By the key of the rollout.
 #[derive(Default)]
-pub struct Hosts(Mutex<BTreeMap<String, BTreeMap<Reader, HostReads>>>);
+pub struct Hosts(Mutex<BTreeMap<String, BTreeMap<Reader, ProcessReads>>>);
 
 impl Hosts {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, BTreeMap<Reader, HostReads>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, BTreeMap<Reader, ProcessReads>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -34,23 +34,27 @@ impl Hosts {
         view: &Machine,
         environment: &EnvironmentKey,
         reader: &Reader,
+        process: Option<u64>,
         counts: &[ReadCount<'_>],
         now_ms: u64,
     ) {
         let mut all = self.lock();
         all.retain(|key, _| view.pending(key).is_some());
         for (key, change) in view.unfinished() {
-            let Some(reads) = reads_of(view, environment, change, counts, now_ms) else {
+            let Some((times, count)) = reads_of(view, environment, change, counts, now_ms) else {
                 continue;
             };
             let readers = all.entry(key.to_string()).or_default();
             if readers.contains_key(reader) || make_room(readers, change, reader, now_ms) {
-                readers.entry(reader.clone()).or_default().merge(reads);
+                readers
+                    .entry(reader.clone())
+                    .or_default()
+                    .merge(ProcessReads::new(times, count, process));
             }
         }
     }
 
-    pub fn of(&self, rollout: &str) -> BTreeMap<Reader, HostReads> {
+    pub fn of(&self, rollout: &str) -> BTreeMap<Reader, ProcessReads> {
         self.lock().get(rollout).cloned().unwrap_or_default()
     }
 }
@@ -62,7 +66,7 @@ fn reads_of(
     change: &PendingChange,
     counts: &[ReadCount<'_>],
     now_ms: u64,
-) -> Option<HostReads> {
+) -> Option<(HostReads, u64)> {
     let ramp = change
         .rollout
         .as_ref()
@@ -75,8 +79,11 @@ fn reads_of(
         document::<Flag>(view, flag).is_some_and(|flag| flag.is_caller_default(&ramp.variant))
     };
     let mut found = None;
-    for (series, _) in counts.iter().filter(|(one, _)| one.flag == policy.key()) {
-        let reads: &mut HostReads = found.get_or_insert_default();
+    for (series, count) in counts.iter().filter(|(one, _)| one.flag == policy.key()) {
+        let (reads, total): &mut (HostReads, u64) = found.get_or_insert_default();
+        if !series.result.is_about_attribute() {
+            *total = total.saturating_add(*count);
+        }
         reads.read_ms = now_ms;
         match series.result {
             ReadResult::Variant if series.name == ramp.variant => reads.served_ms = now_ms,
@@ -91,13 +98,13 @@ fn reads_of(
 }
 
 fn make_room(
-    readers: &mut BTreeMap<Reader, HostReads>,
+    readers: &mut BTreeMap<Reader, ProcessReads>,
     change: &PendingChange,
     new: &Reader,
     now_ms: u64,
 ) -> bool {
     if readers.len() >= HOSTS_MAX {
-        readers.retain(|_, reads| reads.read_ms + SILENCE_MAX_MS > now_ms);
+        readers.retain(|_, reads| reads.times.read_ms + SILENCE_MAX_MS > now_ms);
     }
     let is_canary = change
         .canary

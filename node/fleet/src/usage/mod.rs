@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::LastUsed;
+use pennon_raft_store::level::CANARY_GUARDS;
 use pennon_raft_store::raft::Member;
 use tokio::time::timeout;
 
@@ -19,8 +20,8 @@ use self::hosts::Hosts;
 use self::last_reads::LastReads;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
-use crate::protocol::calls::{HostReadsCall, UsageCall};
-use crate::protocol::sessions::{HostReads, Reader};
+use crate::protocol::calls::{HostReadsCall, ProcessReadsCall, UsageCall};
+use crate::protocol::sessions::{ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult, Series};
 
 mod archive;
@@ -70,6 +71,13 @@ pub fn shortened_str(name: &str) -> &str {
     &name[..name.floor_char_boundary(NAME_LEN_MAX)]
 }
 
+/// The host of a report, and its process if that is known.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ReadOrigin {
+    pub host: String,
+    pub process: Option<u64>,
+}
+
 /// Where the reads that clients report, and those of remote evaluation, go.
 pub trait UsageSink: Send + Sync {
     /// Whether counts are kept yet.
@@ -83,7 +91,7 @@ pub trait UsageSink: Send + Sync {
         &self,
         environment: &EnvironmentKey,
         service: &str,
-        host: Option<String>,
+        host: Option<ReadOrigin>,
         reads: &[ReadCount<'_>],
     );
 
@@ -92,7 +100,7 @@ pub trait UsageSink: Send + Sync {
         &self,
         environment: &EnvironmentKey,
         service: &str,
-        host: Option<String>,
+        host: Option<ReadOrigin>,
         reads: Vec<(Series, u64)>,
     ) {
         let reads = reads
@@ -118,17 +126,18 @@ impl UsageSink for Usage {
         &self,
         environment: &EnvironmentKey,
         service: &str,
-        host: Option<String>,
+        host: Option<ReadOrigin>,
         reads: &[ReadCount<'_>],
     ) {
         let view = self.context.raft.view();
         let now_ms = self.context.time_ms();
-        if let Some(host) = host {
+        if let Some(ReadOrigin { host, process }) = host {
             let reader = Reader {
                 service: service.into(),
                 host,
             };
-            self.hosts.note(&view, environment, &reader, reads, now_ms);
+            self.hosts
+                .note(&view, environment, &reader, process, reads, now_ms);
         }
         if reads.is_empty() {
             return;
@@ -243,12 +252,6 @@ impl Usage {
         }))
     }
 
-    fn other_members(&self) -> Vec<Member> {
-        let members = self.context.raft.status().members.into_iter();
-        let others = members.filter(|one| one.id != self.context.node);
-        others.map(|one| one.member).collect()
-    }
-
     /// Merges a member's record and counts. Returns the ledger that it is writing, if any.
     async fn copy_from(
         &self,
@@ -275,7 +278,7 @@ impl Usage {
         selection: Selection,
         within: Duration,
     ) -> Gathered {
-        let members = self.other_members();
+        let members = self.context.other_members();
         let copies = members
             .iter()
             .map(|one| timeout(within, self.copy_from(environment, one)));
@@ -309,12 +312,11 @@ impl Usage {
     }
 
     /// Who reads the flag of a rollout with a canary, as far as the members answer in time.
-    pub async fn readers(&self, rollout: &str, within: Duration) -> BTreeMap<Reader, HostReads> {
-        let members = self.other_members();
-        let asked = members.iter().map(|member| {
-            let rollout = rollout.into();
-            timeout(within, self.context.ask(member, HostReadsCall { rollout }))
-        });
+    pub async fn readers(&self, rollout: &str, within: Duration) -> BTreeMap<Reader, ProcessReads> {
+        let members = self.context.other_members();
+        let asked = members
+            .iter()
+            .map(|member| timeout(within, self.readers_at(member, rollout.into())));
         let answers = join_all(asked)
             .await
             .into_iter()
@@ -324,6 +326,26 @@ impl Usage {
             readers.entry(reader).or_default().merge(reads);
         }
         readers
+    }
+
+    async fn readers_at(
+        &self,
+        member: &Member,
+        rollout: String,
+    ) -> Option<BTreeMap<Reader, ProcessReads>> {
+        if self.context.raft.view().level() >= CANARY_GUARDS {
+            return self.context.ask(member, ProcessReadsCall { rollout }).await;
+        }
+        let readers = self
+            .context
+            .ask(member, HostReadsCall { rollout })
+            .await?
+            .into_iter();
+        Some(
+            readers
+                .map(|(reader, times)| (reader, ProcessReads::new(times, 0, None)))
+                .collect(),
+        )
     }
 
     /// Saves the records that advanced by more than `precision_ms`.
@@ -409,7 +431,7 @@ impl Usage {
         for round in 0_u64.. {
             let is_full = round.is_multiple_of(EXCHANGE_EVERY);
             if is_full || self.context.is_voter() {
-                let members = self.other_members();
+                let members = self.context.other_members();
                 for environment in self.context.raft.view().environments() {
                     join_all(members.iter().map(|one| self.copy_from(environment, one))).await;
                 }

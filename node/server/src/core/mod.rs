@@ -21,6 +21,7 @@ use pennon_events::exposures::sharing::Sharing;
 use pennon_events::exposures::{Collector, ExposureError, retention};
 use pennon_events::sinks::Sinks;
 use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::reviews::Reviews;
 use pennon_fleet::roster::Roster;
 use pennon_fleet::streams::delivery::{Delivery, NodePart, Tracker};
 use pennon_fleet::usage::Usage;
@@ -63,6 +64,7 @@ pub struct Core {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) usage: Arc<Usage>,
     pub(crate) roster: Arc<Roster>,
+    pub(crate) reviews: Arc<Reviews>,
     pub(crate) sinks: Arc<Sinks>,
     pub(crate) webhook_queues: Arc<WebhookQueues>,
     pub(crate) indexes: Arc<tokio::sync::Mutex<Indexes>>,

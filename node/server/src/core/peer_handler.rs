@@ -57,7 +57,9 @@ impl Handler for Core {
             EvictedCall => evicted,
             UsageCall => usage,
             UsageCountsCall => usage_counts,
+            ReviewCall => review,
             RosterCall => roster,
+            ProcessReadsCall => process_reads,
             HostReadsCall => host_reads,
             WebhookQueueCall => webhook_queue,
             HoldCall => hold,
@@ -254,7 +256,23 @@ async fn roster(core: &Core, call: RosterCall) -> Served<RosterCall> {
     Ok(Some(core.roster.serve(&call).await))
 }
 
+async fn review(core: &Core, call: ReviewCall) -> Served<ReviewCall> {
+    let leases = &core.reviews.leases;
+    Ok(leases
+        .accept(call.offer)
+        .map(|lease| leases.progress(&lease)))
+}
+
 async fn host_reads(core: &Core, call: HostReadsCall) -> Served<HostReadsCall> {
+    let readers = core.usage.hosts.of(&call.rollout).into_iter();
+    Ok(Some(
+        readers
+            .map(|(reader, reads)| (reader, reads.times))
+            .collect(),
+    ))
+}
+
+async fn process_reads(core: &Core, call: ProcessReadsCall) -> Served<ProcessReadsCall> {
     Ok(Some(core.usage.hosts.of(&call.rollout)))
 }
 

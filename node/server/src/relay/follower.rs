@@ -10,9 +10,11 @@ use pennon_cluster::peer::upstream::Upstream;
 use pennon_cluster::store::read_index::Prover;
 use pennon_evaluator::Version;
 use pennon_fleet::protocol::relays::{FOLLOW_PATH, Follow, UPDATE_FORMAT, Update, Wanted};
+use pennon_fleet::protocol::reviews::OFFERS;
 use pennon_raft_store::codec::{self, BODY_LEN_MAX};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Excerpt, View};
+use pennon_raft_store::tail::Tail;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep};
 
@@ -103,6 +105,7 @@ impl Follower {
         within: Duration,
     ) -> Result<(), String> {
         let view = self.plane.view();
+        let leases = &self.plane.hub.leases;
         let request = Follow {
             name: self.reporter.name.clone(),
             run: self.reporter.run,
@@ -111,6 +114,11 @@ impl Follower {
             wanted: wanted.clone(),
             confirms: round.is_some(),
             level: FEATURE_LEVEL,
+            proposals: leases
+                .all()
+                .iter()
+                .map(|lease| lease.proposal.id.clone())
+                .collect(),
         };
         let (sent, turn) = (self.plane.now(), self.upstream.turn());
         let body = self
@@ -118,7 +126,7 @@ impl Follower {
             .post(FOLLOW_PATH, &request, within)
             .await
             .map_err(|why| why.to_string())?;
-        let update = self.plane.compute(move || decode(&body)).await??;
+        let (update, tail) = self.plane.compute(move || decode(&body)).await??;
         let applied = self.apply(update.excerpt, request.base.is_none()).await;
         *needs_everything = applied.is_err();
         applied.inspect_err(|_| self.upstream.leave(turn))?;
@@ -132,6 +140,9 @@ impl Follower {
         }
         self.app.set_plane(self.plane.clone());
         self.outbox.set_canaries(update.canaries);
+        for offer in tail.get(&OFFERS).unwrap_or_default() {
+            leases.accept(offer);
+        }
         for (environment, version) in update.wanted {
             if wanted.get(&environment) < Some(&version) {
                 wanted.insert(environment.clone(), version);
@@ -183,11 +194,12 @@ impl Follower {
     }
 }
 
-fn decode(body: &[u8]) -> Result<Update, String> {
+fn decode(body: &[u8]) -> Result<(Update, Tail), String> {
     let mut bytes = Vec::new();
     let read = GzDecoder::new(body)
         .take(2 * BODY_LEN_MAX as u64)
         .read_to_end(&mut bytes);
     read.map_err(|why| format!("unexpected response: {why}"))?;
-    codec::decode(UPDATE_FORMAT, &bytes).map_err(|why| format!("unexpected response: {why}"))
+    codec::decode_with_tail(UPDATE_FORMAT, &bytes)
+        .map_err(|why| format!("unexpected response: {why}"))
 }

@@ -11,8 +11,8 @@ use pennon_evaluator::EnvironmentKey;
 use pennon_events::exposures::rate::Rate;
 use pennon_events::exposures::recorder::EventSink;
 use pennon_events::exposures::{BROWSER_DIVISOR, RATE_DEFAULT};
-use pennon_fleet::protocol::relays::{EVENTS_PATH, Reads, Record, Source};
-use pennon_fleet::usage::UsageSink;
+use pennon_fleet::protocol::relays::{EVENTS_PATH, Reads, Record};
+use pennon_fleet::usage::{ReadOrigin, UsageSink};
 use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
 use pennon_raft_store::exposures::Event;
 
@@ -22,6 +22,9 @@ const RECORD_MAX: Duration = Duration::from_secs(8);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Lost counts have no service of their own.
 const SERVICE: &str = "relay";
+
+/// A service and, for the flag of a canary, where it ran.
+type Reporter = (String, Option<ReadOrigin>);
 
 pub(super) struct Outbox {
     upstream: Arc<Upstream>,
@@ -40,14 +43,14 @@ struct State {
 struct Waiting {
     flags: BTreeSet<String>,
     /// By service, host and series.
-    sums: BTreeMap<(Source, Series), u64>,
+    sums: BTreeMap<(Reporter, Series), u64>,
     /// The clients that report no reads. Each one's stream keeps its name alive.
     unreporting: Vec<Weak<str>>,
     unreported: Option<String>,
 }
 
 impl Waiting {
-    fn add(&mut self, reader: Source, series: Series, count: u64) {
+    fn add(&mut self, reader: Reporter, series: Series, count: u64) {
         let mut key = (reader, series);
         if self.sums.len() >= SUMS_MAX && !self.sums.contains_key(&key) {
             key = lost();
@@ -57,7 +60,7 @@ impl Waiting {
     }
 }
 
-fn lost() -> (Source, Series) {
+fn lost() -> (Reporter, Series) {
     (
         (SERVICE.into(), None),
         Series::without_flag(ReadResult::Lost),
@@ -104,7 +107,16 @@ impl Outbox {
                 environment.clone(),
                 Reads {
                     flags: std::mem::take(&mut waiting.flags),
-                    counts: counts.into_iter().collect(),
+                    processes: counts
+                        .keys()
+                        .map(|(_, origin)| origin.as_ref()?.process)
+                        .collect(),
+                    counts: counts
+                        .into_iter()
+                        .map(|((service, origin), counts)| {
+                            ((service, origin.map(|origin| origin.host)), counts)
+                        })
+                        .collect(),
                     unreported,
                 },
             )
@@ -119,7 +131,10 @@ impl Outbox {
             let waiting = state.environments.entry(environment).or_default();
             waiting.flags.extend(reads.flags);
             waiting.unreported = waiting.unreported.take().or(reads.unreported);
-            for (reader, counts) in reads.counts {
+            let mut processes = reads.processes.into_iter();
+            for ((service, host), counts) in reads.counts {
+                let process = processes.next().flatten();
+                let reader = (service, host.map(|host| ReadOrigin { host, process }));
                 for (series, count) in counts {
                     if may_have_arrived {
                         let (reader, series) = lost();
@@ -163,7 +178,7 @@ impl UsageSink for Outbox {
         &self,
         environment: &EnvironmentKey,
         service: &str,
-        host: Option<String>,
+        host: Option<ReadOrigin>,
         reads: &[ReadCount<'_>],
     ) {
         let State {

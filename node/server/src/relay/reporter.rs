@@ -146,6 +146,7 @@ impl Reporter {
             version: view.version(),
             has_stopped: is_closing || self.plane.draining.is_cancelled(),
             receipts: summaries,
+            proposals: self.plane.hub.leases.take_counts(),
             has_more_sessions: has_more,
             sessions_tail: changes
                 .as_ref()

@@ -46,28 +46,35 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
             census.missing.join(", ")
         )));
     }
-    let mut fleet = Fleet::new(core.sharing.time_ms(), readers);
-    for client in census.processes_in(policy.environment()?) {
-        let profile = client.profile();
-        if let (Some(service), Some(host), true) =
-            (&profile.service, &profile.host, profile.reports_counts)
-        {
+    let processes = census
+        .processes_in(policy.environment()?)
+        .filter_map(|client| {
+            let profile = Some(client.profile()).filter(|profile| profile.reports_counts)?;
             let reader = Reader {
-                service: service.clone(),
-                host: host.clone(),
+                service: profile.service.clone()?,
+                host: profile.host.clone()?,
             };
             let process = Process {
+                id: client.client_key().process_id(),
+                started_ms: client.session.started_ms(),
                 began_ms: client.session.began_ms,
                 seen_ms: client.seen_ms,
                 presence: client.session.presence,
             };
-            fleet.add(reader, process);
-        }
-    }
+            Some((reader, process))
+        });
+    let every_ms = u64::from(ramp.every_seconds) * 1_000;
+    let fleet = Fleet::new(
+        core.sharing.time_ms(),
+        change.timeline.first()?.at_ms,
+        every_ms,
+    )
+    .with(readers, processes);
     let situation = Situation {
         canary,
         count: ramp.canary? as usize,
-        every_ms: u64::from(ramp.every_seconds) * 1_000,
+        every_ms,
+        due_ms: change.due_ms,
         is_canary_step: change.is_at_canary(),
         fleet: &fleet,
     };
@@ -78,6 +85,7 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
 pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Option<Reading> {
     let (verdict, text) = match judge_now(core, key, change).await? {
         CanaryVerdict::Quiet(text) => (GuardVerdict::Safe, text),
+        CanaryVerdict::Running(text) => (GuardVerdict::Running, text),
         CanaryVerdict::Unsure(text) => (GuardVerdict::Waiting, text),
         CanaryVerdict::Harm(text) => (GuardVerdict::Harm, text),
         CanaryVerdict::Act(action) => match action {
@@ -86,7 +94,7 @@ pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Opti
             | CanaryAction::Proceed(text)
             | CanaryAction::Suspend(text) => (GuardVerdict::Waiting, text),
             _ if change.state == PendingState::Active => {
-                (GuardVerdict::Waiting, "choosing hosts".into())
+                (GuardVerdict::Running, "choosing hosts".into())
             }
             _ => (
                 GuardVerdict::Waiting,
@@ -123,7 +131,9 @@ fn action_for(
     may_rewrite: bool,
 ) -> Option<PendingAction> {
     let action = match verdict {
-        CanaryVerdict::Quiet(_) | CanaryVerdict::Unsure(_) => return None,
+        CanaryVerdict::Quiet(_) | CanaryVerdict::Running(_) | CanaryVerdict::Unsure(_) => {
+            return None;
+        }
         CanaryVerdict::Harm(why) => {
             return Some(PendingAction::RollBack(Evidence {
                 summary: format!("{}: {why}", Canary::GUARD),

@@ -1,6 +1,6 @@
 //! What the guards of a rollout see now. Only data makes a rollout safe.
 
-mod metric;
+pub(super) mod metric;
 mod query;
 mod samples;
 
@@ -23,6 +23,8 @@ pub(crate) enum GuardVerdict {
     Safe,
     /// It does not apply at this step.
     Skipped,
+    /// It needs more time, as expected. The step goes on, and is not held.
+    Running,
     /// Data arrives, but is not enough yet.
     Waiting,
     /// Nothing arrives. That is normal just after a step.
@@ -42,7 +44,7 @@ impl GuardVerdict {
         match self {
             Self::Safe => "safe",
             Self::Skipped => "skipped",
-            Self::Waiting => "waiting",
+            Self::Running | Self::Waiting => "waiting",
             Self::NoData => "no_data",
             Self::Blind | Self::Rejected => "blind",
             Self::Failing | Self::Harm => "regression",
@@ -91,7 +93,13 @@ pub(crate) async fn read(
 ) -> Vec<Reading> {
     let guards = Vec::from_iter(change.rollout.iter().flat_map(|ramp| ramp.all_guards()));
     let queries = guards.iter().filter(|guard| guard.query.is_some());
-    let queries = join_all(queries.map(|guard| read_query(core, prometheus, guard)));
+    let has_canary = change
+        .rollout
+        .as_ref()
+        .is_some_and(|ramp| ramp.canary.is_some());
+    let serving = change.canary.as_ref().filter(|canary| canary.is_serving);
+    let canaries = has_canary.then(|| serving.map_or(&[][..], |canary| &canary.hosts));
+    let queries = join_all(queries.map(|guard| read_query(core, prometheus, guard, canaries)));
     let mut metrics = pin!(samples::read(core, change));
     let (mut readings, queries) = match select(pin!(queries), &mut metrics).await {
         Either::Right((readings, queries)) => (readings, queries.await),
@@ -117,18 +125,30 @@ pub(crate) async fn read(
     readings
 }
 
-/// Runs the query of a guard.
+/// Runs the query of a guard. With a canary, `canaries` are the hosts that serve it now.
 pub(crate) async fn read_query(
     core: &Core,
     prometheus: Option<&Prometheus>,
     guard: &RolloutGuard,
+    canaries: Option<&[String]>,
 ) -> Reading {
     let name = guard.query.as_deref().unwrap_or_default();
     let blind = |why: String| Reading::new(name, GuardVerdict::Blind, why);
     let Some(server) = prometheus else {
         return blind("the node has no --prometheus-url or --prometheus-file".into());
     };
-    match server.query(name).await {
+    let text = match canaries.filter(|_| guard.names_canaries()) {
+        None => name.into(),
+        Some([]) => {
+            return Reading::new(
+                name,
+                GuardVerdict::Skipped,
+                "it applies while canary hosts serve the variant",
+            );
+        }
+        Some(hosts) => name.replace(RolloutGuard::CANARIES, &query::any_of(hosts)),
+    };
+    match server.query(&text).await {
         Ok(response) => {
             let guard = guard.clone();
             let judged = core.compute(move || query::judge(&guard, &response));

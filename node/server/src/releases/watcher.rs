@@ -91,7 +91,7 @@ fn decide(
     readings: &[Reading],
     moment: Moment,
 ) -> Option<PendingAction> {
-    use GuardVerdict::{Blind, Harm, NoData, Rejected, Safe, Skipped};
+    use GuardVerdict::{Blind, Harm, NoData, Rejected, Running, Safe, Skipped};
     let (is_started, every_ms) = (change.step > 0, u64::from(ramp.every_seconds) * 1_000);
     if let Some(why) = sentence(readings, |verdict| verdict == Harm && is_started) {
         return Some(PendingAction::RollBack(evidence(why, readings)));
@@ -136,12 +136,16 @@ fn decide(
         return None;
     }
     // Before the first step, the variant's series do not exist.
-    let is_fine = |verdict| matches!(verdict, Safe | Skipped) || verdict == NoData && !is_started;
+    let is_fine =
+        |verdict| matches!(verdict, Safe | Skipped | Running) || verdict == NoData && !is_started;
     let held = match canary_waits {
         true => Some(change.held.clone()?),
         false => idle.or_else(|| sentence(readings, |verdict| !is_fine(verdict))),
     };
     let Some(why) = held.clone() else {
+        if readings.iter().any(|one| one.verdict == Running) {
+            return None;
+        }
         let summary = sentence(readings, |_| is_started);
         return Some(PendingAction::Apply(
             summary.map(|summary| evidence(summary, readings)),

@@ -30,6 +30,7 @@ use pennon_events::exposures::sharing::{self, Sharing};
 use pennon_events::exposures::{Collector, names};
 use pennon_events::sinks::{Sink, Sinks};
 use pennon_fleet::context::NodeContext;
+use pennon_fleet::reviews::Reviews;
 use pennon_fleet::roster::{self, Roster};
 use pennon_fleet::streams::delivery::{Rolls, Tracker, call_rolls};
 use pennon_fleet::streams::hub::Hub;
@@ -624,7 +625,7 @@ impl Shared {
         });
         let usage = Arc::new(Usage::new(context.clone(), name.clone(), run));
         let roster = Arc::new(Roster::new(
-            context,
+            context.clone(),
             name.clone(),
             run,
             self.client_retention,
@@ -646,6 +647,12 @@ impl Shared {
         Core {
             name: name.clone(),
             plane: Arc::new(plane),
+            reviews: Arc::new(Reviews {
+                context,
+                leases: hub.leases.clone(),
+                roster: roster.clone(),
+                usage: usage.clone(),
+            }),
             tracker: Arc::new(Tracker {
                 replica: replica.clone(),
                 peers: peers.clone(),

@@ -28,6 +28,14 @@ pub struct Canary {
     pub attempts: u32,
     /// How many attempts before the latest one failed.
     pub failures: u32,
+    /// Whether its hosts serve the variant to half of their subjects, for a metric guard.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_split: bool,
+    /// Since when a hold has paused the clock of a later step, in Unix milliseconds.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused_ms: Option<u64>,
 }
 
 /// What the leader does about a canary.
@@ -52,13 +60,12 @@ pub enum CanaryAction {
 impl Canary {
     /// The name under which it is reported among the guards.
     pub const GUARD: &str = "canary";
-    /// After a wave of exits, a step is watched for its interval again, but for no longer than this.
-    const REWATCH_MAX_MS: u64 = 3_600_000;
 
     /// Begins a step. The canary step waits for its hosts first.
     pub fn begin_step(&mut self, is_canary_step: bool, now_ms: u64) {
         self.is_serving = false;
         self.is_waiting = is_canary_step;
+        self.paused_ms = None;
         self.since_ms = now_ms;
     }
 
@@ -68,6 +75,7 @@ impl Canary {
         self.attempts = u32::from(self.is_serving);
         self.failures = 0;
         self.is_waiting = is_canary_step;
+        self.paused_ms = None;
         self.since_ms = now_ms;
     }
 
@@ -98,19 +106,32 @@ impl Canary {
                 self.is_waiting = true;
                 self.withdrawn_ms = now_ms;
             }
-            CanaryAction::Wait(_) => self.is_waiting = true,
-            CanaryAction::Proceed(_) => self.is_waiting = false,
+            CanaryAction::Wait(_) if self.is_waiting => {}
+            CanaryAction::Wait(_) => {
+                self.is_waiting = true;
+                self.paused_ms = Some(now_ms);
+            }
+            CanaryAction::Proceed(_) => {
+                self.is_waiting = false;
+                self.paused_ms = None;
+            }
             CanaryAction::Suspend(_) => {}
         }
         Ok(())
     }
 
-    /// How long the step must still last when a hold ends. Daily deploys must not keep a long step from ever ending.
+    /// How long the step can at most still last when a hold ends.
     pub fn remaining_ms(&self, every_ms: u64) -> u64 {
-        match self.is_serving {
-            true => every_ms,
-            false => every_ms.min(Self::REWATCH_MAX_MS),
-        }
+        every_ms
+    }
+
+    /// When the step is due if its wait ends now. The canary's interval begins then, and a later step goes on where it was.
+    #[doc(hidden)]
+    pub fn due_after_wait(&self, due_ms: u64, every_ms: u64, now_ms: u64) -> u64 {
+        let left_ms = self
+            .paused_ms
+            .map_or(u64::MAX, |paused_ms| due_ms.saturating_sub(paused_ms));
+        now_ms + left_ms.min(self.remaining_ms(every_ms))
     }
 }
 

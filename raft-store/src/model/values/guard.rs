@@ -44,6 +44,17 @@ pub enum Tolerance {
 }
 
 impl RolloutGuard {
+    /// In a query, it stands for the hosts of the rollout's canary.
+    #[doc(hidden)]
+    pub const CANARIES: &str = "$canaries";
+
+    #[doc(hidden)]
+    pub fn names_canaries(&self) -> bool {
+        self.query
+            .as_ref()
+            .is_some_and(|query| query.contains(Self::CANARIES))
+    }
+
     /// The tolerance of its metric.
     pub fn tolerance(&self) -> Tolerance {
         let percent = self.tolerate_percent.unwrap_or(TOLERANCE_PERCENT);

@@ -364,6 +364,9 @@ impl PendingChange {
         let serving = self.canary.as_ref().filter(|canary| canary.is_serving);
         Some(Course {
             hosts: serving.map_or(&[], |canary| &canary.hosts),
+            canary_experiment: serving
+                .filter(|canary| canary.is_split)
+                .map(|_| self.experiment_name(true)),
             ramp: self.rollout.as_ref()?,
             name: self.rule_name(),
             before: Policy::from_json(&self.writes.first()?.before).ok(),
@@ -448,6 +451,12 @@ impl PendingChange {
     /// The name of its rule and its experiment, if it is a rollout.
     pub fn rule_name(&self) -> String {
         format!("rollout-{}", self.created())
+    }
+
+    /// The experiment of its metric guards. The canary has its own, so that its subjects prove no step safe.
+    #[doc(hidden)]
+    pub fn experiment_name(&self, of_canary: bool) -> String {
+        self.rule_name() + if of_canary { "-canary" } else { "" }
     }
 
     /// The version at which it was created. Of two changes with the same time, the older one runs first.

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{RolloutGuard, StoredValue, require};
-use crate::model::level::{CANARIES, GUARDS, RELEASES};
+use crate::model::level::{CANARIES, CANARY_GUARDS, GUARDS, RELEASES};
 
 const STEPS_MAX: usize = 20;
 const GUARDS_MAX: usize = 10;
@@ -188,7 +188,12 @@ impl Ramp {
     /// The feature level at which all nodes can read it.
     pub fn level(&self) -> u32 {
         if self.canary.is_some() {
-            return CANARIES;
+            let names_canaries = self.all_guards().any(|guard| guard.names_canaries());
+            return if names_canaries {
+                CANARY_GUARDS
+            } else {
+                CANARIES
+            };
         }
         let is_released = self.guards.is_empty()
             && self.short_guards().count() < self.steps.len().min(2)
@@ -208,7 +213,7 @@ impl Ramp {
         let is_on_hosts =
             matches!(&rule.when[..], [only] if only.attribute.as_deref() == Some(HOST));
         let canary = rule.id.as_deref().filter(|_| is_on_hosts);
-        name.or(canary).is_some_and(Self::is_name)
+        name.into_iter().chain(canary).any(Self::is_name)
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).

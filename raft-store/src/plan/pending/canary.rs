@@ -2,7 +2,7 @@
 
 use pennon_evaluator::document::{Document, Policy};
 
-use super::steps::explained;
+use super::steps::{explained, new_experiment};
 use super::{Decision, Transition, invalid, put};
 use crate::model::values::{CanaryAction, PendingChange, PendingState};
 use crate::plan::approvals::Approved;
@@ -28,17 +28,21 @@ impl Transition<'_> {
         else {
             return Err(self.blocked("has no canary that allows this now".into()));
         };
+        let due_ms = canary.due_after_wait(
+            earlier.due_ms,
+            u64::from(ramp.every_seconds) * 1_000,
+            now_ms,
+        );
         canary
             .take(&action, ramp.canary.unwrap_or(0), now_ms)
             .map_err(invalid)?;
-        let remaining_ms = canary.remaining_ms(u64::from(ramp.every_seconds) * 1_000);
         match action {
             CanaryAction::Watch(_) => {}
             CanaryAction::Wait(why) => self.hold(why),
             CanaryAction::Suspend(why) => self.suspend(why),
             CanaryAction::Proceed(why) => {
                 self.change.held = None;
-                self.change.due_ms = self.change.due_ms.max(now_ms + remaining_ms);
+                self.change.due_ms = due_ms;
                 let event = if earlier.is_at_canary() {
                     "confirmed"
                 } else {
@@ -47,10 +51,8 @@ impl Transition<'_> {
                 self.record(event, why);
             }
             CanaryAction::Serve { hosts, .. } => {
-                let hosts = hosts.join(", ");
-                self.record("served", hosts.as_str());
-                self.change.held =
-                    Some(format!("waiting for {hosts} to report serving the variant"));
+                self.record("served", hosts.join(", "));
+                self.change.held = None;
                 return self.rewrite_rule(earlier);
             }
             CanaryAction::Withdraw(why) => {
@@ -82,8 +84,12 @@ impl Transition<'_> {
         let mut policy =
             Policy::from_json(&written).map_err(|_| self.blocked("has no policy".into()))?;
         new.move_canary(&old, &mut policy);
-        let write = put(object, &policy.to_json_like(&written));
-        self.decide(vec![write], Approved::Everywhere, false)
+        let mut writes = vec![put(object, &policy.to_json_like(&written))];
+        let experiment = new
+            .canary_experiment
+            .and_then(|_| new_experiment(self.id.key(), &self.change, true));
+        writes.extend(experiment.filter(|write| machine.object(&write.object).is_none()));
+        self.decide(writes, Approved::Everywhere, false)
             .or_else(|refused| {
                 self.change = earlier.clone();
                 self.suspend(format!(

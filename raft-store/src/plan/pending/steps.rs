@@ -6,15 +6,13 @@ use serde_json::{Value, json};
 use super::{Decision, Transition, differing, put};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::course::TakenBack;
-use crate::model::level::{GUARDS, Planted};
+use crate::model::level::{CANARY_GUARDS, GUARDS, Planted};
 use crate::model::request::{Rejection, RequestedWrite};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
 use crate::plan::approvals::Approved;
 use crate::plan::binding::{Binding, bound_effect};
 use crate::plan::forecast::Forecast;
 use crate::plan::{Draft, flag_of, roles, rule_shares};
-
-const CHOOSING: &str = "waiting for clients to report which hosts read the flag";
 
 impl Transition<'_> {
     /// What each write would do now, or else the object of a conflict.
@@ -210,16 +208,18 @@ impl Transition<'_> {
         }
         (self.change.held, self.change.blind) = (None, None);
         self.change.is_idle = false;
-        if self
+        if let Some(ramp) = self
             .change
             .rollout
             .as_ref()
-            .is_some_and(|ramp| ramp.canary.is_some())
+            .filter(|ramp| ramp.canary.is_some())
         {
             let is_canary_step = self.change.is_at_canary();
             let canary = self.change.canary.get_or_insert_default();
             canary.begin_step(is_canary_step, self.draft.time_ms);
-            self.change.held = is_canary_step.then(|| CHOOSING.into());
+            canary.is_split = is_canary_step
+                && !ramp.metrics().is_empty()
+                && self.draft.machine.level() >= CANARY_GUARDS;
         }
         let (step, ramp) = (self.change.step, self.change.rollout.as_ref());
         let percent = self.change.step_name().unwrap_or_default();
@@ -286,6 +286,15 @@ fn guard_experiment(key: &str, change: &PendingChange) -> Option<RequestedWrite>
     if ramp.metrics().is_empty() || change.step != usize::from(ramp.is_canary_step(0)) {
         return None;
     }
+    new_experiment(key, change, false)
+}
+
+pub(super) fn new_experiment(
+    key: &str,
+    change: &PendingChange,
+    of_canary: bool,
+) -> Option<RequestedWrite> {
+    let ramp = change.rollout.as_ref()?;
     let policy = change.objects().next()?;
     let config = json!({
         "flag": policy.key(),
@@ -294,7 +303,10 @@ fn guard_experiment(key: &str, change: &PendingChange) -> Option<RequestedWrite>
         "min_subjects": ramp.min_subjects,
         "description": format!("The guard of rollout {key}"),
     });
-    let object = ObjectId::experiment(policy.environment()?.clone(), change.rule_name());
+    let object = ObjectId::experiment(
+        policy.environment()?.clone(),
+        change.experiment_name(of_canary),
+    );
     Some(RequestedWrite {
         expected: Expected::Absent,
         ..put(object, &config)

@@ -60,9 +60,10 @@ impl Cluster {
 fn only_canaries_get_the_variant_until_the_next_step_replaces_their_rule() {
     let mut guarded = request();
     guarded["metric"] = "ok".into();
-    for request in [request(), guarded] {
+    for (request, share) in [(request(), 100..101), (guarded, 30..70)] {
         let (mut cluster, key) = Cluster::with_canary(request);
-        assert_eq!(cluster.by_host(), [100, 0, 0]);
+        assert!(matches!(cluster.by_host(), [served, 0, 0] if share.contains(&served)));
+        assert_eq!(cluster.machine.pending(&key).unwrap().obstacle(0), None);
         assert!(cluster.refuses(&key, PendingAction::Apply(None)));
         cluster.act(&key, proceed());
         assert_eq!(cluster.step(&key), Active);
@@ -147,4 +148,59 @@ fn an_edit_of_the_tested_value_suspends_the_rollout() {
     assert_eq!(cluster.state(&key), Suspended);
     cluster.act(&key, PendingAction::Resume(author("ann")));
     assert!(cluster.refuses(&key, PendingAction::Apply(None)));
+}
+
+#[test]
+fn a_guarded_canary_has_an_experiment_of_its_own_through_all_attempts() {
+    let mut guarded = request();
+    guarded["metric"] = "ok".into();
+    let (mut cluster, key) = Cluster::with_canary(guarded);
+    let [half, ..] = cluster.by_host();
+    cluster.act(&key, withdraw());
+    assert_eq!(cluster.act(&key, serve(&["b"])), Active);
+    assert_eq!(cluster.by_host(), [0, half, 0]);
+    cluster.act(&key, proceed());
+    cluster.step(&key);
+    let phases = [true, false].map(|of_canary| {
+        let name = cluster
+            .machine
+            .pending(&key)
+            .unwrap()
+            .experiment_name(of_canary);
+        let stored = cluster
+            .machine
+            .object(&ObjectId::experiment(e(), name))
+            .unwrap();
+        serde_json::from_str::<Value>(&stored.value).unwrap()["phases"]
+            .as_array()
+            .unwrap()
+            .len()
+    });
+    assert_eq!(phases, [2, 1]);
+}
+
+#[test]
+fn a_canary_does_not_enable_other_rules_or_targets_that_serve_its_variant() {
+    let staff = json!([{"attribute": "staff", "op": "in", "values": [true]}]);
+    for (enabled, variant, is_refused) in [
+        (false, "on", true),
+        (false, "off", false),
+        (true, "on", false),
+    ] {
+        for (field, item) in [
+            (
+                "rules",
+                json!({"when": staff, "serve": {"variant": variant}}),
+            ),
+            ("targets", json!({"subjects": ["ada"], "variant": variant})),
+        ] {
+            let mut cluster = cluster("{}");
+            cluster.set(
+                &json!({"enabled": enabled, "default": {"variant": "off"}, field: [item]})
+                    .to_string(),
+            );
+            let outcome = format!("{:?}", cluster.one(ramp(request())));
+            assert_eq!(outcome.contains("on every host"), is_refused, "{outcome}");
+        }
+    }
 }

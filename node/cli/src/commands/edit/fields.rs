@@ -95,6 +95,9 @@ pub struct EnvironmentFields {
     /// Refuse to archive, delete or retype a flag that was read here within 24 hours
     #[arg(long, value_name = "BOOL")]
     protect_read_flags: Option<bool>,
+    /// Let applications evaluate proposed changes for live reviews [default: true]
+    #[arg(long, value_name = "BOOL")]
+    live_review: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m
     #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
     staleness_bound: Option<std::time::Duration>,
@@ -117,6 +120,7 @@ impl EnvironmentFields {
             "name": self.name, "description": self.description, "protected": self.protected,
             "require_approval": self.require_approval, "hold_disables": self.hold_disables,
             "protect_read_flags": self.protect_read_flags, "staleness_bound_ms": bound_ms,
+            "live_review": self.live_review,
         });
         set_given(&mut value, &given);
         review

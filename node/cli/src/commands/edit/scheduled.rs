@@ -95,10 +95,11 @@ impl ReviewArgs {
             terminal.line("After the changes that are scheduled before it:")?;
             review::print(terminal, &preview)?;
         }
+        let why = self.after_live(asking, &self.why, &preview, false).await?;
         if self.why.is_dry_run() {
             return terminal.result(&json!(preview), DRY_RUN);
         }
-        let why = review::confirm(&self.why, &preview, self.yes, false)?;
+        let why = review::confirm(&why, &preview, self.yes, false)?;
         let changes = preview.changes.into();
         write::post(asking, &changes, &why.or(summary.into()))
             .await

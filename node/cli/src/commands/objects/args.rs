@@ -125,7 +125,7 @@ pub enum EnvironmentVerb {
         #[command(flatten)]
         fields: EnvironmentFields,
         #[command(flatten)]
-        review: ReviewArgs,
+        review: Box<ReviewArgs>,
     },
 }
 

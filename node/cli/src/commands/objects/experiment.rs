@@ -10,6 +10,7 @@ use pennon_client::api::{
 use pennon_raft_store::command::Kind;
 
 use crate::commands::edit::rule::read_conditions;
+use crate::commands::live::LiveWaitArgs;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
@@ -75,6 +76,9 @@ pub struct Edit {
     yes: bool,
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveWaitArgs,
 }
 
 #[derive(Args, Debug)]
@@ -190,6 +194,9 @@ pub struct Start {
     yes: bool,
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveWaitArgs,
 }
 
 fn weight(text: &str) -> Result<Weight, &'static str> {
@@ -271,7 +278,10 @@ impl ExperimentVerb {
                 });
                 let target = &start.target;
                 let operation = ops::StartExperiment::new(&target.env.env, &target.key, &body);
-                let why = start.why.with_review(Review::Ask { yes: start.yes });
+                let why = start
+                    .why
+                    .with_review(Review::Ask { yes: start.yes })
+                    .with_live(start.live);
                 let started = target.act(asking, operation, &why, "started").await;
                 if started
                     .as_ref()
@@ -293,7 +303,10 @@ impl ExperimentVerb {
                 });
                 let operation =
                     ops::EditExperiment::new(&edit.target.env.env, &edit.target.key, &body);
-                let why = edit.why.with_review(Review::Ask { yes: edit.yes });
+                let why = edit
+                    .why
+                    .with_review(Review::Ask { yes: edit.yes })
+                    .with_live(edit.live);
                 edit.target.act(asking, operation, &why, "edited").await
             }
             Self::Stop(ending) => {

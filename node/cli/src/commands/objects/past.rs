@@ -12,6 +12,7 @@ use pennon_client::Version;
 use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
 use serde_json::{Value, json};
 
+use crate::commands::live::LiveArgs;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
@@ -52,6 +53,9 @@ pub struct RevertCommand {
 
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveArgs,
 }
 
 /// One side of a comparison; both are missing where the object was not there.
@@ -127,6 +131,7 @@ impl RevertCommand {
         let why = self
             .why
             .with_review(Review::Print)
+            .with_live(self.live)
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         let put = write::put(asking, place, &value, Some(precondition), &why).await;

@@ -41,6 +41,7 @@ fn status(change: &PendingChange) -> String {
     let status = match (change.state, &change.held) {
         (PendingState::Active, Some(_)) if change.step == 0 => "held before its first step".into(),
         (PendingState::Active, Some(_)) => format!("held{reached}"),
+        (PendingState::Active, _) if change.is_at_canary() => format!("running{reached}"),
         (PendingState::Active, _) if change.is_at_last_step() => {
             format!("watched{reached} until {}", time(change.due_ms))
         }

@@ -6,6 +6,7 @@ use pennon_raft_store::values::{Ramp, RolloutGuard};
 use serde_json::json;
 
 use super::{PolicyArgs, report};
+use crate::commands::live::LiveWaitArgs;
 use crate::commands::review::Review;
 use crate::commands::write::WriteArgs;
 use crate::failure::Failure;
@@ -57,6 +58,9 @@ pub struct StartArgs {
     yes: bool,
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveWaitArgs,
 }
 
 #[derive(Args)]
@@ -212,6 +216,7 @@ impl StartArgs {
         let started = self
             .why
             .with_review(Review::Ask { yes: self.yes })
+            .with_live(self.live)
             .send(asking, start)
             .await;
         let started = started.map_err(|failure| failure.with_places(option))?;

@@ -14,10 +14,11 @@ use serde_json::{Value, json};
 use super::cluster::Held;
 use super::plan::{Difference, Plan};
 use crate::commands::change_sets::{ChangeSets, Posted, Write};
+use crate::commands::live::LiveArgs;
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::Failure;
-use crate::output::terminal::{SHOWN_MAX, agree, shown, some_of};
+use crate::output::terminal::{SHOWN_MAX, agree, is_interactive, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -26,12 +27,19 @@ pub(super) async fn write(
     asking: &Asking,
     plan: &mut Plan,
     why: &WriteArgs,
+    live: LiveArgs,
     yes: bool,
 ) -> Result<(), Failure> {
     let sets = plan.change_sets();
     sets.announce(asking);
     let checked = sets.check(asking, why, yes).await;
     checked.map_err(|failure| plan.explained(failure))?;
+    if why.is_dry_run() || !live.is_gate() {
+        let asks = !yes && !why.is_dry_run() && is_interactive();
+        sets.after_live(asking, why, live, asks)
+            .await
+            .map_err(|failure| plan.explained(failure))?;
+    }
     if why.is_dry_run() {
         replace_requests(asking, plan, why).await?;
         if !plan.is_empty() {
@@ -45,9 +53,22 @@ pub(super) async fn write(
     // The plan was the output if it is empty.
     let is_empty = plan.is_empty();
     let mut posted = None;
-    if why.request_approval && !why.is_scheduled() {
-        posted = switch_off(asking, plan, why).await?;
+    if (why.request_approval || live.is_gate()) && !why.is_scheduled() {
+        let awaited = if live.is_gate() {
+            "the live review"
+        } else {
+            "approval"
+        };
+        posted = switch_off(asking, plan, why, awaited).await?;
     }
+    let why = &match live.is_gate() {
+        true => plan
+            .change_sets()
+            .after_live(asking, why, live, false)
+            .await
+            .map_err(|failure| plan.explained(failure))?,
+        false => why.clone(),
+    };
     let existing = match why.is_deferred() {
         true => replace_requests(asking, plan, why).await?,
         false => None,
@@ -80,7 +101,9 @@ async fn post(asking: &Asking, plan: &mut Plan, why: &WriteArgs) -> Result<Poste
         }
         Err(failure) => plan.explained(failure),
     };
-    if failure.is(Code::ApprovalRequired) && switch_off(asking, plan, why).await?.is_some() {
+    if failure.is(Code::ApprovalRequired)
+        && switch_off(asking, plan, why, "approval").await?.is_some()
+    {
         return Err(failure.reworded(
             "only the flags that the files turn off were changed; the rest needs approval".into(),
         ));
@@ -93,6 +116,7 @@ async fn switch_off(
     asking: &Asking,
     plan: &mut Plan,
     why: &WriteArgs,
+    awaited: &str,
 ) -> Result<Option<Posted>, Failure> {
     let switches = plan.differences.iter().filter_map(|one| {
         let (now, then) = (one.now.as_ref()?, one.then.as_ref()?);
@@ -155,7 +179,7 @@ async fn switch_off(
             names(switches.keys().collect())
         ));
         terminal.note(format!(
-            "waits for approval: {}",
+            "waits for {awaited}: {}",
             names(plan.differences.iter().map(|one| &one.object).collect())
         ));
         warnings::report_general(terminal, &posted.written.warnings);

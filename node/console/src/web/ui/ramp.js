@@ -23,7 +23,7 @@ function steps({ rollout, step, state, timeline, due_ms: due }) {
   const when = (at) => {
     // A long timeline drops old events.
     if (at < step) return taken.length === step && shortTime(Number(taken[at].at_ms));
-    return at === step && state === 'active' && `due ${shortTime(Number(due))}`;
+    return at === step && state === 'active' && Number(rollout?.steps[at - 1]) !== 0 && `due ${shortTime(Number(due))}`;
   };
   return h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout?.steps ?? []).map((percent, at) => h(
     'li', { class: at < step && (isUndone ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' },

@@ -14,6 +14,7 @@ use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::Editor;
 use crate::edits::{EditError, effects};
+use crate::live::{LivePlan, PlannedChange};
 use crate::present::diff;
 use crate::releases::review::Review;
 use crate::warnings::consequences::REVIEWED_WRITES_MAX;
@@ -74,25 +75,7 @@ impl Editor {
         if review.change.writes.len() > REVIEWED_WRITES_MAX {
             return Vec::new();
         }
-        let mut state = review.view.clone();
-        let [(before, _), (after, compiled)] = review.steps().map(|writes| {
-            let mut draft = Draft::on(&state).at(self.now_ms);
-            let mut request = Request::new(writes, Origin::new("review", None));
-            request.overrides_approval = true;
-            let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
-            let compiled = match planned {
-                Some(Planned::Batched(
-                    Item {
-                        verdict: Verdict::Commit { compiled, .. },
-                        ..
-                    },
-                    _,
-                )) => compiled,
-                _ => Vec::new(),
-            };
-            state = draft.machine().clone();
-            (state.clone(), compiled)
-        });
+        let [(before, _), (after, compiled)] = self.plan_steps(review);
         let mut effects = effects::effects(
             [&before, &after],
             &effects::affected(&after, compiled.iter()),
@@ -121,6 +104,74 @@ impl Editor {
             );
         }
         effects
+    }
+
+    /// The states at the turn of a pending change and after it, each with what was compiled for it.
+    fn plan_steps(&self, review: &Review<'_>) -> [(Machine, Vec<CompiledChange>); 2] {
+        let mut state = review.view.clone();
+        review.steps().map(|writes| {
+            let mut draft = Draft::on(&state).at(self.now_ms);
+            let mut request = Request::new(writes, Origin::new("review", None));
+            request.overrides_approval = true;
+            let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
+            let compiled = match planned {
+                Some(Planned::Batched(
+                    Item {
+                        verdict: Verdict::Commit { compiled, .. },
+                        ..
+                    },
+                    _,
+                )) => compiled,
+                _ => Vec::new(),
+            };
+            state = draft.machine().clone();
+            (state.clone(), compiled)
+        })
+    }
+
+    /// The live reviews of a request, or of the start of the pending change that it creates. Fails as the request would.
+    pub fn live(&self, request: Request) -> Result<Vec<LivePlan>, EditError> {
+        self.check_projects(&request)?;
+        let Some(run) = self.run(request, Naming::None, &mut api::Preview::default())? else {
+            return Ok(Vec::new());
+        };
+        let mut after = run.draft.machine().clone();
+        let mut compiled = run.compiled;
+        let mut objects = run.writes.iter().map(|write| &write.object);
+        if let Some(created) = objects
+            .find(|one| one.stored_kind() == Kind::Pending && self.view.object(one).is_none())
+            && let Some(change) = after.pending(created.key())
+        {
+            let review = Review {
+                view: &after,
+                caller: &self.caller,
+                key: created.key(),
+                change,
+                now_ms: self.now_ms,
+            };
+            let [(_, earlier), (started, own)] = self.plan_steps(&review);
+            compiled.extend(earlier.into_iter().chain(own));
+            after = started;
+        }
+        let change = PlannedChange {
+            before: &self.view,
+            after: &after,
+            caller: &self.caller,
+            is_stored: false,
+        };
+        Ok(change.plans(compiled))
+    }
+
+    /// The live reviews of a stored change that has not started.
+    pub fn live_pending(&self, review: &Review<'_>) -> Vec<LivePlan> {
+        let [(_, earlier), (after, own)] = self.plan_steps(review);
+        let change = PlannedChange {
+            before: &self.view,
+            after: &after,
+            caller: &self.caller,
+            is_stored: true,
+        };
+        change.plans([earlier, own].concat())
     }
 
     /// Without diffs, for a caller that shows its own, and with effects only if there are few writes. The request may be too large for one change set.

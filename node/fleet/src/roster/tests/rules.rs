@@ -96,10 +96,13 @@ fn a_reconnection_is_no_start() {
     let (mut world, [a, b, stays]) = running(["a", "b", "c"]);
     drop([a, b].map(Process::fall_silent));
     world.wait(1);
-    let _again =
-        world
-            .node
-            .note_stream(stays.key, Version::ZERO, stays.profile, Breakage::default());
+    let _again = world.node.note_stream(
+        stays.key,
+        Version::ZERO,
+        stays.profile,
+        true,
+        Breakage::default(),
+    );
     assert_eq!(world.warnings_after(30), ["a", "b"]);
 }
 
@@ -242,6 +245,7 @@ fn an_unknown_client_is_counted_once_for_ten_minutes_or_until_it_is_admitted() {
         admitted,
         Version::ZERO,
         profile("shop", "a"),
+        true,
         Breakage::default(),
     );
     assert_eq!(world.warnings_after(8), ["unknown"]);

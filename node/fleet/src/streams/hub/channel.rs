@@ -20,6 +20,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::machine::View;
 use tokio::sync::watch;
 
+use super::proposals::EncodedProposals;
 use super::shown::{Reads, Scope, Shown, heartbeat_of};
 use crate::streams::json::Base;
 
@@ -63,6 +64,7 @@ pub(crate) struct Channel {
     encoded: Mutex<VecDeque<(EncodedKey, Slot)>>,
     /// The last visibility that a stream needed, in each encoding.
     visibility: Mutex<BTreeMap<Encoding, (Arc<Visibility>, Encoded)>>,
+    pub(super) proposals: EncodedProposals,
     streams: AtomicUsize,
 }
 
@@ -83,6 +85,7 @@ impl Channel {
             pace: Mutex::default(),
             encoded: Mutex::default(),
             visibility: Mutex::default(),
+            proposals: EncodedProposals::default(),
             streams: AtomicUsize::new(0),
         }
     }
@@ -138,6 +141,11 @@ impl Channel {
     /// Whether the next proof is to be offered as soon as it is there.
     pub(crate) fn wants_proof(&self, now: Duration) -> bool {
         self.shown.borrow().runs_out(now)
+    }
+
+    /// Has every stream look for a proposal.
+    pub(super) fn wake(&self) {
+        self.shown.send_modify(|_| {});
     }
 
     /// Has every stream ask for receipts of a version.
@@ -247,7 +255,7 @@ fn keep(here: &mut VecDeque<(EncodedKey, Slot)>, key: EncodedKey, slot: Slot) {
 }
 
 impl Encoded {
-    fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         match self {
             Self::Frame(frame) => frame.body().len(),
             Self::Event(event) => event.tail().len(),

@@ -159,7 +159,11 @@ impl Call {
 
     /// Whether the request must change nothing.
     pub(crate) fn is_dry_run(&self) -> bool {
-        self.param("dry_run") == Some("true")
+        self.param("dry_run") == Some("true") || self.is_live_review()
+    }
+
+    pub(crate) fn is_live_review(&self) -> bool {
+        self.param("live") == Some("true")
     }
 
     /// A parameter of the query.

@@ -20,6 +20,7 @@ use pennon_evaluator::{
     SUBJECT_KEY, Snapshot, Subject, TokenKind, Version, json_kind, judge,
 };
 use pennon_events::exposures::recorder::Recorder;
+use pennon_fleet::leases::RemoteReads;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
@@ -211,6 +212,24 @@ impl<'a> Asked<'a> {
         self.snapshot.answer(self.decide(flag))
     }
 
+    /// Counts the reads of a service in the live reviews.
+    pub(super) fn observe(
+        &self,
+        plane: &DataPlane,
+        service: &str,
+        is_bulk: bool,
+        is_read: impl Fn(&str) -> bool,
+    ) {
+        plane.hub.leases.observe(&RemoteReads {
+            view: self.view,
+            snapshot: self.snapshot,
+            service,
+            subject: self.subject,
+            is_bulk,
+            includes: &|flag| is_read(flag) && (self.is_visible)(flag),
+        });
+    }
+
     /// What the read of one flag, or of all, counts as.
     fn reads(&self, caller: &Caller, flag: Option<String>) -> Vec<(Series, u64)> {
         let Some(flag) = flag else {
@@ -323,12 +342,11 @@ pub(super) async fn decided<T: Send + 'static>(
     let flag = call.segment("flag").map(str::to_owned);
     // A page that reports each read leaves no doubt about which of all flags it uses.
     let reports_reads = flag.is_none() && Reports::agreed(call)? == Reports::Counts;
-    let service = service.filter(|_| !reports_reads);
     let caller = call.caller.clone();
     // One flag and a small context cost less than a change of threads.
     let is_quick = flag.is_some() && call.body.len() <= QUICK_LEN_MAX && is_counted;
     let loaded = plane.loaded_snapshot(&read.view, &read.key);
-    let is_inline = is_quick && loaded.is_some();
+    let is_inline = is_quick && loaded.is_some() && !plane.hub.leases.need_loading(&read.key);
     let work = move || {
         let snapshot = loaded
             .or_else(|| plane.snapshot(&read.view, &read.key))
@@ -352,8 +370,12 @@ pub(super) async fn decided<T: Send + 'static>(
             freshness,
         };
         if let Some(service) = service {
-            let reads = asked.reads(&caller, flag);
-            plane.usage.count(&read.key, &service, None, reads);
+            let is_read = |key: &str| flag.as_ref().is_none_or(|flag| flag == key);
+            asked.observe(&plane, &service, flag.is_none(), is_read);
+            if !reports_reads {
+                let reads = asked.reads(&caller, flag);
+                plane.usage.count(&read.key, &service, None, reads);
+            }
         }
         Ok::<_, String>((decide(asked), snapshot.version()))
     };

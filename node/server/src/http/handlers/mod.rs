@@ -20,6 +20,7 @@ pub(super) mod history;
 pub(super) mod import;
 pub(crate) mod ingest;
 pub(crate) mod kill_switch;
+pub(super) mod live;
 pub(super) mod objects;
 pub(super) mod ofrep_stream;
 pub(super) mod openfeature;

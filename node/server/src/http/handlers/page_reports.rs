@@ -3,6 +3,7 @@
 //! A page has values but no rules, so it cannot tell which exposures a read implies: units, breakdowns and the experiments of
 //! prerequisites, which may be hidden from it. The node evaluates the flag again, and records them if the variant is the same.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -15,6 +16,7 @@ use pennon_raft_store::command::ObjectId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::clients::{self, Reports};
 use super::evaluate::{self, Asked};
 use super::ingest::{self, Batch, Origin};
 use super::objects::time;
@@ -39,7 +41,16 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let (subject, _) = openfeature::read_context(&call, body)?;
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
     let now_ms = call.core()?.sharing.time_ms();
-    let translate = move |asked: Asked<'_>| translate(&asked, report.events, now_ms);
+    let plane = call.plane()?.clone();
+    let service = clients::profile(&call, Reports::Counts)
+        .service_name()
+        .into_owned();
+    let read_flags = BTreeSet::from_iter(report.counts.iter().map(|entry| entry.flag.clone()));
+    let translate = move |asked: Asked<'_>| {
+        // Once, however often the page says that it read a flag: anybody can have a browser token.
+        asked.observe(&plane, &service, false, |flag| read_flags.contains(flag));
+        translate(&asked, report.events, now_ms)
+    };
     let (_, (events, mut rejected)) =
         evaluate::decided(&call, Consistency::LastGood, subject, translate).await?;
     if !events.is_empty() {

@@ -185,11 +185,17 @@ async fn try_queries(call: &Call, ramp: &Ramp) -> Result<Vec<Warning>, Problem> 
         let Some(server) = &call.app.integrations.prometheus else {
             return refused("needs --prometheus-url or --prometheus-file on the nodes".into());
         };
-        let reading = guard::read_query(call.core()?, Some(server), &guard).await;
+        // No host is chosen yet, so only the syntax of a query about the canaries is checked.
+        let canaries = ramp
+            .canary
+            .filter(|_| guard.names_canaries())
+            .map(|_| vec!["host".to_owned()]);
+        let reading =
+            guard::read_query(call.core()?, Some(server), &guard, canaries.as_deref()).await;
         if reading.verdict == GuardVerdict::Rejected {
             return refused(reading.sentence());
         }
-        if reading.verdict == GuardVerdict::NoData {
+        if reading.verdict == GuardVerdict::NoData && canaries.is_none() {
             let message = format!(
                 "{}; check the query, unless its series appear with the first step",
                 reading.sentence()

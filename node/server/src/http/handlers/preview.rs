@@ -160,16 +160,18 @@ pub(super) async fn dry_run(
     in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<Answer, Problem> {
+    if call.is_live_review() {
+        return super::live::of_request(call, request, in_list).await;
+    }
     let read = read::global(call, Consistency::Linearizable).await?;
     let retired = Retirements::of_request(&read.view, &request);
     let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
     let naming = if in_list { Naming::Index } else { Naming::None };
-    let reviewed = call
-        .core()?
-        .compute(move || match editor.request(request, naming) {
-            Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, in_list)),
-            other => other.map_err(|why| problem(&editor, &why)),
-        });
+    let reviewed = call.core()?.compute(move || {
+        editor
+            .request(request, naming)
+            .map_err(|why| request_problem(&editor, &why, in_list))
+    });
     let reviewed = reviewed.await.map_err(|why| Problem::internal(&why))?;
     let mut preview = reviewed.map_err(|problem| problem.decided(decided))?;
     preview.warnings.extend(notes);
@@ -185,9 +187,10 @@ pub(super) async fn summary(
 ) -> Result<api::Preview, Problem> {
     let retired = Retirements::of_request(&view, &request);
     let editor = editor(call, view, Vec::new())?;
-    let reviewed = call.core()?.compute(move || match editor.summary(request) {
-        Err(EditError::Refused(refusal)) => Err(Problem::refusal(&refusal, true)),
-        other => other.map_err(|why| problem(&editor, &why)),
+    let reviewed = call.core()?.compute(move || {
+        editor
+            .summary(request)
+            .map_err(|why| request_problem(&editor, &why, true))
     });
     let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;
     preview.warnings.extend(readers(call, retired).await?);
@@ -206,6 +209,13 @@ pub(super) fn check_projects(call: &Call, view: View, request: &Request) -> Resu
 pub(super) fn of_dry_run(decided: Decided, preview: &api::Preview) -> Answer {
     let answer = Answer::json(decided, json::text(preview));
     answer.with_status(StatusCode::NON_AUTHORITATIVE_INFORMATION)
+}
+
+pub(super) fn request_problem(editor: &Editor, error: &EditError, in_list: bool) -> Problem {
+    match error {
+        EditError::Refused(refusal) => Problem::refusal(refusal, in_list),
+        other => problem(editor, other),
+    }
 }
 
 fn problem(editor: &Editor, error: &EditError) -> Problem {

@@ -12,12 +12,14 @@ use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_events::exposures::recorder::EventSink;
 use pennon_fleet::protocol::relays::{Follow, Record, Report, UPDATE_FORMAT, Update, Wanted};
+use pennon_fleet::protocol::reviews::OFFERS;
 use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
-use pennon_fleet::usage::shortened;
+use pennon_fleet::usage::{ReadOrigin, shortened};
 use pennon_raft_store::codec;
-use pennon_raft_store::level::RELAYS;
+use pennon_raft_store::level::{LIVE_REVIEWS, RELAYS};
 use pennon_raft_store::machine::View;
+use pennon_raft_store::tail::Tail;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep_until};
 
@@ -76,6 +78,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             wanted,
             confirms,
             level,
+            proposals,
         },
         core,
     ) = (request(&call)?, call.core()?);
@@ -104,8 +107,10 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             .filter_map(|key| Some(Core::environment(&view, key)?.staleness_bound()));
         let deadline = Instant::now() + heartbeat_of(bounds.min().unwrap_or(Duration::MAX)) / 2;
         let (mut views, mut wants) = (core.views(), core.tracker.relays.wanted.subscribe());
+        let mut reviews = core.plane.hub.leases.started.subscribe();
         tokio::select! {
             biased;
+            _ = reviews.changed() => {}
             _ = async { views.wait_for(lacks).await.is_ok() } => {}
             _ = async { wants.wait_for(is_news).await.is_ok() } => {}
             () = core.draining().cancelled() => {}
@@ -143,7 +148,14 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     let canaries = policies
         .filter_map(|policy| Some((policy.environment()?.clone(), policy.key().to_owned())));
     let canaries = BTreeSet::from_iter(canaries.filter(|(key, _)| covers(&call, key.as_str())));
+    let offers = Vec::from_iter(
+        environments(&call, &view).flat_map(|key| core.plane.hub.leases.offers(key, &proposals)),
+    );
     let body = core.compute(move || {
+        let mut tail = Tail::default();
+        if level >= LIVE_REVIEWS && !offers.is_empty() {
+            tail.set(&OFFERS, &offers);
+        }
         let update = Update {
             excerpt: view.excerpt(token.as_ref(), base).for_level(level),
             fresh_ms,
@@ -151,7 +163,10 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             canaries,
         };
         let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
-        gzip.write_all(&codec::encode(UPDATE_FORMAT, &update).map_err(std::io::Error::other)?)?;
+        gzip.write_all(
+            &codec::encode_with_tail(UPDATE_FORMAT, &update, &tail)
+                .map_err(std::io::Error::other)?,
+        )?;
         gzip.finish()
     });
     let body = body
@@ -189,11 +204,29 @@ pub(crate) async fn report(call: Call) -> Result<Answer, Problem> {
     core.plane
         .sessions
         .note_relay((report.run, report.sequence), &report.name, relay, changes);
+    for lease in core
+        .plane
+        .hub
+        .leases
+        .all()
+        .iter()
+        .filter(|lease| is_own(&lease.proposal.environment))
+    {
+        lease.add(
+            report
+                .proposals
+                .remove(&lease.proposal.id)
+                .unwrap_or_default(),
+        );
+    }
     for (environment, reads) in report.usage.into_iter().filter(|(key, _)| is_own(key)) {
         core.plane
             .usage
             .note(&environment, &Vec::from_iter(reads.flags));
+        let mut processes = reads.processes.into_iter();
         for ((service, host), counts) in reads.counts {
+            let process = processes.next().flatten();
+            let host = host.map(|host| ReadOrigin { host, process });
             core.plane.usage.count(&environment, &service, host, counts);
         }
         if let Some(client) = reads.unreported {

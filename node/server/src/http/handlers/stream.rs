@@ -24,7 +24,7 @@ use pennon_evaluator::wire::{
 };
 use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use pennon_fleet::protocol::compat::ClientKey;
-use pennon_fleet::streams::hub::{Encoding, Reads, Scope, Subscription};
+use pennon_fleet::streams::hub::{Encoding, Participant, Reads, Scope, Subscription};
 use pennon_fleet::streams::json::JsonEncodings;
 use pennon_raft_store::command::ObjectId;
 use tokio::time::Instant;
@@ -117,6 +117,12 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     streaming.wants_visibility = reads(&call, "visibility")?;
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
+    // A client of an older state format holds substitutes, which are not what the proposal changes.
+    if reads(&call, "proposals")? && streaming.reads.format == STATE_FORMAT_MAX {
+        let process = evaluator(&call, call.param("client").unwrap_or_default())?;
+        streaming.participant =
+            Some(Participant::new(profile.service_name().into(), process).into());
+    }
     if is_on_demand {
         streaming.set_on_demand();
         plane.sessions.note_service(&environment, profile, true);
@@ -127,6 +133,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             (environment, client),
             version,
             profile,
+            streaming.participant.is_some(),
             breakage,
         ));
     }

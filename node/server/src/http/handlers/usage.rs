@@ -119,11 +119,7 @@ pub(super) async fn gather_with_roster(
 /// The last use of each flag, and why a flag without one may still have been used since `from`.
 async fn gather(core: &Core, environment: &EnvironmentKey, from: u64) -> (Gathered, Vec<String>) {
     let (gathered, census) = gather_with_roster(core, environment, Selection::since(from)).await;
-    let mut unknown_because = Vec::from_iter(gathered.unreachable());
-    let since = gathered.used.since_ms.filter(|since| *since > from);
-    unknown_because
-        .extend(since.map(|since| format!("usage is recorded only since {}", time(since))));
-    unknown_because.extend(gathered.blind_spots());
+    let mut unknown_because = gathered.doubts();
     let has_reporting_client = census
         .clients_in(environment)
         .any(|client| matches!(client.state, ClientState::Streaming | ClientState::Polling));

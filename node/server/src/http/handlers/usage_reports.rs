@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use pennon_client::api;
-use pennon_fleet::usage::shortened_str;
+use pennon_fleet::usage::{ReadOrigin, shortened_str};
 use pennon_fleet::usage_ledger::{ReadCount, ReadResult, Series};
 use serde::Deserialize;
 
@@ -24,6 +24,7 @@ struct BorrowedReport<'a> {
     lost: Option<u64>,
     client: Option<String>,
     closing: Option<bool>,
+    proposals: Option<Vec<serde_json::Value>>,
 }
 
 #[derive(Debug, PartialEq, Deserialize)]
@@ -58,6 +59,7 @@ impl<'a> BorrowedReport<'a> {
             lost: report.lost,
             client: report.client.take(),
             closing: report.closing,
+            proposals: report.proposals.take(),
         })
     }
 }
@@ -84,18 +86,35 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let read = read::environment(&call, Consistency::Stale, None).await?;
     let plane = call.plane()?;
     let profile = clients::profile(&call, Reports::Counts);
+    if let Some(proposals) = report.proposals.filter(|all| !all.is_empty()) {
+        let counts: Vec<_> = serde_json::from_value(proposals.into()).map_err(invalid)?;
+        let client = stream::evaluator(&call, &report.client.unwrap_or_default())?;
+        plane
+            .hub
+            .leases
+            .note_report(&read.key, &profile.service_name(), &client, &counts);
+        return Ok(Answer::empty(StatusCode::NO_CONTENT));
+    }
     plane
         .sessions
         .note_report(&read.key, &profile.service_name());
+    // Only a goodbye is refused for an invalid instance.
+    let client = report
+        .client
+        .map(|id| stream::evaluator(&call, &shortened_id(id)));
+    let process = client
+        .iter()
+        .flatten()
+        .next()
+        .map(|client| client.process_id());
     if clients::is_on_demand(&call) {
         plane
             .sessions
             .note_service(&read.key, profile.clone(), true);
-    } else if let Some(id) = report.client.filter(|_| report.closing == Some(true)) {
-        let client = stream::evaluator(&call, &shortened_id(id))?;
+    } else if let Some(client) = client.filter(|_| report.closing == Some(true)) {
         plane
             .sessions
-            .note_goodbye((read.key.clone(), client), profile.clone());
+            .note_goodbye((read.key.clone(), client?), profile.clone());
     }
     plane.usage.note(&read.key, &report.flags);
     let lost = report.lost.filter(|count| *count > 0);
@@ -104,9 +123,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let mut counts = Vec::from_iter(entries.map(BorrowedCount::reads));
     counts.extend(lost);
     let service = profile.service_name().into_owned();
-    plane
-        .usage
-        .count_borrowed(&read.key, &service, profile.host, &counts);
+    plane.usage.count_borrowed(
+        &read.key,
+        &service,
+        profile.host.map(|host| ReadOrigin { host, process }),
+        &counts,
+    );
     Ok(Answer::empty(StatusCode::NO_CONTENT))
 }
 

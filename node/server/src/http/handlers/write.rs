@@ -336,6 +336,8 @@ pub(super) async fn decide(
     }
     let core = call.core()?;
     let readers = readers(call, Retirements::of_request(&core.view(), &request)).await?;
+    let reviewed = super::live::preconditions(call, &request).await?;
+    request.writes.extend(reviewed);
     let relied = call.caller.relies_on(&core.view()); // I12
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();

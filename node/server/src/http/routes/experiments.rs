@@ -163,7 +163,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[WRITE, BACKEND, LATE, DRY_RUN],
+        query: &[WRITE, BACKEND, LATE, DRY_RUN, LIVE],
         ..switch(
             ops::StopExperiment::SPEC,
             "Remove an experiment from its policy. Its results become final when late events have had their time.",
@@ -172,7 +172,7 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[WRITE, BACKEND, LATE, DRY_RUN],
+        query: &[WRITE, BACKEND, LATE, DRY_RUN, LIVE],
         ..switch(
             ops::ShipExperiment::SPEC,
             "Stop an experiment and serve one variant to its audience.",

@@ -39,7 +39,7 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     };
     let writing = |route| Route {
         permission: write,
-        query: &[WRITE, DRY_RUN],
+        query: &[WRITE, DRY_RUN, LIVE],
         min_version: false,
         conditions: Conditions::WriteRequired,
         errors: WRITE_ERRORS,

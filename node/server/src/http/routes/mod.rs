@@ -106,7 +106,7 @@ static OTHER_ROUTES: &[Route] = &[
         .etag(false)
     },
     Route {
-        query: &[CHANGES, WRITE, DRY_RUN],
+        query: &[CHANGES, WRITE, DRY_RUN, LIVE],
         conditions: Conditions::WriteInBody,
         permission: Permission::WriteEach,
         errors: RESTORE_ERRORS,
@@ -502,7 +502,15 @@ mod tests {
     #[test]
     fn an_operation_sets_the_query_parameters_of_its_route() {
         // `Admin` and `DryRun` decide these for all operations.
-        let shared = ["consistency", "min_version", "wait", "timeout", "dry_run"];
+        let shared = [
+            "consistency",
+            "min_version",
+            "wait",
+            "timeout",
+            "dry_run",
+            "live",
+            "reviewed",
+        ];
         for route in ROUTES.iter() {
             let specs = specs_of(route);
             let own = specs.iter().flat_map(|spec| spec.query);

@@ -200,6 +200,19 @@ pub(super) const DRY_RUN: &[Param] = &[param(
     "Check the request and respond with status 203 and a Preview, without changing anything.",
 )];
 
+pub(super) const LIVE: &[Param] = &[
+    param(
+        "live",
+        ParamKind::Word(&["true", "false"]),
+        "A dry run that starts or continues the live review of the write.",
+    ),
+    param(
+        "reviewed",
+        ParamKind::Text { max: 64 },
+        "The fingerprint of a live review. The write fails if it or its inputs differ from that.",
+    ),
+];
+
 pub(super) const COUNT_ONLY: &[Param] = &[param(
     "dry_run",
     ParamKind::Word(&["true", "false"]),

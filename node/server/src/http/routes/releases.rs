@@ -8,7 +8,7 @@ use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, READ};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
-use crate::http::handlers::{agenda, pending, sign_in};
+use crate::http::handlers::{agenda, live, pending, sign_in};
 
 const BODY_LEN_MAX: usize = 64 << 10;
 
@@ -30,7 +30,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     }
 }
 
-pub(super) fn routes() -> [Route; 15] {
+pub(super) fn routes() -> [Route; 16] {
     let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
@@ -92,6 +92,16 @@ pub(super) fn routes() -> [Route; 15] {
                 ops::ReviewPending::SPEC,
                 "Show what a pending change does.",
                 |call| Box::pin(pending::review(call)),
+            )
+        },
+        Route {
+            tag: "pending-changes",
+            conditions: Conditions::Nothing,
+            kind,
+            ..derived(
+                ops::ReviewPendingLive::SPEC,
+                "Start or continue the live review of a pending change.",
+                |call| Box::pin(live::of_pending(call)),
             )
         },
         Route {

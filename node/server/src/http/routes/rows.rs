@@ -24,7 +24,7 @@ pub(super) const fn switch(spec: Spec, summary: &'static str, handler: Handler) 
     Route {
         permission: Permission::Write { scoped: true },
         tag: "policies",
-        query: &[WRITE, DRY_RUN],
+        query: &[WRITE, DRY_RUN, LIVE],
         conditions: Conditions::WriteOptional,
         errors: WRITE_ERRORS,
         ..node(spec, summary, handler).etag(true)

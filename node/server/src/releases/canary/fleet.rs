@@ -1,140 +1,214 @@
-//! The processes of an environment at one moment, by service and host, and the patterns in their exits. Pure.
+//! The processes that read a flag at one moment, by service and host, and the patterns in their exits and reports. Pure.
 
 use std::collections::BTreeMap;
 
-use pennon_fleet::protocol::sessions::{HostReads, Presence, Reader};
+use pennon_fleet::protocol::sessions::{Presence, ProcessReads, Reader};
+use pennon_fleet::usage::REPORT_DELAY_MS;
 
+/// A service is calm after this time without a wave, or after the interval if that is shorter. The exits of one deploy on
+/// one host are no further apart.
+const CALM_MAX_MS: u64 = 5 * 60_000;
 /// A client that closes its stream to change nodes is back within this time.
 const RECONNECT_MS: u64 = 3_000;
 /// A client needs longer to notice that its node is gone.
 const FAILOVER_MS: u64 = 10_000;
-/// The exits of one deploy on one host are no further apart.
-const DEPLOY_MAX_MS: u64 = 5 * 60_000;
 /// A wave is at least two hosts of a service, and this share of them.
 const WAVE_ONE_IN: usize = 10;
+/// Chance explains a silence until the earlier rate would have given so many reads.
+const MISSED_READS_MIN: u64 = 20;
 
-/// The latest session of a process.
+/// A process with its latest session.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Process {
+    pub(super) id: u64,
+    pub(super) started_ms: u64,
+    /// When the session began.
     pub(super) began_ms: u64,
     pub(super) seen_ms: u64,
     pub(super) presence: Presence,
 }
 
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Exit {
-    began_ms: u64,
-    pub(super) at_ms: u64,
-    /// Whether its node was lost instead, and it has not come back at another.
-    pub(super) is_node_lost: bool,
+impl Process {
+    /// A goodbye is an exit like any other: some runtimes send one after an uncaught exception.
+    fn has_ended(&self, now_ms: u64) -> bool {
+        let grace_ms = match self.presence {
+            Presence::Left => 0,
+            Presence::Closed => RECONNECT_MS,
+            _ => FAILOVER_MS,
+        };
+        now_ms.saturating_sub(self.seen_ms) >= grace_ms
+    }
+
+    pub(super) fn has_lived(&self, ms: u64) -> bool {
+        self.seen_ms >= self.started_ms + ms
+    }
+
+    /// Of an exit: whether its node was lost instead, and it has not come back at another.
+    pub(super) fn is_node_lost(&self) -> bool {
+        self.presence == Presence::Streaming
+    }
 }
 
-/// The processes of one service on one host.
+/// The processes of one service on one host, without those that have not read the flag.
 #[derive(Debug, Default)]
 pub(super) struct Host {
-    pub(super) reads: HostReads,
-    /// When its oldest stream began.
-    pub(super) up_since_ms: Option<u64>,
+    pub(super) reads: ProcessReads,
+    pub(super) running: Vec<Process>,
     /// When a process last polled. The exit of such a process would not show.
     pub(super) polled_ms: Option<u64>,
     /// Whether a process is gone, but may be about to reconnect.
     pub(super) is_unsure: bool,
     /// Oldest first.
-    exits: Vec<Exit>,
+    exits: Vec<Process>,
 }
+
+pub(super) type Hosts = BTreeMap<String, Host>;
 
 pub(super) struct Fleet {
     pub(super) now_ms: u64,
-    /// By service and host.
-    pub(super) services: BTreeMap<String, BTreeMap<String, Host>>,
+    pub(super) calm_ms: u64,
+    /// Since when nodes note who reads the flag.
+    tracked_ms: u64,
+    pub(super) services: BTreeMap<String, Hosts>,
 }
 
 impl Fleet {
-    pub(super) fn new(now_ms: u64, readers: BTreeMap<Reader, HostReads>) -> Self {
-        let mut fleet = Self {
+    pub(super) fn new(now_ms: u64, tracked_ms: u64, every_ms: u64) -> Self {
+        Self {
             now_ms,
+            calm_ms: every_ms.min(CALM_MAX_MS),
+            tracked_ms,
             services: BTreeMap::new(),
-        };
-        for (reader, reads) in readers {
-            fleet.host(reader).reads = reads;
         }
-        fleet
     }
 
-    fn host(&mut self, Reader { service, host }: Reader) -> &mut Host {
-        self.services
-            .entry(service)
-            .or_default()
-            .entry(host)
-            .or_default()
-    }
-
-    /// A goodbye is an exit like any other: some runtimes send one after an uncaught exception.
-    pub(super) fn add(&mut self, reader: Reader, process: Process) {
-        let Process {
-            began_ms,
-            seen_ms,
-            presence,
-        } = process;
-        let silence_ms = self.now_ms.saturating_sub(seen_ms);
-        let host = self.host(reader);
-        let grace_ms = match presence {
-            Presence::Remote => return,
-            Presence::Polling => return host.polled_ms = host.polled_ms.max(Some(seen_ms)),
-            Presence::Streaming | Presence::Silent => FAILOVER_MS,
-            Presence::Closed => RECONNECT_MS,
-            Presence::Left => 0,
-        };
-        let is_streaming = presence == Presence::Streaming;
-        if silence_ms < grace_ms {
-            host.up_since_ms = Some(host.up_since_ms.map_or(began_ms, |ms| ms.min(began_ms)));
-            host.is_unsure |= !is_streaming || silence_ms >= RECONNECT_MS;
-            return;
-        }
-        let place = host.exits.partition_point(|exit| exit.at_ms <= seen_ms);
-        host.exits.insert(
-            place,
-            Exit {
-                began_ms,
-                at_ms: seen_ms,
-                is_node_lost: is_streaming,
-            },
+    pub(super) fn with(
+        mut self,
+        readers: BTreeMap<Reader, ProcessReads>,
+        processes: impl IntoIterator<Item = (Reader, Process)>,
+    ) -> Self {
+        let mut all = BTreeMap::from_iter(
+            readers
+                .into_iter()
+                .map(|(reader, reads)| (reader, (reads, Vec::new()))),
         );
+        for (reader, process) in processes {
+            all.entry(reader).or_default().1.push(process);
+        }
+        for (reader, (reads, processes)) in all {
+            let host = self.host(reads, processes);
+            self.services
+                .entry(reader.service)
+                .or_default()
+                .insert(reader.host, host);
+        }
+        self
+    }
+
+    fn host(&self, reads: ProcessReads, processes: Vec<Process>) -> Host {
+        let mut host = Host::default();
+        let has_read = |process: &Process| reads.last_of(process.id).is_some();
+        let has_reader = processes
+            .iter()
+            .any(|one| has_read(one) && !one.has_ended(self.now_ms));
+        // A crash loses the reads since the last report. So a process without any is taken for a reader if it is a worker
+        // from before the rollout, or its host has no other. A goodbye comes with all reads, and leaves no doubt.
+        let may_have_read = |process: &Process| {
+            let is_cleared =
+                process.presence == Presence::Left && process.seen_ms > self.tracked_ms;
+            let is_old = process.started_ms <= self.tracked_ms && process.has_lived(self.calm_ms);
+            has_read(process) || !is_cleared && (is_old || !has_reader)
+        };
+        for process in processes.into_iter().filter(may_have_read) {
+            match process.presence {
+                Presence::Remote => {}
+                Presence::Polling => host.polled_ms = host.polled_ms.max(Some(process.seen_ms)),
+                _ if process.has_ended(self.now_ms) => host.exits.push(process),
+                presence => {
+                    host.is_unsure |= presence != Presence::Streaming
+                        || process.seen_ms + RECONNECT_MS <= self.now_ms;
+                    host.running.push(process);
+                }
+            }
+        }
+        host.exits.sort_by_key(|exit| exit.seen_ms);
+        host.reads = reads;
+        host
+    }
+
+    /// How many of these hosts had an exit since then, if that is a wave. Jobs and brief extra hosts make none.
+    pub(super) fn wave<'a>(
+        &self,
+        hosts: impl Iterator<Item = &'a Host>,
+        from_ms: u64,
+    ) -> Option<usize> {
+        let (mut hit, mut all) = (0, 0_usize);
+        for host in hosts {
+            let is_hit = host
+                .exits_since(from_ms)
+                .iter()
+                .any(|exit| exit.has_lived(self.calm_ms));
+            hit += usize::from(is_hit);
+            all += usize::from(is_hit || host.has_run_since(from_ms));
+        }
+        let least = all.div_ceil(WAVE_ONE_IN).max(2).min(all);
+        (hit > 0 && hit >= least).then_some(hit)
     }
 }
 
 impl Host {
     pub(super) fn is_up(&self) -> bool {
-        self.up_since_ms.is_some()
+        !self.running.is_empty()
+    }
+
+    /// When its oldest stream began.
+    pub(super) fn up_since_ms(&self) -> Option<u64> {
+        self.running.iter().map(|process| process.began_ms).min()
+    }
+
+    pub(super) fn has_run_since(&self, from_ms: u64) -> bool {
+        self.running
+            .iter()
+            .any(|process| process.started_ms <= from_ms)
+    }
+
+    pub(super) fn is_reader(&self) -> bool {
+        self.reads.times.read_ms > 0
     }
 
     /// Whether its latest report had a read with the wrong type.
     pub(super) fn is_mistyped(&self) -> bool {
-        self.reads.wrong_type_ms >= self.reads.read_ms.max(1)
+        self.reads.times.wrong_type_ms >= self.reads.times.read_ms.max(1)
     }
 
-    pub(super) fn exits_since(&self, from_ms: u64) -> &[Exit] {
-        &self.exits[self.exits.partition_point(|exit| exit.at_ms < from_ms)..]
+    /// Whether the processes that it had at a time had stopped reading by then, for longer than chance or one lost report
+    /// explains, and have not read since. A node takes its reports with it, so a new session starts the wait again.
+    pub(super) fn is_silent_at(&self, at_ms: u64) -> bool {
+        let processes = self.running.iter().chain(self.exits_since(at_ms));
+        let heard = processes
+            .filter(|process| process.started_ms <= at_ms)
+            .map(|process| {
+                process
+                    .began_ms
+                    .max(self.reads.last_of(process.id).unwrap_or(0))
+            });
+        let silence_ms = heard
+            .max()
+            .map_or(0, |ms| at_ms.saturating_sub(ms + 2 * REPORT_DELAY_MS));
+        let span_ms =
+            self.reads.times.read_ms.saturating_sub(self.reads.first_ms) + REPORT_DELAY_MS;
+        self.reads.count.saturating_mul(silence_ms) / span_ms >= MISSED_READS_MIN
+    }
+
+    pub(super) fn exits_since(&self, from_ms: u64) -> &[Process] {
+        &self.exits[self.exits.partition_point(|exit| exit.seen_ms < from_ms)..]
     }
 
     /// Whether it has been up since then, without an exit.
     pub(super) fn is_steady_since(&self, from_ms: u64) -> bool {
-        self.up_since_ms.is_some_and(|ms| ms <= from_ms)
+        self.up_since_ms().is_some_and(|ms| ms <= from_ms)
             && self.exits_since(from_ms).is_empty()
             && !self.is_unsure
-    }
-
-    /// The longest series of processes, each of which began after the previous one ended. One deploy counts once, however
-    /// many workers the host has.
-    pub(super) fn generations_since(&self, from_ms: u64) -> usize {
-        let (mut generations, mut previous_ms) = (0, 0);
-        for exit in self.exits_since(from_ms) {
-            if !exit.is_node_lost && exit.began_ms >= previous_ms {
-                generations += 1;
-                previous_ms = exit.at_ms;
-            }
-        }
-        generations
     }
 
     /// Whether its processes have ended on several occasions since then, and may go on doing so. A host that has been quiet
@@ -144,20 +218,11 @@ impl Host {
         let (Some(first), Some(last)) = (exits.first(), exits.last()) else {
             return false;
         };
-        let span_ms = last.at_ms - first.at_ms;
-        (self.generations_since(from_ms) > 1 || span_ms > DEPLOY_MAX_MS)
-            && now_ms <= last.at_ms + 2 * span_ms
+        let span_ms = last.seen_ms - first.seen_ms;
+        // One deploy is one occasion, however many workers the host has.
+        let has_successor = exits[1..]
+            .iter()
+            .any(|exit| !exit.is_node_lost() && exit.started_ms >= first.seen_ms);
+        (has_successor || span_ms > CALM_MAX_MS) && now_ms <= last.seen_ms + 2 * span_ms
     }
-}
-
-/// How many of these hosts had an exit since then, if that is a wave.
-pub(super) fn wave<'a>(hosts: impl Iterator<Item = &'a Host>, from_ms: u64) -> Option<usize> {
-    let (mut hit, mut all) = (0, 0_usize);
-    for host in hosts {
-        let is_hit = !host.exits_since(from_ms).is_empty();
-        hit += usize::from(is_hit);
-        all += usize::from(is_hit || host.up_since_ms.is_some_and(|ms| ms <= from_ms));
-    }
-    let least = all.div_ceil(WAVE_ONE_IN).max(2).min(all);
-    (hit > 0 && hit >= least).then_some(hit)
 }

@@ -1,36 +1,34 @@
-//! What the exits of processes mean for a rollout with a canary. Pure.
+//! What the exits and reports of processes mean for a rollout with a canary. Pure.
 //!
 //! An exit does not say whether it was a crash or a deploy. So the variant is withdrawn first, and the attempt is judged
 //! later, when it is known whether the process came back and what happened to the other hosts.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod choice;
+mod later;
+
+use std::collections::BTreeSet;
 
 use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::{Canary, CanaryAction};
 
-use super::fleet::{Exit, Fleet, Host, wave};
+use super::fleet::{Fleet, Host, Hosts, Process};
 
 const MINUTE_MS: u64 = 60_000;
-/// A service is calm after this time without a wave, or after the interval if that is shorter.
-const CALM_MAX_MS: u64 = 5 * MINUTE_MS;
 /// A supervisor gets at least this long to restart a canary, before another host is exposed.
 const RESTART_MIN_MS: u64 = MINUTE_MS;
 /// How far back routine recycling is looked for: three intervals, within these bounds.
 const HISTORY_MS: (u64, u64) = (5 * MINUTE_MS, 360 * MINUTE_MS);
-/// So many generations of processes within this time are a crash loop.
-const LOOP_GENERATIONS: usize = 3;
-const LOOP_MS: u64 = 30 * MINUTE_MS;
 const FAILURES_MAX: u32 = 2;
 /// Including the attempts whose processes only lost contact.
 const ATTEMPTS_MAX: u32 = 5;
 const NAMED_MAX: usize = 5;
-const NO_READER: &str = "no host has reported reading the flag since the rollout began. Reads of all flags, \
-    reads as a prerequisite and clients before 0.4.0 do not count; advance the rollout to skip the canary";
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum CanaryVerdict {
     /// The step may end at its time.
     Quiet(String),
+    /// It may not end yet, and all goes as expected.
+    Running(String),
     /// It may not end at this moment, but there is nothing to do.
     Unsure(String),
     Act(CanaryAction),
@@ -42,11 +40,11 @@ pub(super) struct Situation<'a> {
     /// The number of hosts that the rollout asks for.
     pub(super) count: usize,
     pub(super) every_ms: u64,
+    /// When the interval ends.
+    pub(super) due_ms: u64,
     pub(super) is_canary_step: bool,
     pub(super) fleet: &'a Fleet,
 }
-
-type Hosts = BTreeMap<String, Host>;
 
 fn wait(why: impl Into<String>) -> CanaryVerdict {
     CanaryVerdict::Act(CanaryAction::Wait(why.into()))
@@ -86,10 +84,6 @@ impl Situation<'_> {
         self.fleet.now_ms.saturating_sub(ms)
     }
 
-    fn calm_ms(&self) -> u64 {
-        self.every_ms.min(CALM_MAX_MS)
-    }
-
     fn is_recycled(&self, host: &Host) -> bool {
         let history_ms = (3 * self.every_ms).clamp(HISTORY_MS.0, HISTORY_MS.1);
         host.is_recycled(self.ago(history_ms), self.fleet.now_ms)
@@ -100,8 +94,8 @@ impl Situation<'_> {
         let is_watchable = |hosts: &Hosts| {
             let up = Vec::from_iter(hosts.values().filter(|host| host.is_up()));
             let recycled = up.iter().filter(|host| self.is_recycled(host)).count();
-            let is_steady = |host: &&Host| host.is_steady_since(self.ago(self.calm_ms()));
-            hosts.values().any(|host| host.reads.read_ms > 0)
+            let is_steady = |host: &&Host| host.is_steady_since(self.ago(self.fleet.calm_ms));
+            hosts.values().any(|host| host.is_reader())
                 && up.iter().any(is_steady)
                 && 2 * recycled <= up.len()
                 && recycled < up.len()
@@ -134,11 +128,11 @@ impl Situation<'_> {
     }
 
     /// The exits on a canary host during the latest attempt, which lasted until then.
-    fn exits_on<'s>(&'s self, name: &'s str, until_ms: u64) -> impl Iterator<Item = &'s Exit> {
+    fn exits_on<'s>(&'s self, name: &'s str, until_ms: u64) -> impl Iterator<Item = &'s Process> {
         let exits = self
             .on(name)
             .flat_map(|host| host.exits_since(self.canary.since_ms));
-        exits.filter(move |exit| exit.at_ms <= until_ms)
+        exits.filter(move |exit| exit.seen_ms <= until_ms)
     }
 
     /// What went wrong in the latest attempt, which lasted until then.
@@ -148,38 +142,122 @@ impl Situation<'_> {
         });
         let mistyped = self.canaries_where(|name| {
             self.on(name)
-                .any(|host| host.reads.wrong_type_ms >= self.canary.since_ms)
+                .any(|host| host.reads.times.wrong_type_ms >= self.canary.since_ms)
         });
+        let hung = self.canaries_where(|name| self.hangs(name, until_ms));
         let ended = ended.map(|hosts| format!("a process ended or lost contact on {hosts}"));
-        ended.or(mistyped.map(|hosts| format!("the flag was read with the wrong type on {hosts}")))
+        ended
+            .or(mistyped.map(|hosts| format!("the flag was read with the wrong type on {hosts}")))
+            .or(hung.map(|hosts| format!("reads of the flag stopped on {hosts}")))
+    }
+
+    /// Whether a canary was silent at a time, and most other hosts of its service were not. Otherwise traffic may have
+    /// stopped, or come in bursts.
+    fn hangs(&self, name: &str, at_ms: u64) -> bool {
+        self.watched().any(|(_, hosts)| {
+            let others = self.unexposed(hosts);
+            let reading = others
+                .iter()
+                .filter(|host| host.reads.times.read_ms + REPORT_DELAY_MS >= at_ms);
+            hosts.get(name).is_some_and(|host| host.is_silent_at(at_ms))
+                && 2 * reading.count() >= others.len()
+        })
+    }
+
+    /// The readers of a service that are up, and have never had the variant.
+    fn unexposed<'h>(&self, hosts: &'h Hosts) -> Vec<&'h Host> {
+        let others = hosts
+            .iter()
+            .filter(|(name, _)| !self.canary.exposed.contains(name));
+        others
+            .map(|(_, host)| host)
+            .filter(|host| host.is_up() && host.is_reader())
+            .collect()
     }
 
     fn attempt(&self) -> CanaryVerdict {
-        if let Some(why) = self.failure(u64::MAX) {
+        if let Some(why) = self.failure(self.fleet.now_ms) {
             return CanaryVerdict::Act(CanaryAction::Withdraw(why));
         }
         if let Some(hosts) = self.canaries_where(|name| self.on(name).any(|host| host.is_unsure)) {
             return CanaryVerdict::Unsure(format!("a process on {hosts} is not connected"));
         }
-        let all = listed(self.canary.hosts.iter().map(String::as_str));
-        if !self.canary.is_waiting {
-            return CanaryVerdict::Quiet(format!("no process has ended on {all}"));
-        }
-        let has_served = |host: &Host| host.reads.served_ms > self.canary.since_ms;
-        match self.canaries_where(|name| !self.on(name).any(has_served)) {
-            Some(hosts) => wait(format!(
-                "waiting for {hosts} to report serving the variant to a subject \
-                 that no earlier rule matches"
+        let all = self.canaries_with_shares();
+        let Canary {
+            since_ms,
+            is_waiting,
+            ..
+        } = *self.canary;
+        // An earlier report than this may have only reads from before the interval's end.
+        let from_ms = if is_waiting {
+            since_ms
+        } else {
+            self.due_ms + REPORT_DELAY_MS
+        };
+        let unreported = self.canaries_where(|name| {
+            let served = self
+                .on(name)
+                .map(|host| host.reads.times.served_ms)
+                .filter(|ms| *ms > since_ms);
+            served.min().is_none_or(|ms| ms <= from_ms)
+        });
+        let is_overdue = from_ms < self.ago(2 * REPORT_DELAY_MS);
+        match (unreported, is_waiting) {
+            (None, true) => {
+                CanaryVerdict::Act(CanaryAction::Proceed(format!("{all} served the variant")))
+            }
+            (None, false) => {
+                CanaryVerdict::Quiet(format!("{all} still served the variant after the interval"))
+            }
+            (Some(hosts), true) if is_overdue => wait(format!(
+                "waiting for {hosts} to report serving the variant to a subject that no earlier rule matches"
             )),
-            None => CanaryVerdict::Act(CanaryAction::Proceed(format!("{all} served the variant"))),
+            (Some(hosts), false) if is_overdue => CanaryVerdict::Unsure(format!(
+                "no read of the variant was reported by {hosts} after the interval; traffic is low, or the variant hangs"
+            )),
+            (Some(_), true) => {
+                CanaryVerdict::Running(format!("waiting for {all} to report serving the variant"))
+            }
+            (Some(_), false) => CanaryVerdict::Running(format!(
+                "no process has ended on {all}; it passes with a report of the variant after the interval"
+            )),
         }
     }
 
+    /// Such as `web-1, web-2 (2 of 8 hosts of shop)`.
+    fn canaries_with_shares(&self) -> String {
+        let readers = self
+            .fleet
+            .services
+            .iter()
+            .filter(|(_, hosts)| hosts.values().any(Host::is_reader));
+        let shares = Vec::from_iter(readers.map(|(service, hosts)| {
+            let up = hosts.iter().filter(|(_, host)| host.is_up());
+            let own = up
+                .clone()
+                .filter(|(name, _)| self.canary.hosts.contains(name));
+            format!("{} of {} of {service}", own.count(), counted(up.count()))
+        }));
+        let [hosts, shares] =
+            [&self.canary.hosts, &shares].map(|all| listed(all.iter().map(String::as_str)));
+        format!("{hosts} ({shares})")
+    }
+
+    /// Every reader reports within the delay. A short interval does not wait that long once there are enough hosts.
     fn first_attempt(&self) -> CanaryVerdict {
-        if self.ago(self.every_ms.min(REPORT_DELAY_MS)) < self.canary.since_ms {
-            return wait("waiting for clients to report which hosts read the flag");
+        let verdict = self.serve(0);
+        let is_full = matches!(&verdict, CanaryVerdict::Act(CanaryAction::Serve { hosts, .. }) if hosts.len() == self.count);
+        let wait_ms = if is_full {
+            self.every_ms.min(REPORT_DELAY_MS)
+        } else {
+            REPORT_DELAY_MS
+        };
+        match self.ago(wait_ms) < self.canary.since_ms {
+            true => CanaryVerdict::Running(
+                "waiting for clients to report which hosts read the flag".into(),
+            ),
+            false => verdict,
         }
-        self.serve(0)
     }
 
     fn withdrawn(&self) -> CanaryVerdict {
@@ -188,7 +266,7 @@ impl Situation<'_> {
             attempts,
             ..
         } = *self.canary;
-        let calm_from_ms = self.ago(self.calm_ms());
+        let calm_from_ms = self.ago(self.fleet.calm_ms);
         let failure = self.failure(withdrawn_ms);
         let cause = failure.as_deref().unwrap_or("a canary lost contact");
         let pause = || {
@@ -217,10 +295,10 @@ impl Situation<'_> {
         }
         let is_restarting = self
             .canaries_where(|name| !self.on(name).any(|host| host.is_steady_since(calm_from_ms)));
-        let may_return = self.ago((2 * self.calm_ms()).max(RESTART_MIN_MS)) < withdrawn_ms;
+        let may_return = self.ago((2 * self.fleet.calm_ms).max(RESTART_MIN_MS)) < withdrawn_ms;
         let has_wave = self
             .watched()
-            .any(|(_, hosts)| wave(hosts.values(), calm_from_ms).is_some());
+            .any(|(_, hosts)| self.fleet.wave(hosts.values(), calm_from_ms).is_some());
         match has_wave || is_restarting.is_some() && may_return {
             true => pause(),
             false => self.serve(failures),
@@ -239,190 +317,24 @@ impl Situation<'_> {
                 .flat_map(|name| self.exits_on(name, *withdrawn_ms)),
         );
         if exits.is_empty() {
-            return None;
+            let is_alone = self
+                .watched()
+                .all(|(_, hosts)| self.unexposed(hosts).is_empty());
+            let is_silent = own.iter().any(|name| self.hangs(name, *withdrawn_ms));
+            return (is_alone && is_silent)
+                .then(|| "no other host shows that traffic went on".into());
         }
-        if exits.iter().all(|exit| exit.is_node_lost) {
+        if exits.iter().all(|exit| exit.is_node_lost()) {
             return Some("its node failed too".into());
         }
-        let from_ms = withdrawn_ms.saturating_sub(self.calm_ms());
+        let from_ms = withdrawn_ms.saturating_sub(self.fleet.calm_ms);
         self.watched().find_map(|(service, hosts)| {
             let others = hosts.iter().filter(|(name, _)| !own.contains(name));
-            let hit = wave(others.map(|(_, host)| host), from_ms)?;
+            let hit = self.fleet.wave(others.map(|(_, host)| host), from_ms)?;
             Some(format!(
                 "processes of {service} ended on {} besides",
                 counted(hit)
             ))
-        })
-    }
-
-    /// Whether a host can show what the variant does. The restarts that an earlier attempt caused do not count against it.
-    fn is_fit(&self, name: &str) -> bool {
-        let calm_from_ms = self.ago(self.calm_ms());
-        let was_canary = self.canary.hosts.iter().any(|one| one == name);
-        let polls = |host: &Host| host.polled_ms > Some(self.ago(REPORT_DELAY_MS));
-        let has_history = |host: &Host| self.is_recycled(host) || host.is_mistyped();
-        let is_reader = |host: &Host| host.reads.read_ms > 0 && host.is_steady_since(calm_from_ms);
-        // `$host` also reaches the readers there that are not watched.
-        let mut readers = self
-            .fleet
-            .services
-            .values()
-            .filter_map(|hosts| hosts.get(name));
-        self.on(name).any(is_reader)
-            && !readers.any(|host| host.reads.read_ms > 0 && polls(host))
-            && (was_canary || !self.on(name).any(has_history))
-    }
-
-    /// Whether every reading service with several hosts keeps one without the variant.
-    fn spares_one(&self, chosen: &BTreeSet<&str>) -> bool {
-        let readers = self.fleet.services.values();
-        let mut readers = readers.filter(|hosts| hosts.values().any(|host| host.reads.read_ms > 0));
-        readers.all(|hosts| {
-            let up = Vec::from_iter(hosts.iter().filter(|(_, host)| host.is_up()));
-            up.len() < 2 || up.iter().any(|(name, _)| !chosen.contains(name.as_str()))
-        })
-    }
-
-    /// Chooses the earlier canaries, then a host of each service in turn, the only host of a service last. The oldest hosts
-    /// come first, because autoscalers remove the newest.
-    fn serve(&self, failures: u32) -> CanaryVerdict {
-        let mut ranked = Vec::new();
-        for (_, hosts) in self.watched() {
-            let mut fit = Vec::from_iter(hosts.iter().filter(|(name, _)| self.is_fit(name)));
-            fit.sort_by_key(|(_, host)| host.up_since_ms);
-            let is_alone = hosts.values().filter(|host| host.is_up()).count() == 1;
-            let turns = fit.into_iter().enumerate();
-            ranked.extend(turns.map(|(turn, (name, _))| {
-                (!self.canary.hosts.contains(name), is_alone, turn, name)
-            }));
-        }
-        ranked.sort();
-        let mut chosen = BTreeSet::new();
-        let mut exposed = BTreeSet::from_iter(&self.canary.exposed);
-        for (.., name) in ranked {
-            let has_room = exposed.len() < 2 * self.count || exposed.contains(name);
-            if chosen.len() < self.count && has_room && chosen.insert(name.as_str()) {
-                match self.spares_one(&chosen) {
-                    true => exposed.insert(name),
-                    false => chosen.remove(name.as_str()),
-                };
-            }
-        }
-        if chosen.is_empty() {
-            return wait(self.why_no_host());
-        }
-        let hosts = chosen.into_iter().map(Into::into).collect();
-        CanaryVerdict::Act(CanaryAction::Serve { hosts, failures })
-    }
-
-    fn why_no_host(&self) -> String {
-        let mut reasons = BTreeMap::<_, Vec<_>>::new();
-        for (name, host) in self.fleet.services.values().flatten() {
-            let reason = match host {
-                _ if host.reads.read_ms == 0 => continue,
-                _ if host.polled_ms > Some(self.ago(REPORT_DELAY_MS)) => "polls",
-                _ if !host.is_up() => "is not connected",
-                _ if host.is_mistyped() => "reads the wrong type",
-                _ if self.is_recycled(host) => "restarts its processes often",
-                _ if !host.is_steady_since(self.ago(self.calm_ms())) => {
-                    "has not been up for long enough"
-                }
-                _ => "the other hosts of its service restart often, or already were canaries",
-            };
-            reasons.entry(reason).or_default().push(name.as_str());
-        }
-        if reasons.is_empty() {
-            return NO_READER.into();
-        }
-        let reasons = reasons
-            .into_iter()
-            .map(|(reason, hosts)| format!("{reason}: {}", listed(hosts)));
-        format!(
-            "no host can be a canary yet ({})",
-            Vec::from_iter(reasons).join("; ")
-        )
-    }
-
-    fn later_step(&self) -> CanaryVerdict {
-        let loop_from_ms = self.canary.since_ms.max(self.ago(LOOP_MS));
-        for (service, hosts) in self.watched() {
-            let looping = hosts
-                .iter()
-                .filter(|(_, host)| host.generations_since(loop_from_ms) >= LOOP_GENERATIONS);
-            let looping = Vec::from_iter(looping.map(|(name, _)| name.as_str()));
-            // One host alone may have a fault of its own.
-            let has_others = hosts
-                .iter()
-                .any(|(name, host)| host.is_up() && !looping.contains(&name.as_str()));
-            if looping.len() > usize::from(has_others) {
-                return CanaryVerdict::Harm(format!(
-                    "the processes of {service} keep restarting on {}",
-                    listed(looping)
-                ));
-            }
-        }
-        if let Some(why) = self
-            .watched()
-            .find_map(|(service, hosts)| self.trouble(service, hosts))
-        {
-            return wait(why);
-        }
-        // Reports come once a minute, so a shorter time could miss one.
-        let recent_ms = self
-            .canary
-            .since_ms
-            .max(self.ago(self.calm_ms().max(REPORT_DELAY_MS)));
-        let hosts = self.fleet.services.values().flatten();
-        let mistyped = hosts.filter(|(_, host)| host.reads.wrong_type_ms > recent_ms);
-        let mistyped = listed(mistyped.map(|(name, _)| name.as_str()));
-        if !mistyped.is_empty() {
-            return wait(format!(
-                "the flag is read with the wrong type on {mistyped}"
-            ));
-        }
-        if self.canary.is_waiting {
-            return CanaryVerdict::Act(CanaryAction::Proceed("the services are calm again".into()));
-        }
-        if self
-            .watched()
-            .flat_map(|(_, hosts)| hosts.values())
-            .any(|host| host.is_unsure && host.reads.read_ms > 0)
-        {
-            return CanaryVerdict::Unsure("a process is not connected".into());
-        }
-        CanaryVerdict::Quiet(match self.canary.services.is_empty() {
-            true => "no steady service has reported reading the flag".into(),
-            false => format!(
-                "no wave of exits in {}",
-                listed(self.canary.services.iter().map(String::as_str))
-            ),
-        })
-    }
-
-    /// A wave that is going on, or from which a service has not recovered.
-    fn trouble(&self, service: &str, hosts: &Hosts) -> Option<String> {
-        let since_ms = self.canary.since_ms;
-        if let Some(hit) = wave(hosts.values(), since_ms.max(self.ago(self.calm_ms()))) {
-            return Some(format!(
-                "processes of {service} ended on {}; waiting until it is calm",
-                counted(hit)
-            ));
-        }
-        let exits = hosts.values().flat_map(|host| host.exits_since(since_ms));
-        let last_ms = exits.map(|exit| exit.at_ms).max()?;
-        let from_ms = since_ms.max(last_ms.saturating_sub(CALM_MAX_MS));
-        let lost = hosts
-            .values()
-            .filter(|host| !host.is_up() && !host.exits_since(from_ms).is_empty());
-        let (lost, up) = (
-            lost.count(),
-            hosts.values().filter(|host| host.is_up()).count(),
-        );
-        (lost > 0 && 2 * up <= lost).then(|| {
-            format!(
-                "{service} lost {} and has {up}; waiting until it recovers",
-                counted(lost)
-            )
         })
     }
 }

@@ -1,5 +1,5 @@
 use pennon_fleet::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
-use pennon_fleet::protocol::sessions::{HostReads, Reader};
+use pennon_fleet::protocol::sessions::{HostReads, ProcessReads, Reader};
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Process};
@@ -9,6 +9,7 @@ const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
 const START: u64 = 10 * HOUR;
 const NOW: u64 = START + 20 * MINUTE;
+const DUE: u64 = NOW - 5 * MINUTE;
 
 /// A service and a host, as `shop/a`; when the session began and was last seen; and its presence.
 type Row = (&'static str, u64, u64, Presence);
@@ -31,23 +32,44 @@ fn judge_with(
     rows: &[Row],
     reads: HostReads,
 ) -> CanaryVerdict {
-    let mut fleet = Fleet::new(NOW, rows.iter().map(|row| (reader(row.0), reads)).collect());
-    for &(name, began_ms, seen_ms, presence) in rows {
-        fleet.add(
+    judge_reports(canary, is_canary_step, rows, |_| Some((reads, 1)))
+}
+
+/// `report` gives what the process of each row has reported last, with the number of reads.
+fn judge_reports(
+    canary: &Canary,
+    is_canary_step: bool,
+    rows: &[Row],
+    report: impl Fn(&Row) -> Option<(HostReads, u64)>,
+) -> CanaryVerdict {
+    let mut readers = std::collections::BTreeMap::<_, ProcessReads>::new();
+    let mut processes = Vec::new();
+    for (id, row @ &(name, began_ms, seen_ms, presence)) in (0..).zip(rows) {
+        processes.push((
             reader(name),
             Process {
+                id,
+                started_ms: began_ms,
                 began_ms,
                 seen_ms,
                 presence,
             },
-        );
+        ));
+        if let Some((times, count)) = report(row) {
+            readers
+                .entry(reader(name))
+                .or_default()
+                .merge(ProcessReads::new(times, count, Some(id)));
+        }
     }
+    let fleet = Fleet::new(NOW, START, HOUR).with(readers, processes);
     let mut canary = canary.clone();
     loop {
         let situation = Situation {
             canary: &canary,
             count: 2,
             every_ms: HOUR,
+            due_ms: DUE,
             is_canary_step,
             fleet: &fleet,
         };
@@ -149,6 +171,9 @@ fn pollers_recycled_workers_and_new_processes_are_no_canaries() {
             &[("shop/a", NOW - MINUTE, NOW, Streaming)],
             "not been up for long enough: a",
         ),
+        (&[up("shop/localhost")], "its own PENNON_HOST: localhost"),
+        (&[up("shop/169.254.8.1")], "its own PENNON_HOST"),
+        (&[], "nothing has been tested"),
         (&[], "no host has reported"),
     ] {
         expect(&begun(true), true, rows, expected);
@@ -245,40 +270,210 @@ fn a_second_failure_rolls_back_unless_other_hosts_or_the_node_failed_too() {
     expect(&withdrawn(1), true, &lost, "its node failed too; resume");
 }
 
+#[track_caller]
+fn contains(verdict: CanaryVerdict, expected: &str) {
+    assert!(format!("{verdict:?}").contains(expected), "{verdict:?}");
+}
+
+fn confirmed() -> Canary {
+    let mut canary = serving(0);
+    canary
+        .take(&CanaryAction::Proceed(String::new()), 2, START)
+        .unwrap();
+    canary
+}
+
+fn served_at(at_ms: u64) -> HostReads {
+    HostReads {
+        read_ms: at_ms,
+        served_ms: at_ms,
+        wrong_type_ms: 0,
+    }
+}
+
 #[test]
-fn at_a_later_step_a_wave_holds_and_a_crash_loop_rolls_back() {
-    let mut later = serving(0);
-    later.begin_step(false, START);
-    let ended = |name, minutes: u64| {
-        (
-            name,
-            NOW - (minutes + 1) * MINUTE,
-            NOW - minutes * MINUTE,
-            Closed,
+fn a_canary_passes_only_with_a_read_of_the_variant_after_the_interval() {
+    for (served_ms, expected) in [
+        (DUE - MINUTE, "Unsure(\"no read of the variant"),
+        (DUE + MINUTE, "Unsure(\"no read of the variant"),
+        (NOW, "Quiet(\"a (1 of 2 hosts of shop)"),
+    ] {
+        contains(
+            judge_with(
+                &confirmed(),
+                true,
+                &[up("shop/a"), up("shop/b")],
+                served_at(served_ms),
+            ),
+            expected,
+        );
+    }
+}
+
+#[test]
+fn silence_is_a_failure_only_after_many_reads_and_while_other_hosts_read() {
+    for (reads, other_ms, expected) in [
+        (600, NOW, "Withdraw(\"reads of the flag stopped on a"),
+        (2, NOW, "Unsure"),
+        (600, DUE, "Unsure"),
+    ] {
+        let report = |row: &Row| {
+            Some((
+                served_at(if row.0 == "shop/a" { DUE } else { other_ms }),
+                reads,
+            ))
+        };
+        contains(
+            judge_reports(&confirmed(), true, &[up("shop/a"), up("shop/b")], report),
+            expected,
+        );
+    }
+}
+
+#[test]
+fn a_hung_canary_is_a_failure_and_is_not_chosen_again() {
+    let mut canary = confirmed();
+    canary
+        .take(
+            &CanaryAction::Withdraw(String::new()),
+            2,
+            START + 5 * MINUTE,
         )
+        .unwrap();
+    let report = |row: &Row| {
+        Some((
+            served_at(if row.0 == "shop/a" { START + 1 } else { NOW }),
+            600,
+        ))
     };
-    let fleet = [up("shop/a"), up("shop/b"), up("shop/c")];
-    let looping = |name| [1, 2, 3].map(|minutes| ended(name, minutes));
-    for (exits, expected) in [
-        (vec![ended("shop/a", 1)], "Quiet"),
+    let rows = [up("shop/a"), up("shop/b"), up("shop/c")];
+    contains(
+        judge_reports(&canary, true, &rows, report),
+        r#"["b"], failures: 1"#,
+    );
+}
+
+#[test]
+fn a_process_that_never_read_the_flag_is_no_evidence() {
+    for (began_ms, presence, expected) in [
+        (START + MINUTE, Left, "Quiet"),
+        (START + MINUTE, Closed, "Quiet"),
+        (0, Left, "Quiet"),
+        // A worker may have crashed on its first read.
+        (0, Closed, "Withdraw"),
+    ] {
+        let rows = [up("shop/a"), ("shop/a", began_ms, NOW - MINUTE, presence)];
+        let report = |row: &Row| (row.3 == Streaming).then_some((served_at(NOW), 1));
+        contains(judge_reports(&confirmed(), true, &rows, report), expected);
+    }
+}
+
+#[test]
+fn the_usual_waits_are_no_holds() {
+    for mut canary in [begun(true), serving(0)] {
+        canary.since_ms = NOW - MINUTE;
+        expect(&canary, true, &[up("shop/a"), up("shop/b")], "Running");
+    }
+}
+
+fn later() -> Canary {
+    let mut canary = serving(0);
+    canary.begin_step(false, START);
+    canary
+}
+
+/// An old process that ended so many minutes ago.
+fn lost(name: &'static str, minutes: u64) -> Row {
+    (name, 0, NOW - minutes * MINUTE, Closed)
+}
+
+/// The same after one minute.
+fn brief(name: &'static str, minutes: u64) -> Row {
+    (
+        name,
+        NOW - (minutes + 1) * MINUTE,
+        NOW - minutes * MINUTE,
+        Closed,
+    )
+}
+
+#[test]
+fn at_a_later_step_a_wave_holds_until_the_service_is_calm() {
+    for (rows, expected) in [
+        (vec![up("shop/c"), up("shop/b"), lost("shop/a", 1)], "Quiet"),
         (
-            vec![ended("shop/a", 1), ended("shop/b", 1)],
+            vec![up("shop/c"), lost("shop/a", 1), lost("shop/b", 1)],
             "ended on 2 hosts",
         ),
-        (vec![ended("shop/a", 6), ended("shop/b", 6)], "Quiet"),
-        (looping("shop/a").to_vec(), "Quiet"),
         (
-            [looping("shop/a"), looping("shop/b")].concat(),
-            "keep restarting on a, b",
+            vec![up("shop/c"), lost("shop/a", 6), lost("shop/b", 6)],
+            "Quiet",
         ),
-        ([looping("jobs/a"), looping("jobs/b")].concat(), "Quiet"),
+        (
+            vec![up("shop/c"), brief("shop/a", 1), brief("shop/b", 1)],
+            "Quiet",
+        ),
+        (
+            vec![lost("shop/a", 10), lost("shop/b", 10)],
+            "lost 2 hosts and has 0",
+        ),
     ] {
-        expect(&later, false, &[&fleet[..], &exits].concat(), expected);
+        expect(&later(), false, &rows, expected);
     }
-    expect(
-        &later,
-        false,
-        &[ended("shop/a", 10), ended("shop/b", 10)],
-        "lost 2 hosts and has 0",
+}
+
+#[test]
+fn a_crash_loop_rolls_back_whatever_the_names_of_the_replacements() {
+    let looping = |[first, second, third]: [&'static str; 3]| {
+        vec![lost(first, 3), brief(second, 2), brief(third, 1)]
+    };
+    for (loops, expected) in [
+        (&[["shop/a"; 3]][..], "Quiet"),
+        (&[["jobs/a"; 3], ["jobs/b"; 3]], "Quiet"),
+        (&[["shop/a"; 3], ["shop/b"; 3]], "keep restarting on a, b"),
+        (
+            &[
+                ["shop/a", "shop/e", "shop/f"],
+                ["shop/b", "shop/g", "shop/h"],
+            ],
+            "keep restarting on e, f, g, h",
+        ),
+    ] {
+        let rows = Vec::from_iter(
+            loops
+                .iter()
+                .copied()
+                .flat_map(looping)
+                .chain([up("shop/c"), up("shop/d")]),
+        );
+        // The replacements crash before their first report.
+        contains(
+            judge_reports(&later(), false, &rows, |row| {
+                (row.1 == 0).then_some((READ, 1))
+            }),
+            expected,
+        );
+    }
+}
+
+#[test]
+fn a_service_that_stops_reading_holds_a_later_step() {
+    let verdict = judge_reports(&later(), false, &[up("shop/a"), up("shop/b")], |_| {
+        Some((served_at(DUE), 600))
+    });
+    contains(verdict, "shop has stopped reading");
+}
+
+#[test]
+fn a_hold_pauses_the_clock_of_a_later_step() {
+    let mut canary = later();
+    for at_ms in [NOW, NOW + MINUTE] {
+        canary
+            .take(&CanaryAction::Wait(String::new()), 2, at_ms)
+            .unwrap();
+    }
+    assert_eq!(
+        canary.due_after_wait(START + HOUR, HOUR, NOW + 5 * MINUTE),
+        START + HOUR + 5 * MINUTE
     );
 }

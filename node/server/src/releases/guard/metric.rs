@@ -26,33 +26,33 @@ pub(super) type Arms = [Sample; 2];
 
 /// The subjects of a rollout.
 #[derive(Clone, Copy)]
-pub(super) struct Observed {
+pub(crate) struct Observed {
     /// Of all steps, each subject once. See [`combined`].
-    pub(super) all: Arms,
+    pub(crate) all: Arms,
     /// Those exposed at the current step.
-    pub(super) step: Arms,
+    pub(crate) step: Arms,
     /// Whether their numbers contradict the split.
-    pub(super) is_mismatched: bool,
+    pub(crate) is_mismatched: bool,
 }
 
 /// What a guard demands.
 #[derive(Clone, Copy)]
-pub(super) struct Terms {
-    pub(super) kind: MetricKind,
-    pub(super) direction: MetricDirection,
-    pub(super) tolerance: Tolerance,
+pub(crate) struct Terms {
+    pub(crate) kind: MetricKind,
+    pub(crate) direction: MetricDirection,
+    pub(crate) tolerance: Tolerance,
     /// The percentage of the next step.
-    pub(super) percent: f64,
-    pub(super) subjects_min: u64,
+    pub(crate) percent: f64,
+    pub(crate) subjects_min: u64,
     /// What the samples count: subjects, or the units that they were bucketed by.
-    pub(super) noun: &'static str,
+    pub(crate) noun: &'static str,
     /// The numbers of metrics and steps of the rollout, which share one false positive rate.
-    pub(super) metrics: usize,
-    pub(super) steps: usize,
+    pub(crate) metrics: usize,
+    pub(crate) steps: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(crate) enum Finding {
     Harm,
     HarmAtThisStep,
     NoSubjects,
@@ -183,12 +183,17 @@ impl Terms {
         Some(more.div_ceil(unit) * unit)
     }
 
-    pub(super) fn decide(&self, observed: &Observed) -> Finding {
+    /// Whether the subjects of one step prove harm by themselves.
+    pub(crate) fn is_step_harmed(&self, step: Arms) -> bool {
+        self.is_harmed(step, self.metrics * self.steps)
+    }
+
+    pub(crate) fn decide(&self, observed: &Observed) -> Finding {
         if self.is_harmed(observed.all, self.metrics) {
             return Finding::Harm;
         }
         // Harm that comes with load would be diluted by the earlier steps.
-        if self.is_harmed(observed.step, self.metrics * self.steps) {
+        if self.is_step_harmed(observed.step) {
             return Finding::HarmAtThisStep;
         }
         if observed.step.iter().all(|arm| arm.subjects == 0) {
@@ -300,7 +305,7 @@ impl Terms {
         }))
     }
 
-    fn means(&self, arms: Arms, names: [&str; 2]) -> String {
+    pub(super) fn means(&self, arms: Arms, names: [&str; 2]) -> String {
         let [control, variant] = [0, 1].map(|arm| {
             let mean = match (arms[arm].mean(), self.kind) {
                 (None, _) => "nothing".into(),

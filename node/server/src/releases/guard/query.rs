@@ -69,6 +69,20 @@ impl Series<'_> {
     }
 }
 
+/// A regular expression for these hosts. Clients choose their names, so it has no quote or backslash, which could end a
+/// string of the query.
+pub(super) fn any_of(hosts: &[String]) -> String {
+    let literal = |character: char| match character {
+        '.' => "[.]".into(),
+        _ if character.is_alphanumeric() || "-_:/".contains(character) => character.to_string(),
+        _ => ".".into(),
+    };
+    let hosts = hosts
+        .iter()
+        .map(|host| String::from_iter(host.chars().map(literal)));
+    format!("({})", Vec::from_iter(hosts).join("|"))
+}
+
 pub(super) fn judge(guard: &RolloutGuard, response: &Response<Bytes>) -> Reading {
     let name = guard.query.as_deref().unwrap_or_default();
     let body: Body<'_> = serde_json::from_slice(response.body()).unwrap_or_default();
@@ -243,5 +257,11 @@ mod tests {
         ] {
             assert_eq!(verdict(json!({"max": 1}), status, body), expected, "{body}");
         }
+    }
+
+    #[test]
+    fn a_host_name_cannot_leave_its_string_in_a_query() {
+        let hosts = ["web-1.eu", r#"a"} or x{y="\"#].map(String::from);
+        assert_eq!(any_of(&hosts), "(web-1[.]eu|a...or.x.y...)");
     }
 }

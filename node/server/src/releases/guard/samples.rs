@@ -18,7 +18,7 @@ use pennon_raft_store::values::{
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::metric::{Arms, Observed, Terms, combined};
+use super::metric::{Arms, Finding, Observed, Terms, combined};
 use super::{GuardVerdict, Reading};
 use crate::core::Core;
 use crate::core::results::SumsError;
@@ -62,10 +62,15 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
                 .map(|key| Reading::new(key, verdict, why)),
         )
     };
-    if change.is_at_canary() {
+    if change.is_at_canary()
+        && !change
+            .canary
+            .as_ref()
+            .is_some_and(|one| one.is_split && one.attempts > 0)
+    {
         return for_each(
             GuardVerdict::Skipped,
-            "hosts are no random sample, so metrics apply from the next step",
+            "no subjects are split between the variant and the control yet",
         );
     }
     if ramp.steps[change.step - 1] >= 100.0 {
@@ -84,6 +89,14 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
     let mut readings = read
         .await
         .unwrap_or_else(|why: String| for_each(GuardVerdict::Blind, &why));
+    // These subjects get the control on other hosts, which hides harm. So the canary's metrics can only roll back.
+    for reading in readings
+        .iter_mut()
+        .filter(|one| change.is_at_canary() && one.verdict != GuardVerdict::Harm)
+    {
+        reading.verdict = GuardVerdict::Skipped;
+        reading.text += "; at the canary, a metric can only roll back";
+    }
     for reading in readings
         .iter_mut()
         .filter(|one| !is_current && one.verdict == GuardVerdict::Safe)
@@ -96,7 +109,8 @@ pub(super) async fn read(core: &Core, change: &PendingChange) -> Vec<Reading> {
 
 impl<'a> Watched<'a> {
     fn new(core: &Core, change: &'a PendingChange, ramp: &'a Ramp) -> Result<Self, String> {
-        let (view, name) = (core.view(), change.rule_name());
+        let view = core.view();
+        let name = change.experiment_name(change.is_at_canary());
         let missing = || format!("there is no experiment {name}");
         let policy = change.objects().next().ok_or_else(missing)?;
         let experiment = ObjectId::experiment(
@@ -328,7 +342,13 @@ impl<'a> Watched<'a> {
             metrics: self.ramp.metrics().len(),
             steps: steps.len(),
         };
-        let finding = terms.decide(&observed);
+        let finding = match self.change.is_at_canary() {
+            false => terms.decide(&observed),
+            true if terms.is_step_harmed(step) => Finding::HarmAtThisStep,
+            true => {
+                return Reading::new(key, GuardVerdict::Skipped, terms.means(step, self.names()));
+            }
+        };
         let text = terms.explain(finding, &observed, self.names());
         let mut reading = Reading::new(key, finding.verdict(), text);
         reading.gauge = terms.gauge(finding, &observed);

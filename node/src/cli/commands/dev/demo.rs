@@ -136,10 +136,19 @@ async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
             .strftime("%FT%H:00:00Z")
             .to_string()
     };
-    let request = with_split(asking, "search.ranking-v2", [("bm25", 40), ("hybrid", 60)]).await?;
-    let request = request.reason("sample: more traffic for the hybrid ranking");
+    // Mistyped on purpose, for the live review to find: visitors have the attribute `country`.
+    let clause = json!({"attribute": "contry", "op": "in", "values": ["US", "CA", "MX"]});
+    let request = with_part(asking, "payments.apple-pay", "/rules/1/when/0", clause).await?;
+    let request = request.reason("sample: Apple Pay is now licensed in Mexico too");
     asking.call(request.approval(Approval::Request)).await?;
-    let half = with_split(asking, "checkout.new-ui", [("on", 50), ("off", 50)]).await?;
+    let weights = ["on", "off"].map(|variant| json!({"variant": variant, "weight": 50_000}));
+    let half = with_part(
+        asking,
+        "checkout.new-ui",
+        "/default",
+        json!({"rollout": {"weights": weights}}),
+    )
+    .await?;
     let half = half.reason("sample: the next step of the new checkout");
     asking.call(half.at(in_days(2).as_str())).await?;
     let end = ops::DisableFlag::new(ENVIRONMENT, "homepage.banner");
@@ -148,18 +157,18 @@ async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The write that gives a flag's default these percentages.
-async fn with_split(
+/// The write that replaces one part of a flag's policy.
+async fn with_part(
     asking: &Asking,
     flag: &str,
-    shares: [(&str, u32); 2],
+    pointer: &str,
+    part: Value,
 ) -> Result<ops::PostChanges, Failure> {
     let name = ObjectName::new(Kind::Policy.as_str(), Some(ENVIRONMENT), flag);
     let policy = asking.get(&name).await?;
-    let weights =
-        shares.map(|(variant, percent)| json!({"variant": variant, "weight": percent * 1_000}));
     let mut value = policy.value.clone();
-    value["default"] = json!({"rollout": {"weights": weights}});
+    let missing = || Failure::other(format!("the sample policy of {flag} has no {pointer}"));
+    *value.pointer_mut(pointer).ok_or_else(missing)? = part;
     Ok(ops::PostChanges::new(&json!([{
         "op": "put", "kind": "policy", "environment": ENVIRONMENT, "key": flag,
         "expected_version": policy.version, "value": value,

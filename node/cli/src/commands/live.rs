@@ -1,0 +1,245 @@
+//! Waits for a live review and shows it. With `--max-moved`, it decides whether the write goes on.
+
+use std::time::Duration;
+
+use clap::Args;
+use pennon_client::api::{DryRun, LiveReview, WriteOperation, ops};
+use pennon_editing::live::DURATION_MAX;
+use pennon_editing::live::gate::Gate;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use crate::failure::{Exit, Failure};
+use crate::input::values::percent;
+use crate::output::terminal::{SHOWN_MAX, Terminal, add_to_result, shown};
+use crate::remote::connection::Asking;
+use serde_json::json;
+
+/// Before a question, unless `--live` says otherwise.
+const QUESTION_WAIT: Duration = Duration::from_secs(3);
+/// Every chosen process has reported by then, also through a relay. An earlier verdict would rest on the quickest.
+const GATE_WAIT_MIN: Duration = Duration::from_secs(3);
+const GATE_WAIT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(900);
+/// So many independent reads show a move of 1% with a probability of 95%.
+const READS_MIN: u64 = 300;
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct LiveWaitArgs {
+    /// Have applications evaluate the change for this long, and show which of their reads it would move [default: 3s before a question]
+    #[arg(long, value_name = "DURATION", value_parser = wait, help_heading = "Review")]
+    live: Option<Duration>,
+}
+
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub(crate) struct LiveArgs {
+    #[command(flatten)]
+    wait: LiveWaitArgs,
+
+    /// Write only if the live review moves at most this share of each service's reads; otherwise exit with 7. Waits up to --live, or 60s
+    #[arg(long, value_name = "PERCENT", value_parser = share, help_heading = "Review")]
+    max_moved: Option<f64>,
+
+    /// Reads that --max-moved needs of each service [default: 300]
+    #[arg(
+        long,
+        value_name = "N",
+        requires = "max_moved",
+        help_heading = "Review"
+    )]
+    min_reads: Option<u64>,
+}
+
+fn wait(text: &str) -> Result<Duration, String> {
+    let longest = format!(
+        "a live review lasts less than {} minutes",
+        DURATION_MAX.as_secs() / 60
+    );
+    Some(pennon_editing::duration::parse(text)?)
+        .filter(|wait| *wait < DURATION_MAX)
+        .ok_or(longest)
+}
+
+fn share(text: &str) -> Result<f64, &'static str> {
+    percent(text)
+        .ok()
+        .filter(|share| (0.0..=100.0).contains(share))
+        .ok_or("expected a percentage from 0% to 100%")
+}
+
+impl From<LiveWaitArgs> for LiveArgs {
+    fn from(wait: LiveWaitArgs) -> Self {
+        Self {
+            wait,
+            ..Self::default()
+        }
+    }
+}
+
+impl LiveWaitArgs {
+    pub(crate) async fn of_pending(
+        self,
+        asking: &Asking,
+        id: &str,
+        asks: bool,
+    ) -> Result<(), Failure> {
+        let poll = async || {
+            Ok(asking
+                .question(ops::ReviewPendingLive::new(id))
+                .await?
+                .into_inner())
+        };
+        LiveArgs::from(self).run(asking, asks, poll).await.map(drop)
+    }
+}
+
+impl LiveArgs {
+    pub(crate) fn is_gate(self) -> bool {
+        self.max_moved.is_some()
+    }
+
+    pub(crate) fn is_given(self) -> bool {
+        self.is_gate() || self.wait.live.is_some()
+    }
+
+    /// Reviews a write, if the options say so or a question follows. Fails if the gate does.
+    pub(crate) async fn of_write(
+        self,
+        asking: &Asking,
+        operation: impl WriteOperation + Clone,
+        asks: bool,
+    ) -> Result<Option<LiveReview>, Failure> {
+        let poll = async || {
+            let preview = asking
+                .question(DryRun::new(operation.clone()).live())
+                .await?;
+            preview
+                .into_inner()
+                .live
+                .ok_or_else(|| Failure::other("the node returned no live review"))
+        };
+        self.run(asking, asks, poll).await
+    }
+
+    async fn run(
+        self,
+        asking: &Asking,
+        asks: bool,
+        poll: impl AsyncFn() -> Result<LiveReview, Failure>,
+    ) -> Result<Option<LiveReview>, Failure> {
+        let gate = self.max_moved.map(|moved_percent_max| Gate {
+            moved_percent_max,
+            reads_min: self.min_reads.unwrap_or(READS_MIN),
+        });
+        let mut latest = None;
+        match self.wait.live.or(gate.map(|_| GATE_WAIT)) {
+            Some(Duration::ZERO) if gate.is_none() => {}
+            Some(wait) => watch(poll, wait, gate, &mut latest).await?,
+            None if asks => {
+                // Nobody asked for it, so it neither fails the command nor holds up the question.
+                let watching = watch(poll, QUESTION_WAIT, None, &mut latest);
+                match timeout_at(Instant::now() + QUESTION_WAIT, watching).await {
+                    _ if latest.is_some() => {}
+                    Ok(Err(why)) => asking
+                        .terminal
+                        .note(shown(&format!("no live review: {}", why.refusal().detail))),
+                    _ => asking
+                        .terminal
+                        .note("no live review: the node did not respond in time"),
+                }
+            }
+            None => {}
+        }
+        let Some(review) = latest else {
+            return Ok(None);
+        };
+        if asking.terminal.is_table() {
+            print(&Terminal::aside(), &review)?;
+        }
+        add_to_result("live", json!(review));
+        let objections = gate.map_or_else(Vec::new, |gate| gate.objections(&review));
+        if objections.is_empty() {
+            return Ok(Some(review));
+        }
+        let failure = objections
+            .into_iter()
+            .take(SHOWN_MAX)
+            .fold(refused(), |failure, one| failure.hint(one.text));
+        match review.environments.iter().flat_map(|one| &one.flags).all(|flag| flag.gated) {
+            true => Err(failure),
+            false => Err(failure.hint("The flags that it turns off are still on. To turn them off now, use pennon flag disable.")),
+        }
+    }
+}
+
+pub(crate) fn refused() -> Failure {
+    Failure::new(Exit::CheckFailed, "--max-moved stopped the change")
+}
+
+/// Polls until the time is up, or waiting is of no more use.
+async fn watch(
+    poll: impl AsyncFn() -> Result<LiveReview, Failure>,
+    wait: Duration,
+    gate: Option<Gate>,
+    latest: &mut Option<LiveReview>,
+) -> Result<(), Failure> {
+    let deadline = Instant::now() + wait;
+    loop {
+        let began = Instant::now();
+        let review = latest.insert(poll().await?);
+        let mut running = review
+            .environments
+            .iter()
+            .filter(|one| one.state != "unavailable");
+        let is_done = match gate.map(|gate| gate.objections(review)) {
+            None => running.next().is_none(),
+            Some(objections) => {
+                let mut gated = running.filter(|one| one.flags.iter().any(|flag| flag.gated));
+                gated.all(|one| one.seconds >= GATE_WAIT_MIN.as_secs())
+                    && (objections.is_empty() || objections.iter().any(|one| one.is_final))
+            }
+        };
+        if is_done || began >= deadline {
+            return Ok(());
+        }
+        sleep_until(deadline.min(began + POLL_INTERVAL)).await;
+    }
+}
+
+fn print(terminal: &Terminal, review: &LiveReview) -> Result<(), Failure> {
+    for environment in &review.environments {
+        let name = &environment.environment;
+        if let Some(reason) = environment
+            .reason
+            .as_ref()
+            .filter(|_| environment.state != "ended")
+        {
+            terminal.line(shown(&format!("no live review in {name}: {reason}")))?;
+            continue;
+        }
+        for flag in &environment.flags {
+            terminal.line(shown(&format!(
+                "{} in {name}, live for {} s:",
+                flag.flag, environment.seconds
+            )))?;
+            if let Some(summary) = &flag.summary {
+                terminal.line(format!("  {}", shown(summary)))?;
+            }
+            let labels = flag
+                .services
+                .iter()
+                .map(|line| shown(&line.service) + if line.bulk { " (bulk)" } else { "" });
+            let width = labels
+                .clone()
+                .map(|label| label.chars().count())
+                .max()
+                .unwrap_or(0);
+            for (label, line) in labels.zip(&flag.services) {
+                terminal.line(format!("  {label:width$}  {}", shown(&line.summary)))?;
+            }
+        }
+        for member in &environment.missing_members {
+            terminal.line(shown(&format!("The counts of node {member} are missing.")))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,369 @@
+//! What a live review asks of applications, and who may ask it.
+
+pub mod gate;
+mod needs;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_evaluator::document::is_enabled;
+use pennon_evaluator::wire::ProposalMessage;
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, TokenRole};
+use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
+use pennon_raft_store::level::LIVE_REVIEWS;
+use pennon_raft_store::machine::Machine;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+
+use crate::caller::Caller;
+use crate::present::diff;
+use crate::stored;
+
+pub const DURATION_MAX: std::time::Duration = std::time::Duration::from_secs(15 * 60);
+const FLAGS_MAX: usize = 100;
+/// Of the changed states. A kill switch may follow them on a stream.
+pub const BYTES_MAX: usize = 256 << 10;
+
+/// A change to one environment, as members and relays get it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Proposal {
+    /// A hash of the change and of `base`. So any node can continue a review, and viewers of one change share it.
+    pub id: String,
+    pub environment: EnvironmentKey,
+    pub flags: Vec<String>,
+    pub changes: Vec<CompiledChange>,
+    /// The flags, and all that they use without or with the change.
+    inputs: BTreeSet<StateKey>,
+    /// A hash of those without the change.
+    base: u64,
+}
+
+impl Proposal {
+    /// Whether a view has the inputs that the proposal was made for, and its environment allows reviews.
+    pub fn fits(&self, view: &Machine) -> bool {
+        hash_states(view, &self.environment, &self.inputs) == self.base
+            && !is_turned_off(view, &self.environment)
+    }
+
+    /// The objects from which its inputs are compiled.
+    pub fn input_objects(&self) -> impl Iterator<Item = ObjectId> {
+        self.inputs
+            .iter()
+            .flat_map(|key| objects_of(&self.environment, key))
+    }
+
+    /// What a client needs that holds a view's environment, or one application of it. It has no lease yet.
+    pub fn message(&self, view: &Machine, application: Option<&str>) -> ProposalMessage {
+        let environment = &self.environment;
+        let mut message = build!(ProposalMessage {
+            id: self.id.clone(),
+            flags: self.flags.clone()
+        });
+        let mut changes =
+            BTreeMap::from_iter(self.changes.iter().map(|change| (&change.key, change)));
+        if let Some(application) = application {
+            // A missing application has no flags.
+            let held = view.members(environment, application).unwrap_or_default();
+            let is_tagged = view.tagged_for(application);
+            let flags = self
+                .flags
+                .iter()
+                .flat_map(|flag| StateKey::new(StateKind::Flag, flag));
+            let flags =
+                Vec::from_iter(flags.filter(|key| held.contains(key) || is_tagged(key.key())));
+            message.flags = flags.iter().map(|key| key.key().into()).collect();
+            let needed = reachable(flags, |key| match changes.get(key) {
+                Some(change) => change.uses.to_vec(),
+                None => uses(view, environment, key),
+            });
+            changes.retain(|key, _| needed.contains(key)); // I12
+            let lacking = needed
+                .difference(&held)
+                .filter(|key| !changes.contains_key(key));
+            let states = lacking.filter_map(|key| view.compiled(environment)?.state(key));
+            message
+                .upserts
+                .extend(states.map(|state| state.encoded.bytes().clone()));
+        }
+        for (key, change) in changes {
+            match &change.state {
+                Some(bytes) => message.upserts.push(bytes.clone()),
+                None => message.removals.push(key.clone()),
+            }
+        }
+        message
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Unavailable {
+    #[error("every node must be upgraded first")]
+    NotUpgraded,
+    #[error("the environment has turned live reviews off")]
+    TurnedOff,
+    #[error("it needs the editor or approver role here, for everything that the change writes")]
+    NoRole,
+    #[error(
+        "this environment requires approval, so it runs only on a stored request, or for an approver"
+    )]
+    NotRequested,
+    #[error("the change affects {0} flags; the maximum is {FLAGS_MAX}")]
+    TooManyFlags(usize),
+    #[error("the changed flags and segments take {} KiB; the maximum is {}", .0.div_ceil(1024), BYTES_MAX >> 10)]
+    TooLarge(usize),
+}
+
+pub struct FlagPlan {
+    pub key: String,
+    pub is_new: bool,
+    /// False if only a disable affects it.
+    pub is_gated: bool,
+    /// By attribute, the new or changed rule that needs it.
+    pub needs: BTreeMap<String, String>,
+}
+
+/// The live review of a change in one environment.
+pub struct LivePlan {
+    pub proposal: Proposal,
+    pub unavailable: Option<Unavailable>,
+    pub flags: Vec<FlagPlan>,
+    /// The diffs, for the log.
+    pub description: String,
+}
+
+/// Identifies a change and its inputs in all environments.
+pub fn fingerprint(plans: &[LivePlan]) -> String {
+    let ids = String::from_iter(plans.iter().map(|plan| &*plan.proposal.id));
+    format!("{:016x}", xxh3_64(ids.as_bytes()))
+}
+
+/// A change that the planner has accepted.
+pub(crate) struct PlannedChange<'a> {
+    pub(crate) before: &'a Machine,
+    pub(crate) after: &'a Machine,
+    pub(crate) caller: &'a Caller,
+    /// Whether it is a pending change, of which approvers can know.
+    pub(crate) is_stored: bool,
+}
+
+impl PlannedChange<'_> {
+    /// Of several changes to one state, the last counts.
+    pub(crate) fn plans(&self, compiled: Vec<CompiledChange>) -> Vec<LivePlan> {
+        let mut environments = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for change in compiled {
+            let [old, new] = [self.before, self.after].map(|view| meaning(view, &change));
+            if old != new {
+                let changes = environments.entry(change.environment.clone()).or_default();
+                changes.insert(change.key.clone(), change);
+            }
+        }
+        let plans = environments.into_iter().map(|(environment, changes)| {
+            self.plan(self.proposal(environment, changes.into_values().collect()))
+        });
+        plans.filter(|plan| !plan.flags.is_empty()).collect()
+    }
+
+    fn proposal(&self, environment: EnvironmentKey, changes: Vec<CompiledChange>) -> Proposal {
+        let changed = changes.iter().map(|change| change.key.clone());
+        let mut flags = reachable(changed.collect(), |key| self.users(&environment, key));
+        flags.retain(|key| key.kind() == StateKind::Flag);
+        let inputs = reachable(flags.iter().cloned().collect(), |key| {
+            [self.before, self.after]
+                .map(|view| uses(view, &environment, key))
+                .concat()
+        });
+        let base = hash_states(self.before, &environment, &inputs);
+        let mut hash = Xxh3::with_seed(base);
+        // A new rollout names its rule and its salt after the next version.
+        let rollout = format!("rollout-{}", self.before.next_version());
+        for change in &changes {
+            let state = meaning(self.after, change)
+                .to_string()
+                .replace(&rollout, "rollout");
+            hash.update(format!("{environment} {} {state}\n", change.key).as_bytes());
+        }
+        Proposal {
+            id: format!("{:032x}", hash.digest128()),
+            flags: flags.iter().map(|key| key.key().into()).collect(),
+            environment,
+            changes,
+            inputs,
+            base,
+        }
+    }
+
+    fn plan(&self, proposal: Proposal) -> LivePlan {
+        let environment = &proposal.environment;
+        let unavailable = self.check(&proposal).err();
+        let changed = || proposal.changes.iter().map(|change| change.key.clone());
+        let without_disabled = |mut keys: Vec<StateKey>| {
+            keys.retain(|key| !self.only_disables(environment, key));
+            keys
+        };
+        let gated = reachable(without_disabled(changed().collect()), |key| {
+            without_disabled(self.users(environment, key))
+        });
+        let gated = BTreeSet::from_iter(
+            gated
+                .iter()
+                .filter_map(StateKey::as_flag)
+                .map(|flag| flag.to_string()),
+        );
+        let mut flags = proposal.flags.clone();
+        flags.sort_by_key(|key| !gated.contains(key));
+        let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
+            is_new: self
+                .before
+                .object(&ObjectId::policy(environment.clone(), &*key))
+                .is_none(),
+            is_gated: gated.contains(&key),
+            needs: needs::added([self.before, self.after], environment, &key),
+            key,
+        });
+        let objects = changed()
+            .filter(|_| unavailable.is_none())
+            .flat_map(|key| objects_of(environment, &key));
+        let diffs = objects.filter_map(|object| {
+            let [old, new] = [self.before, self.after].map(|view| stored::value(view, &object));
+            (old != new).then(|| {
+                format!(
+                    "{object}: {}",
+                    diff::of(&object, &old, &new).lines.join("; ")
+                )
+            })
+        });
+        LivePlan {
+            flags: flags.collect(),
+            description: Vec::from_iter(diffs).join(". "),
+            unavailable,
+            proposal,
+        }
+    }
+
+    /// Counts can answer a question about one subject, so asking needs the rights of serving the change. (I12)
+    fn check(&self, proposal: &Proposal) -> Result<(), Unavailable> {
+        if self.before.level() < LIVE_REVIEWS {
+            return Err(Unavailable::NotUpgraded);
+        }
+        if !self.has_role(proposal, TokenRole::Editor) {
+            return Err(Unavailable::NoRole);
+        }
+        if is_turned_off(self.before, &proposal.environment) {
+            return Err(Unavailable::TurnedOff);
+        }
+        if self.before.requires_approval(proposal.environment.as_str())
+            && !self.is_stored
+            && !self.has_role(proposal, TokenRole::Approver)
+        {
+            return Err(Unavailable::NotRequested);
+        }
+        if proposal.flags.len() > FLAGS_MAX {
+            return Err(Unavailable::TooManyFlags(proposal.flags.len()));
+        }
+        let states = proposal.changes.iter().flat_map(|change| &change.state);
+        match states.map(|state| state.len()).sum() {
+            ..=BYTES_MAX => Ok(()),
+            bytes => Err(Unavailable::TooLarge(bytes)),
+        }
+    }
+
+    /// For the project that each changed object has, and for the one that it would have.
+    fn has_role(&self, proposal: &Proposal, role: TokenRole) -> bool {
+        let Some(token) = self.caller.token() else {
+            return true;
+        };
+        let environment = &proposal.environment;
+        let mut objects = proposal
+            .changes
+            .iter()
+            .flat_map(|change| objects_of(environment, &change.key));
+        objects.all(|object| {
+            let mut views = [self.before, self.after]
+                .into_iter()
+                .filter(|view| view.object(&object).is_some());
+            views.all(|view| {
+                token.role_for(environment.as_str(), view.project_of(&object).as_deref())
+                    >= Some(role)
+            })
+        })
+    }
+
+    fn users(&self, environment: &EnvironmentKey, key: &StateKey) -> Vec<StateKey> {
+        self.after.users_of(environment, key).cloned().collect()
+    }
+
+    /// Whether a flag goes from on to off, and keeps its definition.
+    fn only_disables(&self, environment: &EnvironmentKey, key: &StateKey) -> bool {
+        let policy = ObjectId::policy(environment.clone(), key.key());
+        let views = [self.before, self.after];
+        let [old, new] = views.map(|view| {
+            view.object(&policy.sibling(Kind::Flag))
+                .map(|found| found.version)
+        });
+        key.kind() == StateKind::Flag
+            && old == new
+            && views.map(|view| is_enabled(&view.object(&policy)?.value))
+                == [Some(true), Some(false)]
+    }
+}
+
+fn is_turned_off(view: &Machine, environment: &EnvironmentKey) -> bool {
+    stored::value(view, &ObjectId::environment_object(environment.shared()))["live_review"] == false
+}
+
+fn objects_of(environment: &EnvironmentKey, key: &StateKey) -> Vec<ObjectId> {
+    match key.kind() {
+        StateKind::Flag => vec![
+            ObjectId::flag(key.key()),
+            ObjectId::policy(environment.clone(), key.key()),
+        ],
+        _ => vec![ObjectId::segment(environment.clone(), key.key())],
+    }
+}
+
+fn uses(view: &Machine, environment: &EnvironmentKey, key: &StateKey) -> Vec<StateKey> {
+    let state = view.compiled(environment).and_then(|here| here.state(key));
+    state.map_or_else(Vec::new, |state| state.uses.to_vec())
+}
+
+fn reachable(
+    mut queue: Vec<StateKey>,
+    next: impl Fn(&StateKey) -> Vec<StateKey>,
+) -> BTreeSet<StateKey> {
+    let mut found = BTreeSet::new();
+    while let Some(key) = queue.pop() {
+        if found.insert(key.clone()) {
+            queue.extend(next(&key));
+        }
+    }
+    found
+}
+
+fn hash_states(view: &Machine, environment: &EnvironmentKey, keys: &BTreeSet<StateKey>) -> u64 {
+    let mut hash = Xxh3::new();
+    for state in keys
+        .iter()
+        .filter_map(|key| view.compiled(environment)?.state(key))
+    {
+        hash.update(&state.encoded.hash().to_le_bytes());
+    }
+    hash.digest()
+}
+
+/// A view's state of a change, without the versions, which unrelated writes would alter.
+fn meaning(view: &Machine, change: &CompiledChange) -> Value {
+    let Some(state) = view
+        .compiled(&change.environment)
+        .and_then(|here| here.state(&change.key))
+    else {
+        return Value::Null;
+    };
+    let is_reviewable = state.encoded.bytes().len() <= BYTES_MAX;
+    let Some(Ok(Value::Object(mut fields))) = is_reviewable.then(|| state.encoded.to_json()) else {
+        return state.encoded.hash().to_string().into();
+    };
+    fields.retain(|name, _| {
+        !["hash", "changed_at", "config_at", "policy_at"].contains(&name.as_str())
+    });
+    fields.into()
+}

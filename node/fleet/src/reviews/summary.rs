@@ -1,0 +1,275 @@
+//! Turns the counts of a live review into a line for each service. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_client::api::{LiveAttribute, LiveFlag, LiveResult, LiveService};
+use pennon_client_core::proposals::{Observation, ProposalResult, SampledReads};
+use pennon_editing::live::FlagPlan;
+use pennon_editing::live::gate::percentage;
+use pennon_evaluator::EnvironmentKey;
+use pennon_raft_store::machine::Machine;
+
+use crate::protocol::reviews::{ObservedReads, ReviewCounts};
+use crate::roster::{Census, Client, ClientState};
+use crate::usage::Gathered;
+
+/// The most moves, attributes or kinds of clients in one sentence.
+const NAMED_MAX: usize = 3;
+
+/// The running processes of a service.
+#[derive(Default)]
+struct Coverage {
+    has_covered: bool,
+    uncovered: u64,
+    reasons: BTreeSet<String>,
+    /// Whether one of them is too old to say which flags it reads.
+    may_read_any: bool,
+}
+
+pub(super) struct Evidence<'a> {
+    gathered: &'a Gathered,
+    counts: &'a ReviewCounts,
+    coverage: BTreeMap<String, Coverage>,
+    /// By flag, when it was last used, and the flag that was read for it.
+    used: BTreeMap<String, (u64, &'a str)>,
+}
+
+impl<'a> Evidence<'a> {
+    pub(super) fn new(
+        view: &Machine,
+        environment: &EnvironmentKey,
+        census: &Census,
+        gathered: &'a Gathered,
+        counts: &'a ReviewCounts,
+    ) -> Self {
+        let mut coverage = BTreeMap::<_, Coverage>::new();
+        for client in census
+            .clients_in(environment)
+            .filter(|one| one.state.is_live() && !one.is_relay)
+        {
+            let service = coverage.entry(client.service().into_owned()).or_default();
+            let reason = why_uncovered(client);
+            service.has_covered |= reason.is_none();
+            service.uncovered += u64::from(reason.is_some());
+            service.reasons.extend(reason);
+            service.may_read_any |=
+                !client.profile().reports_counts && gathered.summary.unreported.is_some();
+        }
+        let mut used = gathered.with_prerequisites(view, environment);
+        used.retain(|_, (at_ms, _)| *at_ms >= gathered.from_ms);
+        Self {
+            gathered,
+            counts,
+            coverage,
+            used,
+        }
+    }
+
+    pub(super) fn fill(&self, flag: &mut LiveFlag, plan: &FlagPlan) {
+        let mut lines = BTreeMap::<_, Vec<_>>::new();
+        for ((service, observation), reads) in self
+            .counts
+            .0
+            .iter()
+            .filter(|((_, one), _)| one.flag == plan.key)
+        {
+            lines
+                .entry((observation.bulk, service.as_str()))
+                .or_default()
+                .push((observation, reads));
+        }
+        let oldest = self
+            .coverage
+            .iter()
+            .filter(|(_, one)| one.may_read_any && !plan.is_new);
+        let readers = self.gathered.summary.readers(&plan.key).into_keys();
+        for service in readers.chain(oldest.map(|(service, _)| service.as_str())) {
+            lines.entry((false, service)).or_default();
+        }
+        if lines.keys().all(|(is_bulk, _)| *is_bulk) {
+            let (usage, summary) = self.unread(plan);
+            flag.usage = Some(usage.into());
+            flag.summary = Some(summary);
+        }
+        for (&(bulk, service), observed) in &lines {
+            let mut line = count(plan, observed);
+            let coverage = self.coverage.get(service);
+            line.service = service.into();
+            line.bulk = bulk;
+            // Reads in bulk do not show that the service uses the flag, so they count only against a change.
+            line.gated = !bulk
+                || !plan.is_new
+                    && !lines.contains_key(&(false, service))
+                    && line.moved_percent > Some(0.0);
+            line.not_covered = line.reads == 0 && coverage.is_some_and(|one| !one.has_covered);
+            line.summary = sentence(&line, coverage);
+            flag.services.push(line);
+        }
+    }
+
+    fn unread(&self, plan: &FlagPlan) -> (&'static str, String) {
+        if plan.is_new {
+            return (
+                "new",
+                "the flag is new here, and no service has read it".into(),
+            );
+        }
+        let doubt = match self.used.get(&plan.key) {
+            Some((_, user)) if *user != plan.key => {
+                return (
+                    "prerequisite",
+                    format!("read only as a prerequisite, as of {user}"),
+                );
+            }
+            Some(_) => Some("a client that does not report counts has read it".into()),
+            None => self.gathered.doubts().into_iter().next(),
+        };
+        match doubt {
+            Some(doubt) => (
+                "unknown",
+                format!("unknown: no service is known to read it, but {doubt}"),
+            ),
+            None => (
+                "unused",
+                "unused: no service has read it within a day".into(),
+            ),
+        }
+    }
+}
+
+fn why_uncovered(client: &Client) -> Option<String> {
+    if client.takes_proposals()
+        || matches!(client.state, ClientState::Remote | ClientState::OnDemand)
+    {
+        return None;
+    }
+    let agent = client.profile().agent.as_deref();
+    let release = agent.and_then(|agent| agent.strip_prefix("pennon-")?.split_once('/'));
+    Some(match release {
+        None => "a client before 0.4.0".into(),
+        Some((language, version)) if version.starts_with("0.4.") => format!("{language} {version}"),
+        Some(_) if client.state == ClientState::Polling => "polling".into(),
+        Some(_) if client.session.details.takes_proposals.is_none() => {
+            "behind a relay of 0.4.0".into()
+        }
+        Some(_) => "turned off in the client".into(),
+    })
+}
+
+fn count(plan: &FlagPlan, observed: &[(&Observation, &ObservedReads)]) -> LiveService {
+    let mut total = SampledReads::default();
+    let mut moved = SampledReads::default();
+    for (observation, reads) in observed {
+        match observation.result {
+            ProposalResult::Same => total.add(reads.count),
+            ProposalResult::Moved => moved.add(reads.count),
+            ProposalResult::MissingAttribute | ProposalResult::WrongAttributeType => {}
+        }
+    }
+    total.add(moved);
+    let share = |part: SampledReads| 100.0 * part.weight as f64 / total.weight.max(1) as f64;
+    let processes = BTreeSet::from_iter(observed.iter().flat_map(|(_, reads)| &reads.processes));
+    let mut line = build!(LiveService {
+        reads: total.reads,
+        processes: processes.len() as u64,
+        moved_percent: (total.reads > 0).then(|| share(moved))
+    });
+    let mut largest_first = observed.to_vec();
+    largest_first.sort_by_key(|(_, reads)| std::cmp::Reverse(reads.count.weight));
+    for (observation, ObservedReads { count, .. }) in largest_first {
+        match &observation.attribute {
+            None => line.results.push(build!(LiveResult {
+                before: observation.before.clone(),
+                after: observation.after.clone(),
+                moved: observation.result == ProposalResult::Moved,
+                reads: count.reads,
+                percent: share(*count)
+            })),
+            Some(name) => line.attributes.extend(plan.needs.get(name).map(|place| {
+                build!(LiveAttribute {
+                    name: name.clone(),
+                    missing: observation.result == ProposalResult::MissingAttribute,
+                    needed_by: place.clone(),
+                    reads: count.reads,
+                    percent: share(*count)
+                })
+            })),
+        }
+    }
+    line
+}
+
+fn sentence(line: &LiveService, coverage: Option<&Coverage>) -> String {
+    let reasons = |coverage: &Coverage| some_of(coverage.reasons.iter().cloned(), ", ");
+    let mut text = match coverage {
+        _ if line.reads > 0 => figures(line),
+        Some(coverage) if line.not_covered => return format!("not covered: {}", reasons(coverage)),
+        Some(_) => "unknown: no reads".into(),
+        None => "unknown: no reads, and no process is connected".into(),
+    };
+    if let Some(coverage) = coverage.filter(|one| one.uncovered > 0) {
+        text += &format!(
+            "; {} not covered: {}",
+            counted(coverage.uncovered, "process", "es"),
+            reasons(coverage)
+        );
+    }
+    text
+}
+
+fn figures(line: &LiveService) -> String {
+    let moves = line
+        .results
+        .iter()
+        .filter(|result| result.moved)
+        .map(|result| {
+            let share = percentage(result.percent);
+            match [&result.before, &result.after]
+                .map(|name| name.as_deref().unwrap_or("the default in code"))
+            {
+                [before, after] if before == after => {
+                    format!("{share} keep {before}, whose value changes")
+                }
+                [before, after] => format!("{share} go from {before} to {after}"),
+            }
+        });
+    let mut text = some_of(moves, ", ");
+    if text.is_empty() {
+        text += "no change";
+    }
+    let source = match line.processes {
+        0 => "evaluated remotely".into(),
+        processes => counted(processes, "process", "es"),
+    };
+    text += &format!(" ({}, {source})", counted(line.reads, "read", "s"));
+    let attributes = line.attributes.iter().map(|one| {
+        let problem = if one.missing {
+            "lack"
+        } else {
+            "have the wrong type of"
+        };
+        format!(
+            "; {} {problem} {}, which {} needs",
+            percentage(one.percent),
+            one.name,
+            one.needed_by
+        )
+    });
+    text + &some_of(attributes, "")
+}
+
+fn some_of(mut all: impl Iterator<Item = String>, separator: &str) -> String {
+    let named = Vec::from_iter(all.by_ref().take(NAMED_MAX)).join(separator);
+    match all.count() {
+        0 => named,
+        more => format!("{named}, and {more} more"),
+    }
+}
+
+fn counted(count: u64, noun: &str, plural: &str) -> String {
+    let mut digits = count.to_string();
+    for at in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(at, ',');
+    }
+    format!("{digits} {noun}{}", if count == 1 { "" } else { plural })
+}

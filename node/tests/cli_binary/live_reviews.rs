@@ -1,0 +1,98 @@
+//! `--live` and `--max-moved`, beside a client with traffic.
+
+use std::sync::mpsc;
+use std::time::Duration;
+
+use pennon_client::{Client, Subject};
+use serde_json::Value;
+
+use crate::support::{Single, eventually};
+
+/// Reads the flag of `Single::with_flag` for a German and a French subject, until the result is dropped.
+fn traffic(node: &Single) -> mpsc::Sender<()> {
+    let (running, stopped) = mpsc::channel();
+    let builder = Client::builder([&node.url])
+        .environment("prod")
+        .service("shop");
+    std::thread::spawn(move || {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let client = runtime.block_on(builder.connect()).unwrap();
+        while stopped.recv_timeout(Duration::from_millis(5)) == Err(mpsc::RecvTimeoutError::Timeout)
+        {
+            for country in ["DE", "FR"] {
+                client.is_enabled("web/new:ui", &Subject::new("ada").with("country", country));
+            }
+        }
+    });
+    eventually("counts", || {
+        let said = node
+            .run("rule remove web/new:ui 1 -e prod --dry-run --live 1s -o json")
+            .exits(0);
+        said.json()["live"]["environments"][0]["flags"][0]["services"][0]["moved_percent"].as_f64()
+    });
+    running
+}
+
+#[test]
+fn an_edit_is_written_only_if_it_moves_few_reads() {
+    let node = Single::with_flag();
+    let _traffic = traffic(&node);
+    let edit = |when| {
+        node.run_with(
+            "rule edit web/new:ui 1 -e prod --max-moved 5% --when",
+            &[when],
+        )
+    };
+    let policy = || node.run("policy get web/new:ui -e prod -o json").json();
+    let before = policy();
+    edit("contry in DE")
+        .exits(7)
+        .complains("100% lack contry, which rule 1 needs")
+        .complains("the maximum is 5%");
+    assert_eq!(policy(), before);
+    edit("country in DE, AT")
+        .exits(0)
+        .complains("shop  no change")
+        .prints("saved as version");
+}
+
+#[test]
+fn an_apply_turns_flags_off_before_its_gate() {
+    let node = Single::with_flag();
+    let _traffic = traffic(&node);
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().to_str().unwrap();
+    for line in [
+        "flag create g",
+        "flag enable g -e prod",
+        "flag create h",
+        "flag enable h -e prod",
+        &format!("export -f {files}"),
+    ] {
+        node.run(line).exits(0);
+    }
+    for (flag, pointer, value) in [
+        ("g", "/enabled", Value::from(false)),
+        ("h", "/default/variant", "off".into()),
+    ] {
+        let path = format!("{files}/environments/prod/policies/{flag}.json");
+        let mut policy: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+        *policy.pointer_mut(pointer).unwrap() = value;
+        std::fs::write(path, policy.to_string()).unwrap();
+    }
+    let dry = node
+        .run(&format!("apply -f {files} --dry-run --live 1s -o json"))
+        .exits(0)
+        .json();
+    assert_eq!(dry["live"]["environments"][0]["flags"][0]["flag"], "h");
+    node.run(&format!("apply -f {files} --yes --max-moved 5% --live 1s"))
+        .exits(7)
+        .complains("h in prod: it is unknown");
+    let policy = |flag| {
+        node.run(&format!("policy get {flag} -e prod -o json"))
+            .json()["value"]
+            .take()
+    };
+    assert_eq!(policy("g")["enabled"], false);
+    assert_eq!(policy("h")["default"]["variant"], "on");
+}

@@ -1,0 +1,228 @@
+//! Who may start a live review, its limits, and writes that depend on one.
+
+use std::time::Duration;
+
+use pennon_client::admin::NewToken;
+use pennon_editing::live::gate::Gate;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use crate::guards::{admin, issue};
+use crate::support::{Api, Reply, flag, furnished, serving};
+
+const PROD: &str = "/v1/environments/prod";
+const LIVE: &str = "/v1/changes?dry_run=true&live=true";
+
+fn put(kind: &str, key: &str, value: Value) -> Value {
+    json!({"op": "put", "kind": kind, "environment": (kind != "flag").then_some("prod"), "key": key, "value": value})
+}
+
+fn edit() -> Value {
+    json!([put("policy", "a", serving("off"))])
+}
+
+fn for_segment() -> Value {
+    let mut policy = serving("off");
+    policy["rules"] =
+        json!([{"when": [{"op": "in_segment", "values": ["vip"]}], "serve": {"variant": "on"}}]);
+    put("policy", "a", policy)
+}
+
+/// Checks the state of the review, or why it is not running.
+#[track_caller]
+fn is(reply: Reply, expected: &str) {
+    let review = &reply.json.get("live").unwrap_or(&reply.json)["environments"][0];
+    assert!(
+        format!("{} {}", review["state"], review["reason"]).contains(expected),
+        "{}",
+        reply.text
+    );
+}
+
+async fn objections(api: &Api, changes: Value) -> String {
+    let review = serde_json::from_value(api.post(LIVE, changes).await.json["live"].take()).unwrap();
+    let gate = Gate {
+        moved_percent_max: 5.0,
+        reads_min: 2,
+    };
+    gate.objections(&review)
+        .into_iter()
+        .map(|one| one.text)
+        .collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_needs_the_editor_role_and_under_approvals_a_stored_request_or_an_approver() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    api.replace(PROD, json!({"require_approval": true})).await;
+    let admin = admin(&api).await;
+    let holder = async |fields| issue(&admin, NewToken::writer(["prod"]), fields).await;
+    let editor = holder(json!({"roles": {"prod": "editor"}})).await;
+    let approver = holder(json!({"roles": {"prod": "approver"}})).await;
+    is(editor.post(LIVE, edit()).await, "only on a stored request");
+    is(
+        editor
+            .post(&format!("{LIVE}&approval=request"), edit())
+            .await,
+        "only on a stored request",
+    );
+    is(approver.post(LIVE, edit()).await, "\"running\"");
+    let stored = editor.post("/v1/changes?approval=request", edit()).await;
+    let path = format!(
+        "/v1/pending-changes/{}/live",
+        stored.json["pending"].as_str().unwrap()
+    );
+    is(editor.get(&path).await, "\"running\"");
+    for fields in [
+        json!({"roles": {"prod": "viewer"}}),
+        json!({"limited_roles": {"prod": ["approver:search"]}}),
+    ] {
+        let other = holder(fields).await;
+        is(other.get(&path).await, "needs the editor or approver role");
+        other.post(LIVE, edit()).await.problem(403, "forbidden");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_environment_can_turn_it_off_and_a_proposal_cannot_turn_it_on() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    api.replace(PROD, json!({"live_review": false})).await;
+    let changes =
+        json!([edit()[0], {"op": "put", "kind": "environment", "key": "prod", "value": {}}]);
+    is(api.post(LIVE, changes).await, "turned live reviews off");
+    assert!(
+        objections(&api, edit())
+            .await
+            .contains("turned live reviews off")
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn its_size_number_and_duration_are_bounded_and_it_writes_nothing() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let version = api.get(PROD).await.version();
+    let members = |count| {
+        let keys = Vec::from_iter((0..count).map(|n| format!("{n:0100}")));
+        json!([
+            for_segment(),
+            put("segment", "vip", json!({"included": keys}))
+        ])
+    };
+    is(api.post(LIVE, members(3_000)).await, "the maximum is 256");
+    let keys = (0..101).map(|n| format!("f{n}"));
+    let flags = keys.flat_map(|key| {
+        [
+            put("flag", &key, flag()),
+            put("policy", &key, serving("on")),
+        ]
+    });
+    is(api.post(LIVE, flags.collect()).await, "101 flags");
+    for count in 1..=9 {
+        is(
+            api.post(LIVE, members(count)).await,
+            if count < 9 { "\"running\"" } else { "busy" },
+        );
+    }
+    for _ in 0..15 * 15 {
+        is(
+            api.post("/v1/changes?live=true", members(1)).await,
+            "\"running\"",
+        );
+        sleep(Duration::from_secs(4)).await;
+    }
+    is(api.post(LIVE, members(1)).await, "ended");
+    is(api.post(LIVE, members(9)).await, "\"running\"");
+    assert_eq!(api.get(PROD).await.version(), version);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reviewed_write_fails_after_a_change_of_an_input_and_can_be_repeated() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let segment = async |key, member| {
+        api.post(
+            "/v1/changes",
+            json!([put("segment", key, json!({"included": [member]}))]),
+        )
+        .await
+        .ok()
+    };
+    segment("vip", "ada").await;
+    for (changed, status) in [("vip", 412), ("unrelated", 200)] {
+        let review = api.post(LIVE, json!([for_segment()])).await;
+        let path = format!(
+            "/v1/changes?reviewed={}",
+            review.json["live"]["fingerprint"].as_str().unwrap()
+        );
+        segment(changed, "bob").await;
+        for _ in 0..2 {
+            let reply = api
+                .send(
+                    "POST",
+                    &path,
+                    &[("idempotency-key", changed)],
+                    Some(json!([for_segment()])),
+                )
+                .await;
+            assert_eq!(reply.status, status, "{}", reply.text);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_review_of_a_rollout_survives_unrelated_writes() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    api.post("/v1/changes", edit()).await.ok();
+    let path = format!("{PROD}/flags/a:rollout?dry_run=true&live=true");
+    let poll = async || {
+        api.post(&path, json!({"steps": [5, 100], "every_seconds": 60}))
+            .await
+    };
+    is(poll().await, "\"running\"");
+    let first = poll().await.json["live"]["fingerprint"].take();
+    api.create("/v1/flags/other", flag()).await;
+    assert_eq!(poll().await.json["live"]["fingerprint"], first);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gate_passes_new_flags_and_disables_but_no_unknown_use() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    assert_eq!(
+        objections(&api, edit()).await,
+        "a in prod: it is unknown who reads it"
+    );
+    let mut disable = edit();
+    disable[0]["value"]["enabled"] = false.into();
+    assert_eq!(objections(&api, disable).await, "");
+    assert_eq!(
+        objections(
+            &api,
+            json!([
+                put("flag", "new", flag()),
+                put("policy", "new", serving("on"))
+            ])
+        )
+        .await,
+        ""
+    );
+    for expected in [
+        "gave 1 of the 2 reads needed",
+        "has 100% of its reads moved; the maximum is 5%",
+    ] {
+        api.post(
+            &format!("{PROD}/flags/a:evaluate"),
+            json!({"subject_key": "ada"}),
+        )
+        .await
+        .ok();
+        assert_eq!(
+            objections(&api, edit()).await,
+            format!("a in prod: unnamed caller {expected}")
+        );
+    }
+}
