@@ -287,6 +287,7 @@ fn counts_and_rosters_are_frozen() {
 
     let ((environment, _), session) = &mut changes.sessions[0];
     session.details = Details {
+        takes_proposals: None,
         started_ms: Some(1),
         serial: Some(2),
         refused_ms: Some(3),

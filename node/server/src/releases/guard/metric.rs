@@ -22,7 +22,7 @@ const TUNING: f64 = 2_000.0;
 const HARM_SUBJECTS_MIN: u64 = 50;
 
 /// The control and the variant.
-pub(super) type Arms = [Sample; 2];
+pub(crate) type Arms = [Sample; 2];
 
 /// The subjects of a rollout.
 #[derive(Clone, Copy)]
