@@ -85,6 +85,14 @@ pub fn key(key: &str) -> Vec<Warning> {
     warnings.0
 }
 
+/// Checks the subject keys that an edit adds to a segment or excludes from it.
+#[doc(hidden)]
+pub fn members(ids: &[String]) -> Vec<Warning> {
+    let mut warnings = Warnings::default();
+    clauses::check_subjects(ids, "/ids", &mut warnings);
+    warnings.0
+}
+
 /// Checks a flag definition.
 pub fn config(config: &FlagConfig) -> Vec<Warning> {
     let mut warnings = Warnings::default();

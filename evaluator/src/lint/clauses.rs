@@ -18,10 +18,19 @@ pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
         };
         let at = format!("/rules/{rule}/when/{n}");
         check_text(attribute, format_args!("{at}/attribute"), warnings);
+        if let Some(message) = bracketed_list(attribute, clause) {
+            warnings.add(Code::StrayCharacters, format_args!("{at}/values"), message);
+        }
+        if let Some(message) = segment_as_attribute(attribute, clause) {
+            warnings.add(Code::SegmentAsAttribute, &at, message);
+        }
         for (n, value) in clause.values.iter().enumerate() {
             let at = format_args!("{at}/values/{n}");
             match (mistake(clause, value), value) {
                 (Some((code, message)), _) => warnings.add(code, at, message),
+                (None, Value::String(key)) if clause.is_on_key() && clause.op == Op::In => {
+                    check_subject(key, at, warnings)
+                }
                 (None, Value::String(text)) => check_text(text, at, warnings),
                 (None, _) => {}
             }
@@ -36,6 +45,50 @@ pub(super) fn check(clauses: &[Clause], rule: usize, warnings: &mut Warnings) {
             warnings.add(Code::NeverMatches, &at, message);
         }
     }
+}
+
+/// The clause's text values, separated by commas as people type them.
+fn typed_values(clause: &Clause) -> String {
+    Vec::from_iter(clause.values.iter().filter_map(Value::as_str)).join(", ")
+}
+
+/// `country in (DE, AT)`, which has the values `(DE` and `AT)`.
+fn bracketed_list(attribute: &str, clause: &Clause) -> Option<String> {
+    let op = clause.op;
+    if !op.is_textual() || op == Op::Matches {
+        return None;
+    }
+    let first = clause.values.first()?.as_str()?;
+    let closing = match first.chars().next()? {
+        '(' => ')',
+        '[' => ']',
+        // A GUID has braces of its own.
+        '{' if clause.values.len() > 1 => '}',
+        _ => return None,
+    };
+    let typed = typed_values(clause);
+    let inner = typed[1..].strip_suffix(closing)?;
+    if inner.contains(closing) {
+        return None;
+    }
+    let values = inner.trim_matches([',', ' ']).replace(['"', '\''], "");
+    let not = if clause.negate { "not " } else { "" };
+    Some(format!(
+        "the brackets are compared as text, as in {first:?}; write: {attribute} {not}{op} {values:.200}"
+    ))
+}
+
+/// `segment in beta`.
+fn segment_as_attribute(attribute: &str, clause: &Clause) -> Option<String> {
+    let is_segment = matches!(attribute.to_lowercase().as_str(), "segment" | "segments");
+    let not = if clause.negate { "not " } else { "" };
+    (is_segment && matches!(clause.op, Op::In | Op::Contains)).then(|| {
+        format!(
+            "this tests an attribute named {attribute:?}; to match the members of a segment, \
+             use no attribute and write: {not}in_segment {:.200}",
+            typed_values(clause)
+        )
+    })
 }
 
 /// The code and message of the warning about one value.
@@ -113,8 +166,25 @@ fn excludes(lower: &Clause, upper: &Clause) -> bool {
 
 pub(super) fn check_subjects(subjects: &[String], at: &str, warnings: &mut Warnings) {
     for (n, subject) in subjects.iter().enumerate() {
-        check_text(subject, format_args!("{at}/{n}"), warnings);
+        check_subject(subject, format_args!("{at}/{n}"), warnings);
     }
+}
+
+fn check_subject(key: &str, at: impl Display, warnings: &mut Warnings) {
+    let parts = key
+        .split([',', ';'])
+        .map(str::trim)
+        .filter(|part| !part.is_empty());
+    // A distinguished name such as `cn=ada,dc=example` is one key.
+    if parts.clone().count() < 2 || key.contains('=') {
+        return check_text(key, at, warnings);
+    }
+    let keys = Vec::from_iter(parts.map(|part| format!("{part:?}"))).join(" ");
+    let excerpt: String = key.chars().take(80).collect();
+    let message = format!(
+        "{excerpt:?} is one subject key; give each key as its own argument, line or list item: {keys:.200}"
+    );
+    warnings.add(Code::StrayCharacters, at, message);
 }
 
 /// Looks for damage from copying and pasting.
@@ -219,6 +289,35 @@ mod tests {
         }
         for text in ["Acme, Inc.", "O’Brien", "👩🏽‍🚀", "New York", ""] {
             assert_eq!(codes(&[("a", Op::In, json!(text))]), "", "{text}");
+        }
+    }
+
+    #[test]
+    fn brackets_around_a_list_are_reported_with_the_right_form() {
+        for (op, values, expected) in [
+            (Op::In, json!(["(DE", "AT)"]), Some("a in DE, AT")),
+            (Op::In, json!(["(DE)"]), Some("a in DE")),
+            (Op::In, json!(["(\"DE\"", "AT", ")"]), Some("a in DE, AT")),
+            (Op::In, json!(["{1", 2, "2", "3}"]), Some("a in 1, 2, 3")),
+            (
+                Op::EndsWith,
+                json!(["[.de, .at]"]),
+                Some("a ends_with .de, .at"),
+            ),
+            (Op::In, json!(["(none)", "(direct)"]), None),
+            (Op::In, json!(["("]), None),
+            (Op::Matches, json!(["(DE|AT)"]), None),
+        ] {
+            let clause = Clause::new(Some("a"), op, values.as_array().unwrap().clone());
+            let message = bracketed_list("a", &clause).unwrap_or_default();
+            assert_eq!(message.split("write: ").nth(1), expected, "{values}");
+        }
+    }
+
+    #[test]
+    fn a_list_in_one_subject_key_is_reported() {
+        for (key, code) in [("u1,u2", "stray-characters"), ("cn=ada,dc=example", "")] {
+            assert_eq!(codes(&[("subject_key", Op::In, json!(key))]), code);
         }
     }
 
