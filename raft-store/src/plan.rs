@@ -50,7 +50,7 @@ use crate::model::command::{
     Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
 };
 use crate::model::kind::{is_format_1, parse_flag};
-use crate::model::level::{EXPLICIT_FALLBACKS, LARGE_VALUES, STATE_FORMAT_2};
+use crate::model::level::{EXPLICIT_FALLBACKS, GENERATED_SCHEMAS, LARGE_VALUES, STATE_FORMAT_2};
 use crate::model::values::PendingChange;
 use crate::model::window::Known;
 
@@ -69,6 +69,8 @@ pub use self::projects::check_projects;
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
+#[doc(hidden)]
+pub use self::value_schemas::unchecked_formats;
 pub use crate::model::compat::{
     APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
 };
@@ -647,7 +649,11 @@ impl Draft {
                 config.check_within(limits).map_err(invalid)?;
                 if !restores {
                     bounds::check_nesting(&config).map_err(invalid)?;
-                    value_schemas::check(value).map_err(invalid)?;
+                    let stored = self.machine.object(object).map(|found| &*found.value);
+                    let dialect = value_schemas::check(value, stored).map_err(invalid)?;
+                    if dialect == value_schemas::Dialect::Generated {
+                        self.check_level(GENERATED_SCHEMAS)?;
+                    }
                 }
                 match self.salt_of(object).filter(|was| *was != config.salt) {
                     Some(was) if !restores => Err(invalid(vec![salt_fault(&was)])),

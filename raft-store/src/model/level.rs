@@ -27,7 +27,7 @@
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
-//! | 13 | the service of a token; clients that run on demand |
+//! | 13 | the service of a token; clients that run on demand; moved schedules; restored kill switch records; the schemas of generators |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -118,6 +118,18 @@ pub const RECEIPT_PAGES: u32 = 12;
 /// The level from which a token can name a service, and receipts leave out clients that run on demand.
 #[doc(hidden)]
 pub const SERVICES: u32 = 13;
+
+/// The level from which a pending change can be moved to another time.
+#[doc(hidden)]
+pub const MOVED_SCHEDULES: u32 = 13;
+
+/// The level from which a change set can bring back a kill switch record.
+#[doc(hidden)]
+pub const RESTORED_KILL_SWITCHES: u32 = 13;
+
+/// The level from which a flag's schema can have the keywords and formats of generators. An older leader would refuse
+/// every edit of such a flag.
+pub(crate) const GENERATED_SCHEMAS: u32 = 13;
 
 /// The level that introduced each part. Parts that are not listed have the first level.
 const BROUGHT: &[(Part, u32)] = &{

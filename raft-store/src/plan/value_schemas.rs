@@ -3,10 +3,15 @@
 //! This runs in the leader's Writer, so the work is bounded before it starts: at worst, every part of the schema is applied
 //! to every part of a value.
 
-use jsonschema::{Draft, PatternOptions, ValidationError};
+mod generated;
+
+use jsonschema::{Draft, Keyword, PatternOptions, ValidationError};
 use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Flag};
-use serde_json::Value;
+use percent_encoding::percent_decode_str;
+use serde_json::{Map, Value};
+
+pub use self::generated::unchecked_formats;
 
 const SCHEMA_LEN_MAX: usize = 64 << 10;
 /// With its references expanded.
@@ -21,16 +26,30 @@ const WORK_MAX: usize = 20_000_000;
 const ANNOTATIONS: &str = "$comment $defs $id $vocabulary default deprecated description examples readOnly title writeOnly";
 const FAULTS_MAX: usize = 10;
 const MESSAGE_LEN_MAX: usize = 300;
+/// The keyword of [`WholeNumber`].
+const WHOLE: &str = "x-pennon-whole";
 
-/// A variant that is null serves the caller's default, and is not checked.
-pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
+#[derive(Debug, PartialEq)]
+pub(super) enum Dialect {
+    Standard,
+    /// The schema had to be [translated](generated::translate).
+    Generated,
+}
+
+/// A variant that is null serves the caller's default, and is not checked. Nor is a definition that has the schema and
+/// the values of the `stored` one, so that what an earlier release accepted can still be edited and archived.
+pub(super) fn check(definition: &str, stored: Option<&str>) -> Result<Dialect, Vec<Fault>> {
     if !definition.contains("schema") && !definition.contains("\\u") {
-        return Ok(());
+        return Ok(Dialect::Standard);
     }
     let flag = Flag::parse(definition)?;
     let Some(schema) = &flag.schema else {
-        return Ok(());
+        return Ok(Dialect::Standard);
     };
+    let is_same = |old: Flag| old.schema == flag.schema && old.variants == flag.variants;
+    if stored.is_some_and(|text| Flag::parse(text).is_ok_and(is_same)) {
+        return Ok(Dialect::Standard);
+    }
     let invalid = |message: String| vec![Fault::new("/schema", message)];
     let len = schema.to_string().len();
     if len > SCHEMA_LEN_MAX {
@@ -45,7 +64,11 @@ pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
             "the schema and the values together are too large to check".into(),
         ));
     }
+    let mut translation = generated::translate(schema);
+    visit(&mut translation.schema, &mut WholeNumber::require);
+    let schema = &translation.schema;
     let validator = jsonschema::options()
+        .with_keyword(WHOLE, |_, _, _| Ok(Box::new(WholeNumber)))
         .offline()
         .with_pattern_options(PatternOptions::regex().size_limit(PATTERN_SIZE_MAX))
         .should_validate_formats(true)
@@ -64,8 +87,66 @@ pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
         faults.extend(errors.map(|error| located(&variant, "violates the schema", &error)));
     }
     match faults.is_empty() {
-        true => Ok(()),
+        true => Ok(translation.dialect),
         false => Err(faults),
+    }
+}
+
+/// Edits a schema and each of its subschemas, innermost first.
+fn visit(schema: &mut Value, edit: &mut impl FnMut(&mut Map<String, Value>)) {
+    const WITH_NAMED_SCHEMAS: &str =
+        "$defs definitions dependencies dependentSchemas patternProperties properties";
+    const WITH_SCHEMAS: &str = "additionalItems additionalProperties allOf anyOf contains contentSchema else if \
+        items not oneOf prefixItems propertyNames then unevaluatedItems unevaluatedProperties";
+    let keywords = match schema {
+        Value::Array(parts) => return parts.iter_mut().for_each(|part| visit(part, edit)),
+        Value::Object(keywords) => keywords,
+        _ => return,
+    };
+    for (name, value) in keywords.iter_mut() {
+        if is_listed(WITH_SCHEMAS, name) {
+            visit(value, edit);
+        } else if is_listed(WITH_NAMED_SCHEMAS, name)
+            && let Value::Object(parts) = value
+        {
+            parts.values_mut().for_each(|part| visit(part, edit));
+        }
+    }
+    edit(keywords);
+}
+
+fn is_listed(names: &str, name: &str) -> bool {
+    names.split(' ').any(|one| one == name)
+}
+
+/// JSON Schema takes `100.0` for an integer, but the decoders of Go and Rust do not, and it makes a number flag a float.
+struct WholeNumber;
+
+impl WholeNumber {
+    fn require(schema: &mut Map<String, Value>) {
+        let allows = |name: &str| match schema.get("type") {
+            Some(Value::Array(types)) => types.contains(&name.into()),
+            only => only.is_some_and(|only| only == name),
+        };
+        if allows("integer") && !allows("number") {
+            schema.insert(WHOLE.into(), true.into());
+        }
+    }
+}
+
+impl<'i> Keyword<'i> for WholeNumber {
+    fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
+        match self.is_valid(value) {
+            true => Ok(()),
+            false => Err(ValidationError::custom(format!(
+                "{value} is not an integer; write it without a decimal point or exponent"
+            ))),
+        }
+    }
+
+    /// The keyword `type` reports a real fraction.
+    fn is_valid(&self, value: &'i Value) -> bool {
+        !value.is_f64() || value.as_f64().is_some_and(|number| number.fract() != 0.0)
     }
 }
 
@@ -73,9 +154,7 @@ pub(super) fn check(definition: &str) -> Result<(), Vec<Fault>> {
 fn unknown_keyword(draft: Draft, schema: &Value) -> Option<&str> {
     let mut names = schema.as_object()?.keys().map(String::as_str);
     let is_known = |name: &&str| {
-        draft.is_known_keyword(name)
-            || name.starts_with("x-")
-            || ANNOTATIONS.split(' ').any(|one| one == *name)
+        draft.is_known_keyword(name) || name.starts_with("x-") || is_listed(ANNOTATIONS, name)
     };
     let below = || {
         draft
@@ -129,7 +208,8 @@ fn schema_weight(root: &Value, part: &Value, depth: usize) -> Result<usize, Unbo
     for (name, value) in part.as_object().into_iter().flatten() {
         let own = match (name.as_str(), value) {
             ("$ref", Value::String(reference)) => {
-                let target = reference.strip_prefix('#').and_then(|at| root.pointer(at));
+                let decoded = percent_decode_str(reference).decode_utf8_lossy();
+                let target = decoded.strip_prefix('#').and_then(|at| root.pointer(at));
                 let target =
                     target.ok_or_else(|| Unbounded::Reference(format!("{reference:.100?}")))?;
                 schema_weight(root, target, depth + 1)?
@@ -168,7 +248,7 @@ mod tests {
         let variants = json!({"a/b": value, "unset": null});
         let flag =
             json!({"type": "json", "variants": variants, "off_variant": "unset", "schema": schema});
-        let faults = check(&flag.to_string()).err().unwrap_or_default();
+        let faults = check(&flag.to_string(), None).err().unwrap_or_default();
         Vec::from_iter(
             faults
                 .iter()
@@ -195,6 +275,101 @@ mod tests {
     }
 
     #[test]
+    fn the_schemas_of_generators_check_what_they_mean() {
+        let definitions = json!({"Limits<number>": {"type": "number"}});
+        let reference = "#/definitions/Limits%3Cnumber%3E";
+        for (schema, valid, invalid) in [
+            (
+                json!({"type": "string", "format": "path"}),
+                json!("/a"),
+                json!(1),
+            ),
+            (
+                json!({"format": "uint32", "minimum": 0, "example": 1}),
+                json!(0),
+                json!(-1),
+            ),
+            (
+                json!({"oneOf": [{"const": 1}], "discriminator": {}}),
+                json!(1),
+                json!(2),
+            ),
+            (json!({"type": "integer", "ge": 1}), json!(1), json!(0)),
+            (
+                json!({"minimum": 0, "exclusiveMinimum": true}),
+                json!(1),
+                json!(0),
+            ),
+            (
+                json!({"format": "hostname", "pattern": "^(?=.{1,253})"}),
+                json!("a.de"),
+                json!("a b"),
+            ),
+            (
+                json!({"items": {"type": "string", "enum": ["a"], "nullable": true}}),
+                json!(["a", null]),
+                json!(["b"]),
+            ),
+            (
+                json!({"items": {"allOf": [{"const": 1}], "nullable": true}}),
+                json!([1, null]),
+                json!([2]),
+            ),
+            (
+                json!({"properties": {"example": {"format": "int32", "const": 1}}}),
+                json!({"example": 1}),
+                json!({"example": 2}),
+            ),
+            (
+                json!({"$ref": reference, "definitions": definitions}),
+                json!(1),
+                json!("1"),
+            ),
+        ] {
+            assert_eq!(
+                generated::translate(&schema).dialect,
+                Dialect::Generated,
+                "{schema}"
+            );
+            assert_eq!(faults(schema.clone(), valid), "", "{schema}");
+            assert!(
+                faults(schema.clone(), invalid).contains("violates"),
+                "{schema}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_integer_has_no_decimal_point() {
+        for (schema, value, count) in [
+            (json!({"type": "integer"}), json!(100), 0),
+            (json!({"type": "integer"}), json!(100.0), 1),
+            (json!({"type": "integer"}), json!(100.5), 1),
+            (
+                json!({"items": {"type": ["integer", "null"]}}),
+                json!([1.0]),
+                1,
+            ),
+            (json!({"type": ["integer", "number"]}), json!(100.0), 0),
+        ] {
+            assert_eq!(
+                faults(schema.clone(), value).lines().count(),
+                count,
+                "{schema}"
+            );
+        }
+    }
+
+    #[test]
+    fn stored_values_do_not_block_other_edits() {
+        let mut flag = json!({"type": "number", "variants": {"a": 1.0}, "off_variant": "a"});
+        flag["schema"] = json!({"type": "integer"});
+        let stored = flag.to_string();
+        flag["archived"] = true.into();
+        assert!(check(&flag.to_string(), Some(&stored)).is_ok());
+    }
+
+    #[test]
     fn a_schema_that_is_invalid_remote_or_unbounded_is_refused() {
         let doubling = (0..30).map(|n| {
             let next = json!({"$ref": format!("#/$defs/{}", n + 1)});
@@ -208,7 +383,6 @@ mod tests {
                 json!({"properties": {"a": {"maximun": 3}}}),
                 r#"unknown keyword "maximun""#,
             ),
-            (json!({"format": "url"}), "invalid JSON Schema"),
             (json!({"pattern": "(?=a)"}), "invalid JSON Schema"),
             (
                 json!({"$schema": "https://example.com/meta"}),
