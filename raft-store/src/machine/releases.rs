@@ -22,6 +22,8 @@ pub(super) struct Releases {
     unfinished: OrdMap<Arc<str>, Arc<PendingChange>>,
     lapsed: OrdMap<Arc<str>, Arc<PendingChange>>,
     by_object: OrdSet<(ObjectId, Arc<str>)>,
+    /// The keys of the rollouts that have started, finished or not, by policy, variant and version of creation.
+    rollouts: OrdMap<(ObjectId, String, u64), Arc<str>>,
     /// By segment or prerequisite policy, the objects that will use it, each with its pending change.
     future_users: Users,
     /// The same for what a change has shown that its policies use.
@@ -49,8 +51,14 @@ impl Releases {
         }
         self.lapsed.remove(id.key());
         let Some(change) = now.and_then(|text| PendingChange::parse(text).ok()) else {
+            let deleted = before.and_then(|text| PendingChange::parse(text).ok());
+            if let Some(place) = deleted.as_ref().and_then(rollout_place) {
+                self.rollouts.remove(&place);
+            }
             return;
         };
+        self.rollouts
+            .extend(rollout_place(&change).map(|place| (place, id.key_arc())));
         if change.state == PendingState::Lapsed {
             self.lapsed.insert(id.key_arc(), Arc::new(change));
         } else if change.state.is_open() || change.awaits_receipt() {
@@ -62,6 +70,11 @@ impl Releases {
             self.unfinished.insert(id.key_arc(), Arc::new(change));
         }
     }
+}
+
+fn rollout_place(change: &PendingChange) -> Option<(ObjectId, String, u64)> {
+    let variant = change.started_rollout()?.variant.clone();
+    Some((change.objects().next()?, variant, change.created()))
 }
 
 fn add_users(all: &mut Users, change: &ObjectId, uses: impl Iterator<Item = (ObjectId, ObjectId)>) {
@@ -127,6 +140,20 @@ impl Machine {
                 ..KillSwitch::default()
             }),
         )
+    }
+
+    /// The variant and the key of each retained rollout of a policy that has started. Those of one variant come oldest first.
+    #[doc(hidden)]
+    pub fn rollouts_of<'a>(
+        &'a self,
+        policy: &'a ObjectId,
+    ) -> impl Iterator<Item = (&'a str, &'a str)> {
+        let all = self
+            .releases
+            .rollouts
+            .range((policy.clone(), String::new(), 0)..);
+        all.take_while(move |((found, ..), _)| found == policy)
+            .map(|((_, variant, _), key)| (variant.as_str(), &**key))
     }
 
     /// The pauses of an experiment. Only the planner writes them, so they can be read.

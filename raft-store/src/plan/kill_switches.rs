@@ -11,9 +11,9 @@ use super::approvals::parsed;
 use super::{Authority, Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
-use crate::model::level::{KILL_SWITCHES, Planted};
+use crate::model::level::{KILL_SWITCHES, Planted, RESTORED_KILL_SWITCHES};
 use crate::model::request::{Operation, Rejection, Request};
-use crate::model::values::{KillSwitch, PendingChange, PendingState};
+use crate::model::values::{KillSwitch, PendingChange, PendingState, StoredValue};
 
 /// How a write changes what a disabled flag serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,6 +62,23 @@ pub struct Lifted {
     pub record: KillSwitch,
     /// What the change set does.
     pub lift: Lift,
+}
+
+impl Lifted {
+    /// A record that the planner cleared, because its policy was deleted or else enabled.
+    #[doc(hidden)]
+    pub fn cleared(policy: ObjectId, record: KillSwitch, is_deleted: bool) -> Self {
+        let lift = if is_deleted {
+            Lift::Deletes
+        } else {
+            Lift::Enables
+        };
+        Self {
+            policy,
+            record,
+            lift,
+        }
+    }
 }
 
 /// `enables f in production, which was disabled by …`.
@@ -116,7 +133,7 @@ pub(super) fn update(
     decided: &mut Decided,
 ) -> Result<(), Refused> {
     let machine = &draft.machine;
-    check_not_forged(decided)?;
+    accept_restored(draft, decided)?;
     let own = authority.pending.map(|(_, change)| change);
     let values = decided.values();
     let deleted = values
@@ -160,6 +177,13 @@ pub(super) fn update(
         let record = record(draft, &request.origin, &policy);
         records.push((policy.sibling(Kind::KillSwitch), Some(json!(record))));
     }
+    if let Some(change) = own.filter(|_| authority.is_rollback)
+        && change.state == PendingState::Cancelled
+        && let Some((policy, record)) = change.objects().next().zip(change.writes[0].lifted.clone())
+        && let Some(record) = restored(draft, decided, &policy, record)
+    {
+        records.push((policy.sibling(Kind::KillSwitch), Some(json!(record))));
+    }
     let writes = records.into_iter().map(|(object, value)| Write {
         object,
         value: value.map(|value| value.to_string().into()),
@@ -169,18 +193,42 @@ pub(super) fn update(
     Ok(())
 }
 
-fn check_not_forged(decided: &Decided) -> Result<(), Refusal> {
-    let mut objects = decided.writes.iter().map(|write| &write.object);
-    let Some(object) =
-        objects.find(|object| matches!(object.stored_kind(), Kind::KillSwitch | Kind::Alert))
-    else {
-        return Ok(());
-    };
-    let message = "a kill switch cannot be edited; disable or enable the flag";
-    Err(Refusal::Invalid {
-        write: decided.at(object),
-        faults: vec![Fault::new("", message)],
-    })
+/// A lifted record as it comes back, if its policy is off afterwards and has none. It gets this version, so that it also
+/// stops the files and enables from the time in between.
+fn restored(
+    draft: &Draft,
+    decided: &Decided,
+    policy: &ObjectId,
+    record: KillSwitch,
+) -> Option<KillSwitch> {
+    let is_off = is_enabled(&decided.value_after(&draft.machine, policy)?) == Some(false);
+    let version = draft.version.get();
+    (is_off && draft.machine.kill_switch(policy).is_none())
+        .then_some(KillSwitch { version, ..record })
+}
+
+/// Refuses every write of a record but that of an undo. The node has compared its value with the history.
+fn accept_restored(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+    for at in 0..decided.writes.len() {
+        let Write { object, value, .. } = &decided.writes[at];
+        let record = match object.stored_kind() {
+            Kind::KillSwitch => value.as_ref().and_then(|text| KillSwitch::parse(text).ok()),
+            Kind::Alert => None,
+            _ => continue,
+        };
+        let policy = object.sibling(Kind::Policy);
+        let Some(record) = record.and_then(|record| restored(draft, decided, &policy, record))
+        else {
+            let message = "a kill switch cannot be edited; disable or enable the flag";
+            return Err(Refusal::Invalid {
+                write: decided.at(object),
+                faults: vec![Fault::new("", message)],
+            });
+        };
+        draft.check_level(RESTORED_KILL_SWITCHES)?;
+        decided.writes[at].value = Some(json!(record).to_string().into());
+    }
+    Ok(())
 }
 
 fn check(

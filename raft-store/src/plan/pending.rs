@@ -6,6 +6,7 @@
 mod canary;
 mod creation;
 pub(super) mod members;
+mod moving;
 mod shortcuts;
 mod steps;
 
@@ -120,6 +121,12 @@ impl Transition<'_> {
 
     fn record_with_reason(&mut self, event: &str) {
         self.record(event, self.origin.stated_reason().unwrap_or_default());
+    }
+
+    fn add_author(&mut self, author: Author) {
+        let authors = &mut self.change.authors;
+        authors.retain(|earlier| earlier.id != author.id);
+        authors.push(author);
     }
 
     fn forget_approval(&mut self) {
@@ -293,6 +300,9 @@ impl Transition<'_> {
                 self.record_with_reason("paused");
             }
             (PendingAction::Resume(author), Paused | Suspended) => self.resume(author)?,
+            (PendingAction::Move(author, at_ms), _) if state.is_open() => {
+                return self.move_to(author, at_ms);
+            }
             (PendingAction::Canary(action), _) if state.is_open() => {
                 return self.move_canary(action);
             }
@@ -390,10 +400,7 @@ impl Transition<'_> {
         }
         self.check_size(0)?;
         if self.change.state == PendingState::Suspended {
-            self.change
-                .authors
-                .retain(|earlier| earlier.id != author.id);
-            self.change.authors.push(author);
+            self.add_author(author);
             let is_canary_step = self.change.is_at_canary();
             if let Some(canary) = &mut self.change.canary {
                 canary.start_over(is_canary_step, self.draft.time_ms);

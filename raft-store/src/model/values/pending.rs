@@ -13,7 +13,7 @@ use super::{
     Canary, CanaryAction, Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers,
     require,
 };
-use crate::model::command::{Expected, ObjectId};
+use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::course::{Course, TakenBack};
 use crate::model::request::{Operation, RequestedWrite};
 
@@ -28,7 +28,7 @@ const LAPSED_REPORT_MS: u64 = 7 * 86_400_000;
 pub struct PendingChange {
     /// Where it stands.
     pub state: PendingState,
-    /// Who created it, then who resumed it after each suspension. None of them can approve it.
+    /// Who created it, then who moved it or resumed it after a suspension. None of them can approve it.
     pub authors: Vec<Author>,
     /// The author's reason.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -262,6 +262,9 @@ pub enum PendingAction {
     Count(Vec<u32>),
     /// Follows from the processes that read the flag.
     Canary(CanaryAction),
+    /// Gives a change that has not started another time, in Unix milliseconds.
+    #[doc(hidden)]
+    Move(Author, u64),
 }
 
 impl PendingAction {
@@ -455,6 +458,14 @@ impl PendingChange {
         self.timeline.first().map_or(0, |created| created.version)
     }
 
+    /// The version of its first step.
+    #[doc(hidden)]
+    pub fn started(&self) -> Option<u64> {
+        let mut events = self.timeline.iter();
+        let first = events.find(|one| matches!(one.event.as_str(), "step" | "applied"))?;
+        Some(first.version)
+    }
+
     /// What it does, in a few words.
     pub fn summary(&self) -> String {
         let Some(PendingWrite {
@@ -499,9 +510,8 @@ impl StoredValue for PendingChange {
 
     fn check(&self) -> Result<(), Fault> {
         let is_allowed = |write: &PendingWrite| {
-            write
-                .object()
-                .is_some_and(|object| !object.stored_kind().is_operational())
+            let kind = write.object().map(|object| object.stored_kind());
+            kind.is_some_and(|kind| !kind.is_operational() || kind == Kind::KillSwitch)
         };
         require(
             !self.writes.is_empty() && self.writes.iter().all(is_allowed),

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::KillSwitch;
 use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::request::{Operation, RequestedWrite};
 
@@ -33,6 +34,9 @@ pub struct PendingWrite {
     /// Of a policy: what its author or approver was shown. Once it is applied without an approval, what it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<PendingEffect>,
+    /// The kill switch that it lifted when it was applied.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lifted: Option<KillSwitch>,
 }
 
 /// An object just before and after a pending write.
@@ -118,6 +122,7 @@ impl PendingWrite {
             value,
             before: Value::Null,
             shown: None,
+            lifted: None,
         }
     }
 

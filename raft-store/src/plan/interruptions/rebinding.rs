@@ -52,15 +52,18 @@ impl Others<'_> {
             .iter()
             .map(|(key, other)| (&**key, &other.change));
         for (key, change) in others.chain(own) {
-            let was = self.draft.machine.pending(key).map(|stored| stored.state);
+            let stored = self.draft.machine.pending(key);
+            let was = stored.map(|stored| stored.state);
             let is_own = own.is_some_and(|(own, _)| own == key);
             if was == Some(change.state) && !is_own {
                 continue;
             }
             let goes_ahead = matches!(change.state, PendingState::Active | PendingState::Applied);
             let has_stopped = !goes_ahead && was.is_some_and(|was| was != change.state);
+            let is_postponed = stored.is_some_and(|stored| stored.at_ms < change.at_ms);
             for (write, object) in change.writes.iter().zip(change.objects()) {
-                *altered.entry(object).or_default() |= has_stopped || write.op == PendingOp::Delete;
+                *altered.entry(object).or_default() |=
+                    has_stopped || is_postponed || write.op == PendingOp::Delete;
             }
         }
         altered

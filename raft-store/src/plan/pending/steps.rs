@@ -165,6 +165,7 @@ impl Transition<'_> {
             return self.save();
         }
         let (writes, unapplied) = (self.writes(&effects), self.change.clone());
+        self.note_lifted(&effects);
         self.advance(effects);
         let approved = match self.change.approved_by {
             _ if self.is(Planted::SkipsApproval) => Approved::Everywhere,
@@ -181,6 +182,18 @@ impl Transition<'_> {
                 self.save()
             }
             applied => applied,
+        }
+    }
+
+    /// Keeps the kill switches that this step clears, for the response to quote and a cancellation to bring back.
+    fn note_lifted(&mut self, effects: &[PendingEffect]) {
+        for (write, effect) in self.change.writes.iter_mut().zip(effects) {
+            let policy = write.object().filter(|_| write.is_of_policy());
+            let record = policy.and_then(|policy| self.draft.machine.kill_switch(&policy));
+            let stays_off = || Policy::from_json(&effect.after).is_ok_and(|after| !after.enabled);
+            if record.is_some() && !stays_off() {
+                write.lifted = record;
+            }
         }
     }
 

@@ -80,3 +80,26 @@ fn the_failures_of_a_guard_are_replicated() {
         [0, 2]
     );
 }
+
+#[test]
+fn what_a_leader_of_level_12_could_not_handle_waits_for_level_13() {
+    let record = r#"{"by":"ann","at_ms":1,"version":1}"#;
+    let flag =
+        r#"{"type":"number","variants":{"a":1},"off_variant":"a","schema":{"format":"int32"}}"#;
+    for level in [12, 13] {
+        let mut cluster = cluster_at(level, "{}");
+        cluster.set(DISABLED);
+        let key = cluster.schedule(1, switch("f", true));
+        for write in [
+            PendingAction::Move(author("ann"), 2 * DAY_MS).on(&key, Expected::Any),
+            put(policy("f").sibling(Kind::KillSwitch), record),
+            put(ObjectId::flag("typed"), flag),
+        ] {
+            if level == 12 {
+                cluster.refused(vec![write]);
+            } else {
+                cluster.written(vec![write]);
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Moves a pending change to another time.
+
+use super::{Decision, Transition, differing};
+use crate::machine::Machine;
+use crate::model::command::ObjectId;
+use crate::model::level::MOVED_SCHEDULES;
+use crate::model::values::{Author, PendingState};
+use crate::plan::expected_effects;
+use crate::plan::forecast::Forecast;
+
+impl Transition<'_> {
+    pub(super) fn move_to(mut self, author: Author, at_ms: u64) -> Decision {
+        self.draft.check_level(MOVED_SCHEDULES)?;
+        if self.change.step > 0 {
+            return Err(self.blocked("has started, so it cannot be moved; pause it instead".into()));
+        }
+        self.change.at_ms = Some(at_ms);
+        self.change.held = None;
+        let time = jiff::Timestamp::from_second((at_ms / 1_000) as i64).unwrap_or_default();
+        let detail = match self.origin.stated_reason() {
+            Some(reason) => format!("moved to {time}: {reason}"),
+            None => format!("moved to {time}"),
+        };
+        self.record("changed", detail.as_str());
+        // The time is a part of what was approved.
+        self.add_author(author);
+        self.forget_approval();
+        self.note_gates();
+        // A paused or suspended change stays so, and is reviewed when it is resumed.
+        if matches!(
+            self.change.state,
+            PendingState::Active | PendingState::AwaitingApproval
+        ) {
+            self.proceed();
+            match self.unshown() {
+                Some(object) if self.change.state == PendingState::Active => self.unbind(&object),
+                _ => self.show_expected(),
+            }
+        }
+        if self.change.state == PendingState::AwaitingApproval {
+            self.record("requested", detail);
+        }
+        let (decided, after) = self.save()?;
+        match self.displaced(&after) {
+            None => Ok((decided, after)),
+            Some(key) => Err(self.blocked(format!(
+                "cannot be moved to that time: {key} would come before a change that it builds on"
+            ))),
+        }
+    }
+
+    /// An object in which an enable would differ from what it showed, because it has passed another change.
+    fn unshown(&self) -> Option<ObjectId> {
+        let effects = expected_effects(&self.draft.machine, self.id.key(), &self.change);
+        let mut enables = self.change.writes.iter().filter(|write| write.enables());
+        enables.find_map(|write| {
+            let policy = write.object()?;
+            differing(&policy, write.shown.as_ref()?, effects.get(&policy)?)
+        })
+    }
+
+    /// A change of its objects that can run in the old order, but not in the new one.
+    fn displaced(&self, after: &Machine) -> Option<String> {
+        self.change.objects().find_map(|object| {
+            let object = &object;
+            let fits = |machine: &Machine, key: &str| {
+                let change = machine.pending(key);
+                change.is_some_and(|change| Forecast { machine, object }.fits(key, change))
+            };
+            let mut keys = after.pending_on(object).map(|(key, _)| key.to_string());
+            keys.find(|key| !fits(after, key) && fits(&self.draft.machine, key))
+        })
+    }
+}
