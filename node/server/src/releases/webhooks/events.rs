@@ -451,8 +451,18 @@ impl Event {
             Format::Teams => {
                 // A TextBlock would be read as Markdown.
                 let block = |text| json!({"type": "RichTextBlock", "spacing": "None", "inlines": [{"type": "TextRun", "text": text}]});
-                let card = json!({"type": "AdaptiveCard", "version": "1.2", "body": Vec::from_iter(lines.map(block))});
-                json!({"type": "message", "attachments": [{"contentType": "application/vnd.microsoft.card.adaptive", "content": card}]})
+                let card = json!({
+                    "$schema": "http://adaptivecards.io/schemas/adaptive-card.json",
+                    "type": "AdaptiveCard",
+                    "version": "1.2",
+                    "body": Vec::from_iter(lines.map(block)),
+                });
+                let attachment = json!({
+                    "contentType": "application/vnd.microsoft.card.adaptive",
+                    "contentUrl": null,
+                    "content": card,
+                });
+                json!({"type": "message", "attachments": [attachment]})
             }
         };
         body.to_string()

@@ -306,6 +306,8 @@ fn teams_gets_an_adaptive_card_of_plain_text() {
         "application/vnd.microsoft.card.adaptive"
     );
     assert_eq!(attachment["content"]["type"], "AdaptiveCard");
+    assert_eq!(attachment.get("contentUrl"), Some(&json!(null)));
+    assert!(attachment["content"]["$schema"].is_string());
     assert_eq!(
         attachment["content"]["body"][1]["inlines"],
         json!([{"type": "TextRun", "text": "+ [a](b)"}])
