@@ -43,5 +43,7 @@ api_types! {
         outcome: String [extend("enum" = ["disabled", "repeated", "resolved", "skipped", "failed"])],
         /// Why it was skipped or failed.
         detail?: String,
+        /// What the flag serves now, if this alert disabled it.
+        serves?: String,
     }
 }

@@ -95,6 +95,8 @@ api_types! {
         version?: u64,
         /// Only the flags and segments of this project.
         project?: String,
+        /// Also reverses the value edits and archiving of flags that no other environment serves, and the rollouts that began in the period.
+        all?: bool,
     }
 
     /// What an edit would do. Nothing is written.
@@ -103,13 +105,17 @@ api_types! {
         changes: Vec<Value>,
         /// The `base` to post it with, so that it lifts no later kill switch.
         base?: u64,
+        /// Of `undo_since`: the keys of the rollouts to cancel before the change set is posted.
+        cancels?: Vec<String>,
+        /// Of `undo_since`: the CLI commands for the changes that it leaves alone. The warnings say why it does.
+        remaining?: Vec<String>,
         /// Whether the caller's roles allow it. If not, a warning says why.
         allowed?: bool,
         /// Whether it needs an approval or an override.
         needs_approval?: bool,
         /// What would happen to a pending change, a webhook's queue or a member of the cluster.
         summary?: String,
-        /// One per change.
+        /// One per change or cancellation. A kill switch that comes back has a note instead.
         diffs: Vec<ObjectDiff>,
         /// Probable mistakes.
         warnings: Vec<Warning> as "Vec<schema::Warning>",

@@ -37,7 +37,7 @@ pub(crate) fn is_write(before: &Machine, write: &RequestedWrite) -> bool {
     matches!(&write.operation, Operation::Put(text) if is_put(before, &write.object, text))
 }
 
-fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
+pub(crate) fn serve_alike(view: &Machine, mut old: Flag, new: Flag) -> bool {
     let mut applications = view.objects_of(Kind::Application, None, None);
     let has_same_applications = old.tags == new.tags
         || applications.all(|(id, _)| {

@@ -115,6 +115,8 @@ impl Caller {
         match (token.kind, object.stored_kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
+            // An undo brings back a record with its policy.
+            (TokenKind::Writer, Kind::KillSwitch) => self.may_write(&object.sibling(Kind::Policy)),
             (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
                 false
             }

@@ -28,6 +28,7 @@ pub mod projects;
 pub mod releases;
 pub mod restore;
 pub mod secrets;
+mod served;
 pub mod stored;
 pub mod table;
 pub mod time;

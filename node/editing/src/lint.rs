@@ -10,11 +10,12 @@ use pennon_evaluator::{
 };
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object};
-use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite, unchecked_formats};
 use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
 use crate::managed::{self, Owner, Owners};
-use crate::stored;
+use crate::present::words;
+use crate::{served, stored};
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 100;
@@ -61,7 +62,14 @@ impl<'a> Write<'a> {
         match (self.object.stored_kind(), self.object.environment()) {
             (Kind::Flag, _) => {
                 let config = Extended::<FlagConfig>::parse(&key.parse().ok()?, self.value).ok()?;
-                Some([lint::config(&config.base), self.of_visibility(after)].concat())
+                Some(
+                    [
+                        lint::config(&config.base),
+                        self.of_visibility(after),
+                        Vec::from_iter(self.of_schema()),
+                    ]
+                    .concat(),
+                )
             }
             (Kind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
             (Kind::Segment, Some(environment)) => {
@@ -87,6 +95,21 @@ impl<'a> Write<'a> {
             }
             _ => None,
         }
+    }
+
+    /// Names what a new schema does not check.
+    fn of_schema(&self) -> Option<Warning> {
+        let schema_in = |text| Flag::parse(text).ok()?.schema;
+        let schema = schema_in(self.value)?;
+        let unchecked = Vec::from_iter(unchecked_formats(&schema)).join(", ");
+        let is_new = self.previous.and_then(schema_in) != Some(schema);
+        let message = format!(
+            "values are not checked against {}",
+            words::cut(&unchecked, 500)
+        );
+        let mut warning = Code::UncheckedFormat.warning(message);
+        warning.pointer = "/schema".into();
+        (is_new && !unchecked.is_empty()).then_some(warning)
     }
 
     /// Replacing a definition with one that lacks `server_only` publishes the flag, so every path says so.
@@ -133,6 +156,10 @@ impl<'a> Write<'a> {
             previous.as_ref(),
             scope,
         ));
+        if policy.rollouts().next().is_some() {
+            let flag = Flag::parse(scope.0.text(&self.object.sibling(Kind::Flag))?).ok()?;
+            found.extend(served::off_variant_split(flag, previous.as_ref(), &policy));
+        }
         found.extend(previous.and_then(|previous| self.of_variants(scope, &previous, &policy)));
         Some(found)
     }
@@ -228,6 +255,15 @@ fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Opti
     Some(format!(
         "rule {position} of {flag} still splits subjects for this experiment; remove it"
     ))
+}
+
+/// What a policy serves while it is off.
+pub fn off_value(objects: &dyn Objects, policy: &ObjectId) -> Option<String> {
+    let flag = Flag::parse(objects.text(&policy.sibling(Kind::Flag))?).ok()?;
+    let policy = objects
+        .text(policy)
+        .and_then(|text| Policy::parse(text).ok());
+    Some(words::off_value(&flag.under(policy.as_ref())))
 }
 
 /// Warns if disabling this policy leaves the result to the callers, whose default may be "on".

@@ -6,17 +6,17 @@ mod values;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use pennon_evaluator::document::{Document, Flag, is_enabled, with_enabled};
+use pennon_evaluator::document::{Document, Flag, Policy, is_enabled, with_enabled};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey, Version};
+use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, SegmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
-use pennon_raft_store::values::{ExperimentConfig, StoredValue};
+use pennon_raft_store::plan::{Lifted, Operation, RequestedWrite, lifted};
+use pennon_raft_store::values::{ExperimentConfig, KillSwitch, StoredValue};
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
-use crate::{bookkeeping, managed, projects, stored};
+use crate::{bookkeeping, managed, projects, served, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -65,7 +65,8 @@ impl ChangeSet<'_> {
             ..
         } = *self;
         let after = outcome.and_then(|outcome| outcome.after);
-        let mut found = self.kill_switches();
+        let mut found = self.kill_switches(outcome);
+        found.extend(writes.iter().flat_map(|write| self.rolled_back(write)));
         found.extend(after.into_iter().flat_map(|after| self.recorded(after)));
         if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
             found.extend(self.withheld(outcome, after));
@@ -92,11 +93,89 @@ impl ChangeSet<'_> {
                 .into_iter()
                 .flat_map(|outcome| self.implied(outcome)),
         );
+        found.extend(self.off_values(after));
         found
     }
 
+    /// Says what each flag that it turns off serves.
+    fn off_values(&self, after: Option<&Machine>) -> Vec<Warning> {
+        let mut disables = self.writes.iter().filter(|write| match &write.operation {
+            Operation::Put(text) if write.object.stored_kind() == Kind::Policy => {
+                is_enabled(text) == Some(false)
+                    && self.before.text(&write.object).and_then(is_enabled) == Some(true)
+            }
+            other => *other == Operation::Enable(false),
+        });
+        let objects = self.overlay(after);
+        let notes = disables.by_ref().take(WARNINGS_MAX).filter_map(|write| {
+            let value = lint::off_value(&objects, &write.object)?;
+            Some(format!(
+                "while it is off, {} serves {value} to all subjects",
+                place(&write.object)
+            ))
+        });
+        let mut notes = Vec::from_iter(notes);
+        if let more @ 1.. = disables.count() {
+            notes.push(format!("{more} more flags serve their off variant"));
+        }
+        Vec::from_iter(notes.into_iter().map(|text| Code::Note.warning(text)))
+    }
+
+    fn rolled_back(&self, write: &RequestedWrite) -> Vec<Warning> {
+        let policy = &write.object;
+        let stored = self.before.text(policy);
+        let value = match &write.operation {
+            Operation::Put(text) => Some(text.clone()),
+            Operation::Enable(true) => stored.map(|text| with_enabled(text, true).into()),
+            _ => return Vec::new(),
+        };
+        served::rolled_back(self.before, policy, self.pending, |variant| {
+            let [before, after] = [stored, value.as_deref()].map(|text| Policy::parse(text?).ok());
+            match after {
+                Some(after) => served::spreads(before.as_ref(), &after, variant),
+                None => stored::document::<Flag>(self.before, &policy.sibling(Kind::Flag))
+                    .is_some_and(|flag| flag.on_variant() == variant),
+            }
+        })
+    }
+
+    /// The records that the planner cleared, and that the state before the write did not have.
+    fn lifted_unseen(&self, outcome: &Outcome<'_>) -> Vec<Lifted> {
+        let lifted = self.writes.iter().filter_map(
+            |RequestedWrite {
+                 object, operation, ..
+             }| {
+                if object.stored_kind() != Kind::Policy || *operation == Operation::Enable(false) {
+                    return None;
+                }
+                let text = outcome.replaced.get(&object.sibling(Kind::KillSwitch))?;
+                let record = KillSwitch::parse(text).ok()?;
+                Some(Lifted::cleared(
+                    object.clone(),
+                    record,
+                    *operation == Operation::Delete,
+                ))
+            },
+        );
+        lifted.collect()
+    }
+
+    fn overlay<'s>(&'s self, after: Option<&'s Machine>) -> Overlay<'s> {
+        let puts = self
+            .writes
+            .iter()
+            .filter_map(|write| match &write.operation {
+                Operation::Put(text) => Some((&write.object, &**text)),
+                _ => None,
+            });
+        Overlay {
+            view: after.unwrap_or(self.before),
+            puts: puts.collect(),
+        }
+    }
+
     /// Quotes the record of each policy that it writes. Of a change set that is long to read, it also names the other flags that it enables.
-    fn kill_switches(&self) -> Vec<Warning> {
+    fn kill_switches(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
         let before = self.before;
         let values = self.writes.iter().filter_map(|write| {
             let value = match &write.operation {
@@ -115,7 +194,11 @@ impl ChangeSet<'_> {
                 .iter()
                 .map(|(object, value)| (*object, value.as_deref())),
         );
-        let lifted = lifted(before, &values);
+        let mut lifted = lifted(before, &values);
+        for unseen in outcome.into_iter().flat_map(|one| self.lifted_unseen(one)) {
+            lifted.retain(|one| one.policy != unseen.policy);
+            lifted.push(unseen);
+        }
         let mut found = Vec::from_iter(
             lifted
                 .iter()
@@ -177,17 +260,7 @@ impl ChangeSet<'_> {
     fn lints(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
         let before = self.before;
         let after = outcome.and_then(|outcome| outcome.after);
-        let puts = self
-            .writes
-            .iter()
-            .filter_map(|write| match &write.operation {
-                Operation::Put(text) => Some((&write.object, &**text)),
-                _ => None,
-            });
-        let objects = Overlay {
-            view: after.unwrap_or(before),
-            puts: puts.collect(),
-        };
+        let objects = self.overlay(after);
         let mut found = Vec::new();
         for (
             index,
@@ -200,6 +273,10 @@ impl ChangeSet<'_> {
                 _ if found.len() > WARNINGS_MAX => break,
                 Operation::Enable(false) => {
                     found.extend(lint::off_is_caller_default(objects.view, object))
+                }
+                Operation::Members(edit) if edit.action != MemberAction::Remove => {
+                    let own = pennon_evaluator::lint::members(&edit.ids).into_iter();
+                    found.extend(own.map(|warning| self.named(index, warning)));
                 }
                 Operation::Put(text) => {
                     let mut write = lint::Write::over(before, object, text);

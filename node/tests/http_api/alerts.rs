@@ -108,3 +108,21 @@ async fn the_on_call_role_suffices_and_unusable_alerts_do_not_block_the_others()
     );
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_query_error_in_grafana_disables_nothing() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    for (reason, outcome, serves) in [
+        ("Error", "skipped", Value::Null),
+        ("Error, KeepLast", "skipped", Value::Null),
+        ("NoData", "disabled", json!("variant off (false)")),
+    ] {
+        let mut firing = alert("firing", "Errors", "a", 1);
+        firing["annotations"]["grafana_state_reason"] = reason.into();
+        let reply = api.post(ALERTS, json!({"alerts": [firing]})).await;
+        assert_eq!(reply.json["items"][0]["serves"], serves);
+        assert_eq!(outcomes(reply), outcome);
+    }
+    node.shutdown().await;
+}

@@ -50,6 +50,7 @@ pub(crate) async fn exercise(api: &Api) {
     for (verb, state) in [
         (":pause", "paused"),
         (":resume", "active"),
+        (":move?at=2999-02-01T00:00:00Z", "awaiting_approval"),
         (":cancel", "cancelled"),
     ] {
         assert_eq!(

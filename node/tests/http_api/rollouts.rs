@@ -423,3 +423,31 @@ async fn the_cli_of_release_0_2_0_can_read_the_result_of_an_action() {
         assert_eq!(rollout["bucket_by"].as_str(), bucket_by, "{action}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_serves_a_rolled_back_variant_says_so() {
+    let (node, api) = cluster().await;
+    let admin = admin(&api).await;
+    let request =
+        json!({"steps": [50, 100], "every_seconds": 1, "metric": "m", "hold_max_seconds": 1});
+    let rollout = Rollout::request(&admin, json!({"kind": "conversion"}), request).await;
+    rollout
+        .until(|change| change["state"] == "rolled_back")
+        .await;
+    let warns = async |path: &str, body: Value| {
+        let reply = admin.post(path, body).await;
+        assert!(reply.json["warnings"].is_array(), "{}", reply.json);
+        reply.json["warnings"].to_string().contains("rolled-back")
+    };
+    let review = async |variant: &str| {
+        let value = crate::support::serving(variant);
+        let put = json!({"op": "put", "kind": "policy", "environment": "prod", "key": "f", "value": value});
+        warns("/v1/changes?dry_run=true", json!([put])).await
+    };
+    assert!(review("on").await);
+    assert!(!review("off").await);
+    let again = json!({"steps": [10, 100], "every_seconds": 3600});
+    assert!(warns(&format!("{PROD}/flags/f:rollout"), again).await);
+    assert!(!review("on").await, "it is no longer the last rollout");
+    node.shutdown().await;
+}

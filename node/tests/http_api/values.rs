@@ -129,3 +129,17 @@ async fn a_browser_cannot_enter_a_canary() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_format_that_is_not_checked_is_named_once() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let schema = json!({"properties": {"size": {"format": "uint32"}}});
+    let created = api
+        .create("/v1/flags/pool", pool(json!(1), schema.clone()))
+        .await;
+    assert_eq!(created.json["warnings"][0]["code"], "unchecked-format");
+    let edited = api.replace("/v1/flags/pool", pool(json!(2), schema)).await;
+    assert_eq!(edited.json["warnings"], Value::Null);
+    node.shutdown().await;
+}

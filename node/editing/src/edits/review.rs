@@ -324,9 +324,11 @@ impl Editor {
                 Value::Null => Operation::Delete,
                 value => Operation::Put(value.to_string().into()),
             };
-            preview
-                .diffs
-                .push(diff::of(&object, &stored::value(before, &object), &value));
+            // A note quotes a kill switch that comes back.
+            if object.stored_kind() != Kind::KillSwitch {
+                let old = stored::value(before, &object);
+                preview.diffs.push(diff::of(&object, &old, &value));
+            }
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();
             change["value"] = value;

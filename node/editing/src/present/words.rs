@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use pennon_client::api::FlagEffect;
-use pennon_evaluator::document::{Bucketing, Clause, Serve, Share};
+use pennon_evaluator::document::{Bucketing, Clause, Flag, Serve, Share};
 use pennon_evaluator::{LAYER_SLOTS, Scheme};
 use serde_json::Value;
 
@@ -29,6 +29,20 @@ pub(crate) fn name(text: &str) -> Cow<'_, str> {
     match !text.is_empty() && text.chars().all(is_plain) {
         true => text.into(),
         false => Value::from(text).to_string().into(),
+    }
+}
+
+/// What a flag serves while it is off: `variant old ("v1")`.
+pub fn off_value(flag: &Flag) -> String {
+    match flag.variants.get(&flag.off_variant) {
+        Some(value) if !value.is_null() && !flag.archived => {
+            format!(
+                "variant {} ({})",
+                name(&flag.off_variant),
+                cut(&value.to_string(), 200)
+            )
+        }
+        _ => "the default in the code".into(),
     }
 }
 

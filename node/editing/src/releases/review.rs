@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::ObjectDiff;
-use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, MemberAction, MemberEdit};
-use pennon_raft_store::command::{Expected, ObjectId};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Clash, Draft, Operation, RequestedWrite, clashes, expected_effects};
+use pennon_raft_store::plan::{
+    Clash, Draft, Lifted, Operation, RequestedWrite, clashes, expected_effects,
+};
 use pennon_raft_store::values::{
     PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
 };
@@ -18,8 +20,9 @@ use serde_json::Value;
 use super::wording;
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
-use crate::stored;
+use crate::present::title;
 use crate::warnings::{ChangeSet, Naming};
+use crate::{served, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -191,6 +194,9 @@ impl Review<'_> {
         };
         let mut found = set.warnings(None);
         if let Some(ramp) = &change.rollout {
+            let own = self.variant_warnings();
+            found.retain(|one| !own.contains(one));
+            found.extend(own);
             found.extend(wording::warnings(
                 ramp,
                 Policy::from_json(&change.writes[0].before).ok().as_ref(),
@@ -235,7 +241,62 @@ impl Review<'_> {
             note("its time has passed, so it is applied as soon as it may go ahead".into());
         }
         found.extend(self.conflicts().take(WARNINGS_MAX));
+        found.extend(self.other_schedules());
         found
+    }
+
+    /// The warnings about the variant that it rolls out.
+    pub fn variant_warnings(&self) -> Vec<Warning> {
+        let (Some(ramp), Some(policy)) = (&self.change.rollout, self.change.objects().next())
+        else {
+            return Vec::new();
+        };
+        let mut found = served::rolled_back(self.view, &policy, Some(self.key), |one| {
+            one == ramp.variant
+        });
+        if let Some(flag) = stored::document::<Flag>(self.view, &policy.sibling(Kind::Flag)) {
+            let flag = flag.under(stored::document(self.view, &policy).as_ref());
+            found.extend(served::off_variant_raised(&flag, &ramp.variant));
+        }
+        found
+    }
+
+    /// If it is scheduled, names the other scheduled changes of its flags and segments.
+    fn other_schedules(&self) -> Vec<Warning> {
+        let time = |change: &PendingChange| change.at_ms.filter(|_| change.step == 0);
+        let mut others = BTreeMap::new();
+        for object in self
+            .change
+            .objects()
+            .filter(|_| time(self.change).is_some())
+        {
+            let mut related = match object.stored_kind() {
+                Kind::Policy => vec![object.sibling(Kind::Flag)],
+                Kind::Flag => {
+                    let environments = self.view.environments().cloned();
+                    environments
+                        .map(|key| ObjectId::policy(key, object.key()))
+                        .collect()
+                }
+                _ => Vec::new(),
+            };
+            related.push(object);
+            for (key, other) in related.iter().flat_map(|one| self.view.pending_on(one)) {
+                // I12
+                if **key != *self.key && self.caller.may_see_pending(self.view, key) {
+                    others.extend(time(other).map(|at_ms| ((at_ms, key.clone()), other.clone())));
+                }
+            }
+        }
+        let notes = others
+            .into_iter()
+            .take(WARNINGS_MAX)
+            .map(|((at_ms, key), other)| {
+                let at = jiff::Timestamp::from_second((at_ms / 1_000) as i64).unwrap_or_default();
+                let title = title::of_pending(&other);
+                Code::Note.warning(format!("{key} ({title}) is also scheduled, for {at}"))
+            });
+        notes.collect()
     }
 
     /// Its next writes, with the values that they will have at their turn.
@@ -292,6 +353,16 @@ impl Review<'_> {
             Some(code.warning(message))
         })
     }
+}
+
+/// Quotes the kill switches that the planner cleared when it applied a change.
+pub fn lifted_by(change: &PendingChange) -> Vec<Warning> {
+    let warnings = change.writes.iter().filter_map(|write| {
+        let is_deleted = write.op == PendingOp::Delete;
+        let lifted = Lifted::cleared(write.object()?, write.lifted.clone()?, is_deleted);
+        Some(Code::TurnsOn.warning(format!("this {lifted}")))
+    });
+    warnings.collect()
 }
 
 /// Which variants are served shows in the policy. In a flag's diff, one would look added or deleted.

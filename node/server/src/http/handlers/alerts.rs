@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::{self, AlertResult, NotifiedAlert};
+use pennon_editing::lint::off_value;
 use pennon_evaluator::{EnvironmentKey, Fault};
 use pennon_fleet::usage::shortened;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
@@ -45,8 +46,10 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     }
     for (flag, places) in by_flag {
         let own = Vec::from_iter(places.iter().map(|at| &alerts[*at]));
-        let (outcome, detail) = match disable(&call, &read.key, &flag, &own).await {
-            Ok(()) => ("disabled", None),
+        let disabled = disable(&call, &read.key, &flag, &own).await;
+        let serves = disabled.as_ref().ok().cloned().flatten();
+        let (outcome, detail) = match disabled {
+            Ok(_) => ("disabled", None),
             Err(problem) if problem.slug() == Slug::WrongState => ("repeated", None),
             // The sender repeats the notification, and can be told of its token only this way.
             Err(problem) if is_about_all(&problem) => return Err(problem),
@@ -55,6 +58,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         for at in places {
             items[at].outcome = outcome.into();
             items[at].detail.clone_from(&detail);
+            items[at].serves.clone_from(&serves);
         }
     }
     let truncated = notification.truncated_alerts.unwrap_or(0);
@@ -81,12 +85,19 @@ fn name(alert: &NotifiedAlert) -> &str {
         .map_or("without a name", String::as_str)
 }
 
+/// A Grafana rule whose error state is "Alerting" fires under its own name, and gives the cause only in an annotation.
+fn is_query_error(alert: &NotifiedAlert) -> bool {
+    let annotations = alert.annotations.as_ref();
+    let reason = annotations.and_then(|all| all.get("grafana_state_reason"));
+    reason.is_some_and(|reason| reason.contains("Error"))
+}
+
 /// The outcome is empty for an alert that asks for a disable.
 fn screen(alert: &NotifiedAlert) -> AlertResult {
     let flag = alert.labels.get(FLAG_LABEL).filter(|flag| !flag.is_empty());
     let (outcome, detail) = match alert.status.as_str() {
         "resolved" => ("resolved", None),
-        "firing" if WITHOUT_DATA.contains(&name(alert)) => {
+        "firing" if WITHOUT_DATA.contains(&name(alert)) || is_query_error(alert) => {
             ("skipped", Some("its query had no data or failed".into()))
         }
         "firing" if flag.is_none() => ("skipped", Some(format!("it has no label {FLAG_LABEL}"))),
@@ -120,12 +131,13 @@ fn firing(alert: &NotifiedAlert) -> Option<AlertFiring> {
     }))
 }
 
+/// Returns what the flag serves now, unless this node does not have it yet.
 async fn disable(
     call: &Call,
     environment: &EnvironmentKey,
     flag: &str,
     alerts: &[&NotifiedAlert],
-) -> Result<(), Problem> {
+) -> Result<Option<String>, Problem> {
     let policy =
         ObjectId::of_kind(Kind::Policy, Some(environment.clone()), flag).map_err(|why| {
             Problem::faults(&[Fault::new(format!("/labels/{FLAG_LABEL}"), why.to_string())])
@@ -145,10 +157,9 @@ async fn disable(
     if call.param("hold") == Some("true") {
         origin.set_hold();
     }
-    let write = RequestedWrite::new(policy, Operation::Enable(false), Expected::Any);
-    write::decide(call, Request::new(vec![write], origin), false)
-        .await
-        .map(drop)
+    let write = RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any);
+    write::decide(call, Request::new(vec![write], origin), false).await?;
+    Ok(off_value(&*call.core()?.view(), &policy))
 }
 
 fn reason(alert: &NotifiedAlert) -> String {

@@ -6,11 +6,12 @@ use pennon_client::api;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Flag;
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, Fault};
-use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_evaluator::{Code, EnvironmentKey, Fault, Version};
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
 use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::preview::invalid;
 use super::{changes, pending, write};
@@ -38,6 +39,39 @@ pub(super) fn check_hold(call: &Call) -> Result<Vec<Warning>, Problem> {
     Ok(Vec::from_iter(
         is_early.then(|| Code::NotHeld.warning(message)),
     ))
+}
+
+/// A change set may bring back a record only as the history has it, so that nobody can make one up in another's name.
+pub(super) async fn check_restored(
+    call: &Call,
+    writes: &[RequestedWrite],
+    in_list: bool,
+) -> Result<(), Problem> {
+    for (
+        RequestedWrite {
+            object, operation, ..
+        },
+        write,
+    ) in writes.iter().zip(0..)
+    {
+        // The planner refuses every other write of a record.
+        if let (Kind::KillSwitch, Operation::Put(text)) = (object.stored_kind(), operation)
+            && let Ok(record) = KillSwitch::parse(text)
+        {
+            let end = Version::new(record.version.saturating_add(1));
+            let history = call.core()?.history(object, end, 1).await;
+            let found = history.map_err(|why| Problem::unread(&why))?.pop();
+            if found.and_then(|change| KillSwitch::parse(&change.value?).ok()) != Some(record) {
+                let message = "the history has no such kill switch; disable the flag to make one";
+                let faults = vec![Fault::new("", message)];
+                return Err(Problem::refusal(
+                    &Refusal::Invalid { write, faults },
+                    in_list,
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Disables the selected flags in one version.

@@ -6,14 +6,14 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::projects;
-use pennon_editing::releases::review::Review;
+use pennon_editing::releases::review::{Review, lifted_by};
 use pennon_editing::stored;
 use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
 use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
-use pennon_raft_store::level::{GUARDS, KILL_SWITCHES};
+use pennon_raft_store::level::{GUARDS, KILL_SWITCHES, MOVED_SCHEDULES};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
@@ -207,6 +207,24 @@ fn author(call: &Call) -> Result<Author, Problem> {
     })
 }
 
+/// The time in the parameter `at`.
+fn scheduled_ms(call: &Call) -> Result<Option<u64>, Problem> {
+    let Some(text) = call.param("at") else {
+        return Ok(None);
+    };
+    let time = text.parse::<jiff::Timestamp>().map_err(|_| {
+        Problem::parameter(
+            "at",
+            "must be an RFC 3339 time with its time zone, such as 2026-11-22T10:00:00Z",
+        )
+    })?;
+    let at_ms = u64::try_from(time.as_millisecond()).unwrap_or(0);
+    if at_ms + SKEW_MAX_MS < call.core()?.replica.clock.unix_ms() {
+        return Err(Problem::parameter("at", format!("{time} has passed")));
+    }
+    Ok(Some(at_ms))
+}
+
 /// Adds the creation of a pending change to its preconditions.
 fn creation(
     call: &Call,
@@ -219,19 +237,7 @@ fn creation(
             "cannot wait for a change that is applied later",
         ));
     }
-    if let Some(text) = call.param("at") {
-        let time = text.parse::<jiff::Timestamp>().map_err(|_| {
-            Problem::parameter(
-                "at",
-                "must be an RFC 3339 time with its time zone, such as 2026-11-22T10:00:00Z",
-            )
-        })?;
-        let at_ms = u64::try_from(time.as_millisecond()).unwrap_or(0);
-        if at_ms + SKEW_MAX_MS < call.core()?.replica.clock.unix_ms() {
-            return Err(Problem::parameter("at", format!("{time} has passed")));
-        }
-        change.at_ms = Some(at_ms);
-    }
+    change.at_ms = scheduled_ms(call)?;
     let author = author(call)?;
     let origin = write::origin(call)?;
     change.reason = origin.stated_reason().map(Into::into);
@@ -295,6 +301,10 @@ async fn commit(
             .filter(|other| *other != id);
         let ended =
             consequences::interrupted(&view, &caller, decided.version, &Vec::from_iter(rivals));
+        let lifted = match change.started() >= Some(decided.version.get()) {
+            true => lifted_by(&change),
+            false => Vec::new(),
+        };
         // A change that was applied at once is reviewed as it was until then.
         let waited = before
             .pending(id.key())
@@ -313,22 +323,14 @@ async fn commit(
             change: &change,
             now_ms,
         };
-        Some(
-            [
-                review
-                    .warnings()
-                    .into_iter()
-                    .filter(|one| {
-                        waited.is_none() || one.is(Code::TurnsOn) || one.is(Code::OtherProject)
-                    })
-                    .collect(),
-                events_deleted_by(&node, &change),
-                ended,
-                affected,
-                notes,
-            ]
-            .concat(),
-        )
+        let mut own = match change.state {
+            PendingState::Applied => review.variant_warnings(),
+            _ => review.warnings(),
+        };
+        own.retain(|one| waited.is_none() || one.is(Code::TurnsOn) || one.is(Code::OtherProject));
+        own.retain(|one| !lifted.contains(one));
+        let deleted = events_deleted_by(&node, &change);
+        Some([lifted, own, deleted, ended, affected, notes].concat())
     });
     let warnings = warnings.await.ok().flatten();
     Ok((
@@ -361,7 +363,7 @@ pub(super) async fn find<T: StoredValue>(
     Ok((read, object, version, value))
 }
 
-/// Approves, cancels, pauses or resumes, as the route says.
+/// Approves, cancels, pauses, moves or resumes, as the route says.
 pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
     let (_, object, version, change) = find::<PendingChange>(&call).await?;
     let (caller, is_override) = (&call.caller, write::is_override(&call));
@@ -417,6 +419,12 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             match verb {
                 Some("cancel") => PendingAction::Cancel,
                 Some("pause") => PendingAction::Pause,
+                Some("move") => {
+                    // An older leader could not read the request.
+                    require_level(&call, MOVED_SCHEDULES).await?;
+                    let missing = || Problem::parameter("at", "is required");
+                    PendingAction::Move(author(&call)?, scheduled_ms(&call)?.ok_or_else(missing)?)
+                }
                 _ => PendingAction::Resume(author(&call)?),
             }
         }

@@ -65,7 +65,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let period = match request.undo_since {
         Some(since) => Some((
             earlier::before_period(&call, &read.view, &since).await?,
-            since.project,
+            since,
         )),
         None => None,
     };
@@ -80,7 +80,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         .filter(|(change, _)| change.previous.is_none());
     let deleted =
         Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
-    let editor = editor(&call, read.view, subjects)?;
+    let mut editor = editor(&call, read.view, subjects)?;
     let reviewed = core.compute(move || {
         let (draft, drafts) = (request.draft, request.drafts);
         let preview = match (
@@ -96,8 +96,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             (None, None, Some(edit), None, None, None) => editor.members(&edit),
             (None, None, None, Some(edit), None, None) => editor.promote(&edit),
             (None, None, None, None, Some(changes), None) => editor.undo(changes, is_forced),
-            (None, None, None, None, None, Some((earlier, project))) => {
-                editor.undo_since(&earlier, project.as_deref())
+            (None, None, None, None, None, Some((earlier, since))) => {
+                editor.undo_since(&earlier, &since)
             }
             _ => {
                 return Err(invalid(

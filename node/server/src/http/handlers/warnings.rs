@@ -156,7 +156,10 @@ impl Review {
         } in results
         {
             let known = self.before.object(object).map(|found| found.version);
-            let is_compared = matches!(object.stored_kind(), Kind::Policy | Kind::Flag);
+            let is_compared = matches!(
+                object.stored_kind(),
+                Kind::Policy | Kind::Flag | Kind::KillSwitch
+            );
             let Some(version) = previous.filter(|version| is_compared && Some(*version) != known)
             else {
                 continue;
@@ -175,7 +178,11 @@ impl Review {
 
     /// Call after the commit.
     pub(super) async fn finish(self, version: Version, results: &[WriteResult]) -> Vec<Warning> {
-        let is_involved = self.is_involved();
+        let lifts = !self.request.is_kill_switch()
+            && results
+                .iter()
+                .any(|one| one.object.stored_kind() == Kind::KillSwitch);
+        let is_involved = lifts || self.is_involved();
         let interrupts = results
             .iter()
             .any(|one| one.object.stored_kind() == Kind::Pending);
@@ -207,7 +214,16 @@ impl Review {
             .iter()
             .filter(|one| one.version == version && one.previous != Some(version));
         let written = Vec::from_iter(written.map(|one| one.object.clone()));
-        let bytes: usize = self.puts().map(|(_, text)| text.len()).sum();
+        let sizes = self
+            .request
+            .writes
+            .iter()
+            .map(|write| match &write.operation {
+                Operation::Put(text) => text.len(),
+                Operation::Members(edit) => edit.ids.iter().map(String::len).sum(),
+                _ => 0,
+            });
+        let bytes: usize = sizes.sum();
         // A kill switch must not wait for a blocking thread.
         let is_slow = (is_involved || bytes > INLINE_BYTES_MAX) && !self.request.is_kill_switch();
         let check = move || {

@@ -209,6 +209,7 @@ pub(super) async fn check(
 ) -> Result<(), Problem> {
     authorize(call, writes).await?;
     check_shapes(call, writes, in_list).await?;
+    kill_switch::check_restored(call, writes, in_list).await?;
     check_webhooks(call, writes)
 }
 

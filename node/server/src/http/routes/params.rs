@@ -206,6 +206,12 @@ pub(super) const COUNT_ONLY: &[Param] = &[param(
     "Count what matches, without changing anything.",
 )];
 
+pub(super) const NEW_TIME: &[Param] = &[param(
+    "at",
+    ParamKind::Text { max: 128 },
+    "The new time, in RFC 3339. Required.",
+)];
+
 pub(super) const APPROVAL_OVERRIDE: &[Param] = &[param(
     "approval",
     ParamKind::Word(&["override"]),

@@ -4,7 +4,7 @@ use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
-use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, READ};
+use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, NEW_TIME, READ};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
@@ -30,7 +30,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     }
 }
 
-pub(super) fn routes() -> [Route; 15] {
+pub(super) fn routes() -> [Route; 16] {
     let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
@@ -84,6 +84,13 @@ pub(super) fn routes() -> [Route; 15] {
             ops::ResumePending::SPEC,
             "Resume a paused or suspended change.",
         ),
+        Route {
+            query: &[ACTION, NEW_TIME, DRY_RUN],
+            ..action(
+                ops::MovePending::SPEC,
+                "Move a change to another time. An approval must be given again.",
+            )
+        },
         Route {
             tag: "pending-changes",
             conditions: Conditions::Nothing,

@@ -1,0 +1,425 @@
+//! Reverses what changed in an environment after a version, and gives the commands for what it leaves alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_client::api;
+use pennon_evaluator::document::{Document, Flag, Policy, Rule};
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
+use pennon_raft_store::machine::project_in;
+use pennon_raft_store::plan::{Draft, Request, lifted};
+use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, Ramp, StoredValue};
+use serde_json::Value;
+
+use super::Editor;
+use crate::earlier::Earlier;
+use crate::edits::{EditError, Edited, invalid, note};
+use crate::kinds::KindSpec;
+use crate::managed::{self, Owner, Owners};
+use crate::present::title;
+use crate::warnings::Naming;
+use crate::{bookkeeping, stored};
+
+/// How many objects it leaves out because the planner refuses them.
+const REFUSALS_MAX: usize = 100;
+
+/// The undo of a period while it is put together.
+struct PeriodUndo<'a> {
+    earlier: &'a Earlier,
+    edit: &'a api::UndoSinceEdit,
+    /// Whether the environment refuses to retire a flag that is read.
+    protects_read_flags: bool,
+    edited: Edited,
+    /// The commands for what it leaves alone.
+    remaining: Vec<String>,
+}
+
+impl Editor {
+    /// Gives the objects of an environment their earlier values. It leaves the view as it is after the cancellations.
+    pub fn undo_since(
+        &mut self,
+        earlier: &Earlier,
+        edit: &api::UndoSinceEdit,
+    ) -> Result<api::Preview, EditError> {
+        let settings = ObjectId::environment_object(earlier.environment.shared());
+        if earlier.get(&self.view, &settings).is_none() {
+            return Err(invalid(format!(
+                "the {settings} did not exist yet at that time; choose a later time, or a version from its history"
+            )));
+        }
+        let mut undo = PeriodUndo {
+            earlier,
+            edit,
+            protects_read_flags: stored::value(&self.view, &settings)["protect_read_flags"] == true,
+            edited: Edited::default(),
+            remaining: Vec::new(),
+        };
+        let version = self.view.version().get();
+        let cancellations = self.cancel_rollouts(&undo)?;
+        for object in earlier.changed.keys() {
+            self.undo_object(object, &mut undo);
+        }
+        let mut preview = self.review_valid(&mut undo)?;
+        for change in preview.changes.iter_mut().filter_map(Value::as_object_mut) {
+            // The version of a cancellation is not known yet. `base` still protects a kill switch.
+            if change["expected_version"].as_u64() > Some(version) {
+                change.shift_remove("expected_version");
+            }
+        }
+        for (key, review) in cancellations {
+            preview.cancels.get_or_insert_default().push(key);
+            preview.diffs.splice(0..0, review.diffs);
+            preview.warnings.splice(0..0, review.warnings);
+            if stored::value(&self.view, &settings)["protected"] == true {
+                preview.protected = vec![edit.environment.clone()];
+            }
+        }
+        preview.remaining = Some(undo.remaining).filter(|all| !all.is_empty());
+        Ok(preview)
+    }
+
+    /// Cancels, in this editor's view, the rollouts that began in the period. Returns their keys and reviews.
+    fn cancel_rollouts(
+        &mut self,
+        undo: &PeriodUndo<'_>,
+    ) -> Result<Vec<(String, api::Preview)>, EditError> {
+        let mut reviews = Vec::new();
+        let view = self.view.clone();
+        let objects = undo
+            .earlier
+            .changed
+            .keys()
+            .filter(|_| undo.edit.all == Some(true));
+        for policy in objects {
+            let begun = view
+                .pending_on(policy)
+                .find(|(_, change)| change.started() > Some(undo.earlier.version.get()));
+            let Some((key, change)) = begun.filter(|_| self.is_selected(undo, policy)) else {
+                continue;
+            };
+            self.check_access(policy)?;
+            let cancel = PendingAction::Cancel.into_write(key, Expected::Any);
+            let request = Request::new(vec![cancel], Origin::new("preview", None));
+            let mut review = self.request(request.clone(), Naming::None)?;
+            review.warnings.push(note(format!(
+                "this first cancels {key} ({})",
+                change.summary()
+            )));
+            reviews.push((key.to_string(), review));
+            let mut draft = Draft::on(&self.view).at(self.now_ms);
+            draft.plan_request(&request);
+            self.view = draft.machine().clone().into();
+        }
+        Ok(reviews)
+    }
+
+    fn is_selected(&self, undo: &PeriodUndo<'_>, object: &ObjectId) -> bool {
+        undo.edit.project.is_none() || self.project_since(undo.earlier, object) == undo.edit.project
+    }
+
+    fn undo_object(&self, object: &ObjectId, undo: &mut PeriodUndo<'_>) {
+        let value = undo.earlier_value(object);
+        let text = undo.earlier.changed[object]
+            .as_ref()
+            .map(|(_, text)| &**text);
+        if value == stored::value(&self.view, object)
+            || !self.was_served(undo.earlier, object, text)
+        {
+            return;
+        }
+        if !self.is_selected(undo, object) {
+            // The project's flags can use a segment of any other.
+            if object.stored_kind() == Kind::Segment && self.caller.may_see(object) {
+                undo.leave(object, "it is outside the project");
+            }
+            return;
+        }
+        match object.stored_kind() {
+            Kind::Flag if undo.edit.all == Some(true) => self.undo_flag(object, &value, undo),
+            Kind::Flag => undo.leave(object, "all environments share its definition"),
+            Kind::Environment => undo.leave(object, "its settings have their own undo"),
+            Kind::Policy => self.undo_policy(object, value, undo),
+            _ => undo.edited.values.push((object.clone(), value)),
+        }
+    }
+
+    /// Reviews the values, without those that the planner refuses.
+    fn review_valid(&self, undo: &mut PeriodUndo<'_>) -> Result<api::Preview, EditError> {
+        let earlier = undo.earlier;
+        let Edited { values, notes } = &mut undo.edited;
+        values.retain(|(object, value)| *value != stored::value(&self.view, object));
+        notes.extend(self.lapsed_since(earlier, values));
+        values
+            .iter()
+            .try_for_each(|(object, _)| self.check_access(object))?;
+        for _ in 0..REFUSALS_MAX {
+            // A record comes back only with its policy, which the previous round may have left out.
+            let mut edited = undo.edited.clone();
+            for object in earlier.changed.keys() {
+                if object.stored_kind() == Kind::KillSwitch && self.is_selected(undo, object) {
+                    self.restore_kill_switch(object, undo.earlier_value(object), &mut edited);
+                }
+            }
+            let reviewed = self.review_as(edited, Naming::Object, Some(earlier.version.get()));
+            let Err(EditError::Refused(refusal)) = &reviewed else {
+                return reviewed;
+            };
+            let Some((at, why)) = culprit(refusal, &undo.edited.values) else {
+                return reviewed;
+            };
+            match undo.edited.values.remove(at) {
+                // A new object that is in use matters only through its user, which is named or off.
+                (object, Value::Null) => undo.explain(&object, &why),
+                (object, _) => undo.leave(&object, &why),
+            }
+        }
+        Err(invalid(
+            "too many earlier values are no longer valid; undo a shorter period or one project",
+        ))
+    }
+
+    /// Names the pending changes of these objects that lapsed in the period. An undo cannot revive them, since nobody has reviewed them since.
+    fn lapsed_since(&self, earlier: &Earlier, values: &[(ObjectId, Value)]) -> Vec<Warning> {
+        let undone = BTreeSet::from_iter(values.iter().map(|(object, _)| object));
+        let all = self.view.objects_of(Kind::Pending, None, None);
+        let recent = all.filter(|(id, stored)| {
+            stored.version > earlier.version && self.caller.may_see_value(id, Some(&stored.value))
+        });
+        let notes = recent.filter_map(|(id, stored)| {
+            // The leader validated it, so it parses.
+            let change = PendingChange::parse(&stored.value).ok()?;
+            let is_affected = change.objects().any(|object| undone.contains(&object));
+            (is_affected && change.state == PendingState::Lapsed).then(|| {
+                let title = title::of_pending(&change);
+                note(format!(
+                    "{} ({title}) has lapsed, and stays so; request it again if it is still wanted",
+                    id.key()
+                ))
+            })
+        });
+        notes.collect()
+    }
+
+    /// Whether the change of an object can matter for what the environment serves.
+    fn was_served(&self, earlier: &Earlier, object: &ObjectId, then: Option<&str>) -> bool {
+        match object.stored_kind() {
+            Kind::Flag => {
+                let policy = ObjectId::policy(earlier.environment.clone(), object.key_arc());
+                earlier.get(&self.view, &policy).is_some()
+                    && then.is_some_and(|text| !bookkeeping::is_put(&self.view, object, text))
+            }
+            kind => matches!(kind, Kind::Policy | Kind::Segment | Kind::Environment),
+        }
+    }
+
+    /// The project of an object or, if it was deleted, the one that it had.
+    fn project_since(&self, earlier: &Earlier, object: &ObjectId) -> Option<String> {
+        let owner = match object.stored_kind() {
+            Kind::Policy | Kind::KillSwitch => object.sibling(Kind::Flag),
+            _ => object.clone(),
+        };
+        match self.view.object(&owner) {
+            Some(found) => project_in(&found.value),
+            None => project_in(&earlier.get(&self.view, &owner)?.1),
+        }
+    }
+
+    /// Restores the values of a flag and whether it is archived. Its description, owner and visibility stay.
+    fn undo_flag(&self, object: &ObjectId, then: &Value, undo: &mut PeriodUndo<'_>) {
+        let view = &self.view;
+        let written = stored::value(view, object);
+        let [Ok(current), Ok(then)] = [&written, then].map(Flag::from_json) else {
+            return undo.leave(object, "it was deleted");
+        };
+        if view
+            .served_by(object)
+            .iter()
+            .any(|key| *key != undo.earlier.environment)
+        {
+            return undo.leave(object, "another environment serves it too");
+        }
+        if !self.caller.may_write(object) {
+            return undo.leave(object, "this token may not change flag definitions");
+        }
+        let is_retyped =
+            (then.value_type, then.is_integer()) != (current.value_type, current.is_integer());
+        if undo.protects_read_flags && (is_retyped || then.archived && !current.archived) {
+            return undo.leave(
+                object,
+                "read flags are protected from archiving and changes of type",
+            );
+        }
+        let mut flag = current;
+        flag.value_type = then.value_type;
+        flag.variants.clone_from(&then.variants);
+        flag.off_variant.clone_from(&then.off_variant);
+        flag.schema.clone_from(&then.schema);
+        flag.archived = then.archived;
+        let value = flag.to_json_like(&written);
+        let text = value.to_string();
+        if let Some(lifted) = lifted(view, &BTreeMap::from([(object, Some(&*text))])).first() {
+            if lifted.record.hold {
+                undo.add_command("flag enable", &lifted.policy);
+            }
+            return undo.leave(object, &format!("undoing that {lifted}"));
+        }
+        if !bookkeeping::serve_alike(view, flag, then) {
+            let message = format!("the {object} keeps its current visibility and tags");
+            undo.edited.notes.push(note(message));
+            undo.add_undo_command(object);
+        }
+        undo.edited.values.push((object.clone(), value));
+    }
+
+    fn undo_policy(&self, object: &ObjectId, then: Value, undo: &mut PeriodUndo<'_>) {
+        let view = &self.view;
+        let current: Option<Policy> = stored::document(view, object);
+        let rules = current.as_ref().map_or(&[][..], |policy| &policy.rules);
+        if let Some(owner) = Owners::of(view, object, rules).0.first() {
+            return undo.leave_running(object, owner);
+        }
+        let Ok(mut policy) = Policy::from_json(&then) else {
+            return self.undo_launch(object, current, undo);
+        };
+        // A cancelled rollout can leave the same policy in another notation.
+        if current.as_ref() == Some(&policy) {
+            return;
+        }
+        let unrecorded = undo.earlier.disables.get(object).filter(|_| policy.enabled);
+        let record = view.kill_switch(object).or(unrecorded.cloned());
+        if let Some((record, current)) = record.zip(current.as_ref()) {
+            let was_enabled = std::mem::replace(&mut policy.enabled, false);
+            if was_enabled {
+                undo.add_command("flag enable", object);
+            }
+            if policy.off_variant != current.off_variant {
+                policy.off_variant.clone_from(&current.off_variant);
+                undo.add_undo_command(object);
+            }
+            if policy == *current {
+                return undo.explain(object, &format!("it was {record}"));
+            }
+            // The review quotes a stored record.
+            if view.kill_switch(object).is_none() {
+                let message = format!("{} stays off: it was {record}", object.key());
+                undo.edited.notes.push(note(message));
+            }
+        }
+        let has_ended = |rule: &Rule| match Ramp::has_written(rule) {
+            true => managed::unproven_rollout(view, object, rule).is_some(),
+            false => rule.experiment().is_some_and(|one| {
+                let config = object
+                    .environment()
+                    .map(|key| ObjectId::experiment(key.clone(), one.key.shared()));
+                config.is_some_and(|config| view.object(&config).is_some())
+            }),
+        };
+        let count = policy.rules.len();
+        policy
+            .rules
+            .retain(|rule| rules.contains(rule) || !has_ended(rule));
+        if policy.rules.len() < count {
+            undo.edited.notes.push(note(format!(
+                "{} does not get back the rule of a rollout or experiment that has ended",
+                object.key()
+            )));
+        }
+        undo.edited
+            .values
+            .push((object.clone(), policy.to_json_like(&then)));
+    }
+
+    /// Deletes a policy that was created in the period, or turns it off where its deletion could be refused.
+    fn undo_launch(&self, object: &ObjectId, current: Option<Policy>, undo: &mut PeriodUndo<'_>) {
+        if let Some(record) = self.view.kill_switch(object) {
+            return undo.explain(object, &format!("it was {record}"));
+        }
+        let kept = current.filter(|_| undo.protects_read_flags);
+        let value = kept.map_or(Value::Null, |mut policy| {
+            policy.enabled = false;
+            policy.to_json_like(&stored::value(&self.view, object))
+        });
+        undo.edited.values.push((object.clone(), value));
+    }
+}
+
+impl PeriodUndo<'_> {
+    /// Null if the changed object did not exist. A stored value is JSON.
+    fn earlier_value(&self, object: &ObjectId) -> Value {
+        let then = self.earlier.changed[object].as_ref();
+        then.and_then(|(_, text)| serde_json::from_str(text).ok())
+            .unwrap_or_default()
+    }
+
+    fn explain(&mut self, object: &ObjectId, why: &str) {
+        let message = format!("the {object} has changed, and is left alone: {why}");
+        self.edited.notes.push(note(message));
+    }
+
+    fn leave(&mut self, object: &ObjectId, why: &str) {
+        self.explain(object, why);
+        self.add_undo_command(object);
+    }
+
+    fn leave_running(&mut self, policy: &ObjectId, owner: &Owner) {
+        self.explain(policy, &format!("{owner} is running"));
+        match owner {
+            Owner::Rollout { .. } => self.add_command("rollout cancel", policy),
+            Owner::Experiment { key } => {
+                let experiment =
+                    ObjectId::experiment(self.earlier.environment.clone(), key.as_str());
+                self.add_command("experiment stop", &experiment);
+            }
+        }
+    }
+
+    fn add_undo_command(&mut self, object: &ObjectId) {
+        let kind = KindSpec::of(object.stored_kind()).command;
+        let verb = match &self.earlier.changed[object] {
+            Some(_) => format!("{kind} undo --to {}", self.earlier.version),
+            None => format!("{kind} delete"),
+        };
+        self.add_command(&verb, object);
+    }
+
+    /// A key needs no quotes in a shell, but it can look like an option.
+    fn add_command(&mut self, verb: &str, object: &ObjectId) {
+        let key = object.key();
+        let scope = object
+            .environment()
+            .map_or(String::new(), |name| format!(" --env={name}"));
+        let command = match key.starts_with('-') {
+            true => format!("pennon {verb}{scope} -- {key}"),
+            false => format!("pennon {verb} {key}{scope}"),
+        };
+        if !self.remaining.contains(&command) {
+            self.remaining.push(command);
+        }
+    }
+}
+
+/// The value for which the planner refuses a change set, and why.
+fn culprit(refusal: &Refusal, values: &[(ObjectId, Value)]) -> Option<(usize, String)> {
+    let position =
+        |is_it: &dyn Fn(&ObjectId) -> bool| values.iter().position(|(object, _)| is_it(object));
+    match refusal {
+        Refusal::Invalid { write, faults } => {
+            let why = format!(
+                "its earlier value is no longer valid: {}",
+                faults.first()?.message
+            );
+            Some((*write as usize, why)).filter(|(at, _)| *at < values.len())
+        }
+        Refusal::InUse { object, users } if refusal.as_blocked().is_none() => Some((
+            position(&|one| one == object)?,
+            format!("it is in use: {}", users.first()?),
+        )),
+        Refusal::NotFound { object } => {
+            let at = position(&|one| {
+                one.stored_kind() == Kind::Policy && one.sibling(Kind::Flag) == *object
+            })?;
+            Some((at, "its flag was deleted".into()))
+        }
+        _ => None,
+    }
+}
