@@ -102,6 +102,10 @@ impl Failure {
         }
     }
 
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_finished
+    }
+
     /// Adds a line about what to do.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Failure {

@@ -1,5 +1,10 @@
 //! Kill switches against files, imports, restores and undos, and an environment at an earlier time.
 
+mod lifts;
+mod periods;
+mod schedules;
+mod warnings;
+
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
@@ -367,7 +372,7 @@ fn a_plain_apply_cancels_its_reverted_schedule() {
 }
 
 #[test]
-fn going_back_names_the_flags_that_come_on_and_the_records_that_are_gone() {
+fn going_back_names_the_flags_that_come_on_and_the_records_that_return() {
     let site = Site::new();
     let before = site.version("policy get g -e prod");
     let held = site.version("flag disable f -e prod --hold --reason INC-5");
@@ -377,16 +382,13 @@ fn going_back_names_the_flags_that_come_on_and_the_records_that_are_gone() {
     site.run("flag enable f -e prod").exits(0);
     site.run(&format!("undo --since {held} -e prod --yes"))
         .exits(0)
-        .complains("does not get back its kill switch");
+        .complains("gets back its kill switch");
     site.commit("environments/prod/policies/g.json", "enabled", json!(false));
     site.apply("--keep").exits(0);
     site.run(&format!("undo --since {before} -e prod --yes"))
         .exits(0)
         .complains("this enables disabled flags: g in prod");
-    assert!(
-        !site.is_on("f"),
-        "a flag that was turned off by hand needs no record to stay off"
-    );
+    assert!(!site.is_on("f"));
     site.run("audit -e prod")
         .exits(0)
         .prints("held until it is enabled");

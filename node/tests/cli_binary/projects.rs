@@ -259,3 +259,41 @@ fn another_project_cannot_hold_up_a_flag_by_naming_its_variant_flag() {
         .prints("no differences");
     teams.run(&checkout, "flag archive cart --dry-run").exits(0);
 }
+
+#[test]
+fn each_team_applies_its_own_project() {
+    let teams = Teams::start();
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().display();
+    teams
+        .run(&teams.admin, &format!("export -f {files}"))
+        .exits(0);
+    for flag in ["cart", "rank"] {
+        let path = directory.path().join(format!("flags/{flag}.json"));
+        let text = std::fs::read_to_string(&path).unwrap();
+        std::fs::write(path, text.replacen('{', r#"{"description": "new","#, 1)).unwrap();
+    }
+    let apply = format!("apply -f {files} --yes --keep --strict --prune");
+    teams.run(&teams.token("--project search"), &apply).exits(6);
+    for project in ["--project checkout", "--project search"] {
+        let said = teams.run(&teams.token(project), &format!("{apply} {project}"));
+        said.exits(0).prints("1 to change, 0 to delete");
+    }
+    teams
+        .run(&teams.admin, &format!("diff -f {files}"))
+        .exits(0);
+    teams
+        .run(&teams.admin, &format!("{apply} --project serach"))
+        .exits(3);
+}
+
+#[test]
+fn a_team_brings_back_its_own_kill_switch() {
+    let teams = Teams::start();
+    let editor = teams.token("--project checkout");
+    let run = |line: &str| teams.run(&editor, line).exits(0);
+    run("flag disable cart -e prod --reason INC-1");
+    let version = run("flag enable cart -e prod -o json").json()["version"].take();
+    run(&format!("undo {version}"));
+    run("kill-switch get cart -e prod").prints("INC-1");
+}

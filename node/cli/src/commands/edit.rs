@@ -57,9 +57,22 @@ impl ReviewArgs {
     async fn save(
         &self,
         asking: &Asking,
+        request: PreviewRequest,
+        summary: &str,
+        notes: &[Warning],
+    ) -> Result<(), Failure> {
+        self.save_leaving(asking, request, summary, notes, &mut Vec::new())
+            .await
+    }
+
+    /// As [`Self::save`]. `remaining` gets the commands for what an undo leaves alone.
+    async fn save_leaving(
+        &self,
+        asking: &Asking,
         mut request: PreviewRequest,
         summary: &str,
         notes: &[Warning],
+        remaining: &mut Vec<String>,
     ) -> Result<(), Failure> {
         let (terminal, attributes, mut retries) =
             (&asking.terminal, self.attributes.read()?, 0..RETRIES_MAX);
@@ -70,6 +83,7 @@ impl ReviewArgs {
             let mut body = response.json();
             let mut preview = response.into_inner();
             preview.warnings.extend_from_slice(notes);
+            *remaining = preview.remaining.take().unwrap_or_default();
             let why = self.why.with_base(preview.base.and_then(Version::new));
             if review::lacks_approval(&why, &preview)
                 && (why.is_dry_run() || !self.yes && is_interactive())
@@ -89,11 +103,14 @@ impl ReviewArgs {
                 }
                 review::print(terminal, &preview)?;
             }
-            if preview.changes.is_empty() {
+            if preview.changes.is_empty() && preview.cancels.is_none() {
                 return terminal.result(&body, "nothing to change");
             }
             if self.why.is_dry_run() {
-                self.why.check_override(asking, &body["changes"]).await?;
+                // The change set of an undo is valid only after its cancellations.
+                if preview.cancels.is_none() {
+                    self.why.check_override(asking, &body["changes"]).await?;
+                }
                 return terminal.result(&body, DRY_RUN);
             }
             let always = request.promote.is_some() || request.undo_since.is_some();
@@ -102,12 +119,23 @@ impl ReviewArgs {
                 why = why.committed();
                 self.defer(&request, &mut preview)?;
             }
+            undo::cancel_rollouts(asking, &preview, &why).await?;
+            if preview.changes.is_empty() {
+                return terminal.result(&body, "nothing else to change");
+            }
             let written = match write::post(asking, &preview.changes.into(), &why).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
                 }
                 response => response?.into_inner(),
             };
+            // The write can lift a kill switch that is newer than its review.
+            for lift in written.warnings.iter().filter(|one| one.is(Code::TurnsOn)) {
+                if !preview.warnings.contains(lift) {
+                    preview.warnings.push(lift.clone());
+                }
+            }
+            body["warnings"] = json!(preview.warnings);
             (body["version"], body["delivery"]) = (json!(written.version), json!(written.delivery));
             terminal.result(&body, format!("saved as version {}", written.version))?;
             if terminal.is_table() {

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::Version;
 use pennon_client::api::ops::{
-    AdvanceRollout, ApprovePending, CancelPending, GetAgenda, KeepRollout, PausePending,
-    ResumePending, ReviewPending,
+    AdvanceRollout, ApprovePending, CancelPending, GetAgenda, KeepRollout, MovePending,
+    PausePending, ResumePending, ReviewPending,
 };
 use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, WriteOperation};
 use pennon_raft_store::command::Kind;
@@ -22,6 +22,7 @@ use super::edit::PolicyArgs;
 use super::review::Review;
 use super::write::{DryRunArgs, WriteArgs};
 use crate::failure::{Exit, Failure};
+use crate::input::values::future_time;
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
 use crate::remote::connection::{Asking, decode};
@@ -98,6 +99,15 @@ pub enum PendingVerb {
     /// Cancel or reject a change, or dismiss one that has lapsed
     #[command(alias = "reject")]
     Cancel(ActionArgs<IdArgs>),
+    /// Move a change to another time. If it needs approval, it must be approved again
+    #[command(after_help = "Example:\n  pennon pending move production-42 --at +10d")]
+    Move {
+        #[command(flatten)]
+        action: ActionArgs<IdArgs>,
+        /// The new time: relative to now, such as +7d, or with its time zone, as YYYY-MM-DDThh:mm+hh:mm
+        #[arg(long, value_name = "TIME", value_parser = future_time)]
+        at: String,
+    },
     /// Hold back a change
     Pause(ActionArgs<IdArgs>),
     /// Resume a paused or suspended change
@@ -305,6 +315,12 @@ impl PendingVerb {
             Self::Cancel(args) => (args, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),
             Self::Resume(args) => return args.run(asking, &args.action.target.id).await,
+            Self::Move { action, at } => {
+                let request = MovePending::new(&action.target.id).at(at.as_str());
+                return action
+                    .post(asking, request.reason(action.reason.as_deref()))
+                    .await;
+            }
             Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
             Self::Get(IdArgs { id }) => return print::show(asking, &id).await.map(drop),
             Self::Approve {

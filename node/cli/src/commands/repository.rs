@@ -85,6 +85,10 @@ pub struct ApplyCommand {
     #[arg(long)]
     force: bool,
 
+    /// Do not cancel the pending changes of earlier applies, unless this run writes their objects
+    #[arg(long)]
+    keep_pending: bool,
+
     /// Skip the confirmation prompt
     #[arg(short, long)]
     yes: bool,
@@ -109,6 +113,10 @@ struct ScopeArgs {
     /// environments. Use only if this directory is the sole source of configuration
     #[arg(long)]
     prune: bool,
+
+    /// Only the flags, policies and segments of this project
+    #[arg(long, value_name = "NAME")]
+    project: Option<String>,
 }
 
 /// What to do about one conflict.
@@ -137,18 +145,26 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
     if command.keep {
         plan.keep();
     }
+    plan.keeps_pending = command.keep_pending;
     // Also what is not asked about is in the log of whoever did it.
-    if asking.terminal.is_table() || plan.is_empty() || command.why.is_dry_run() {
+    let is_table = asking.terminal.is_table();
+    if is_table {
         plan.show(&asking)?;
     }
-    if let (Some(conflict), false) = (plan.conflict(), command.force) {
-        return Err(conflict);
-    }
+    let writes_nothing = plan.is_empty() || command.why.is_dry_run();
     let why = command
         .why
         .applying_files()
         .with_base(plan.base.filter(|_| !command.force));
-    apply::write(&asking, &mut plan, &why, command.yes).await?;
+    let written = match plan.conflict().filter(|_| !command.force) {
+        Some(conflict) => Err(conflict),
+        None => apply::write(&asking, &mut plan, &why, command.yes).await,
+    };
+    // In JSON the plan comes last, because it lists the cancellations.
+    if !is_table && writes_nothing {
+        plan.show(&asking)?;
+    }
+    written?;
     match plan.not_applied.len() {
         count @ 1.. if command.strict => {
             let text = format!(

@@ -278,7 +278,7 @@ pub(crate) async fn put(
     })
 }
 
-fn only_write(set: ChangesWritten) -> Written {
+pub(crate) fn only_write(set: ChangesWritten) -> Written {
     let result = set.results.first();
     build!(Written {
         version: result.map_or(set.version, |one| one.version),

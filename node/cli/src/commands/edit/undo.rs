@@ -1,12 +1,14 @@
 //! `pennon undo`.
 
 use clap::Args;
-use pennon_client::api::{PreviewRequest, UndoEdit, UndoSinceEdit};
+use pennon_client::api::{Preview, PreviewRequest, UndoEdit, UndoSinceEdit, ops};
 use pennon_evaluator::Code;
 
 use super::ReviewArgs;
-use crate::failure::Failure;
+use crate::commands::write::WriteArgs;
+use crate::failure::{Exit, Failure};
 use crate::input::values::past_time;
+use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
 
 #[derive(Args, Debug)]
@@ -34,6 +36,10 @@ pub struct UndoCommand {
         conflicts_with = "version"
     )]
     project: Option<String>,
+    /// With --since, also undo value edits and archiving of flags that no other environment serves, and cancel the
+    /// rollouts that began since. Exits with 7 if any change remains
+    #[arg(long, requires = "since", conflicts_with_all = ["version", "at"])]
+    all: bool,
     #[command(flatten)]
     review: ReviewArgs,
 }
@@ -74,11 +80,46 @@ impl UndoCommand {
             environment: environment.ok_or_else(|| Failure::usage("--since needs --env ENV"))?,
             time: Some(since).filter(|_| version.is_none()),
             version,
-            project: self.project
+            project: self.project,
+            all: self.all.then_some(true)
         });
         let request = build!(PreviewRequest {
             undo_since: Some(period)
         });
-        self.review.save(asking, request, &summary, &[]).await
+        let mut remaining = Vec::new();
+        let saved = self
+            .review
+            .save_leaving(asking, request, &summary, &[], &mut remaining)
+            .await;
+        let has_failed = saved.as_ref().is_err_and(|failure| !failure.is_finished());
+        if has_failed || remaining.is_empty() {
+            return saved;
+        }
+        asking
+            .terminal
+            .note("Some changes remain. To undo them too, run:");
+        for command in remaining {
+            asking.terminal.note(format!("  {}", shown(&command)));
+        }
+        match self.all {
+            true => Err(Failure::silent(Exit::CheckFailed)),
+            false => saved,
+        }
     }
+}
+
+/// Cancels the rollouts that must end before the change set of a preview is posted.
+pub(super) async fn cancel_rollouts(
+    asking: &Asking,
+    preview: &Preview,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    for key in preview.cancels.iter().flatten() {
+        let cancel = ops::CancelPending::new(key).reason(why.reason.as_deref());
+        let version = asking.call(cancel).await?.version;
+        asking
+            .terminal
+            .note(shown(&format!("cancelled {key} at version {version}")));
+    }
+    Ok(())
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::{Args, Subcommand};
 
 use pennon_client::api::ObjectName;
+use pennon_editing::present::words;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
 use serde_json::{Map, Value, json};
@@ -91,10 +92,7 @@ impl FlagVerb {
             Self::Cleanup(command) => command.run(asking).await,
             Self::Usage(command) => command.run(asking).await,
             Self::Manifest(command) => command.run(asking).await,
-            Self::Create(command) => {
-                let place = ObjectName::new(Kind::Flag.as_str(), None, &command.key);
-                write::create(asking, &place, &command.value()?, &command.why).await
-            }
+            Self::Create(command) => command.run(asking).await,
             Self::Enable(command) => command.run(asking).await,
             Self::Disable(command) => command.run(asking).await,
         }
@@ -149,6 +147,19 @@ pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Valu
 }
 
 impl CreateCommand {
+    async fn run(&self, asking: &Asking) -> Result<(), Failure> {
+        let place = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
+        let value = self.value()?;
+        write::create(asking, &place, &value, &self.why).await?;
+        // The node has accepted it, so it parses.
+        if let Ok(flag) = Flag::from_json(&value) {
+            let off = words::off_value(&flag);
+            let text = format!("note: while it is off, {} serves {off}", self.key);
+            asking.terminal.note(shown(&text));
+        }
+        Ok(())
+    }
+
     /// Makes the FlagConfig that the options describe.
     fn value(&self) -> Result<Value, Failure> {
         let mut variants = Map::new();

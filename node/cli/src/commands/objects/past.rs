@@ -9,14 +9,18 @@
 
 use clap::Args;
 use pennon_client::Version;
-use pennon_client::api::{Expected, Object, ObjectName, Replaced, ops};
+use pennon_client::api::{Change, Expected, Object, ObjectName, Replaced, ops};
+use pennon_raft_store::command::Kind;
+use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
 use serde_json::{Value, json};
 
+use crate::commands::delivery;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, shown};
+use crate::output::warnings;
 use crate::remote::connection::Asking;
 use crate::remote::hints;
 
@@ -129,7 +133,17 @@ impl RevertCommand {
             .with_review(Review::Print)
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
-        let put = write::put(asking, place, &value, Some(precondition), &why).await;
+        let put = match lifted_since(asking, place, self.to).await? {
+            None => write::put(asking, place, &value, Some(precondition), &why).await,
+            Some(record) => {
+                let expected = match precondition {
+                    Expected::At(version) => version,
+                    _ => Version::ZERO,
+                };
+                let policy = Change::new(place.clone(), Some(value), Some(expected));
+                put_with_record(asking, [policy, record], &why).await
+            }
+        };
         put.map_err(|failure| match failure.current_version() {
             None => failure,
             Some(version) => failure
@@ -139,6 +153,50 @@ impl RevertCommand {
                 )),
         })
     }
+}
+
+/// The write that brings back the kill switch which a policy had at a version, unless it has one now.
+async fn lifted_since(
+    asking: &Asking,
+    place: &ObjectName,
+    version: Version,
+) -> Result<Option<Change>, Failure> {
+    if place.kind != Kind::Policy.as_str() {
+        return Ok(None);
+    }
+    let name = ObjectName::new(
+        Kind::KillSwitch.as_str(),
+        place.environment.as_deref(),
+        &place.key,
+    );
+    let record = match as_of(asking, &name, version).await {
+        Err(failure) if failure.exit() == Exit::NotFound => return Ok(None),
+        found => found?.value,
+    };
+    let can_return = asking.find(&name).await?.is_none()
+        && asking.admin.cluster().await?.feature_level >= RESTORED_KILL_SWITCHES;
+    Ok(can_return.then(|| Change::new(name, record, None)))
+}
+
+/// Writes a policy and its record in one change set, and prints the result of a put of the policy.
+async fn put_with_record(
+    asking: &Asking,
+    changes: [Change; 2],
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let mut written = write::only_write(
+        write::post(asking, &json!(changes), why)
+            .await?
+            .into_inner(),
+    );
+    written.key.clone_from(&changes[0].object.key);
+    let text = format!(
+        "{}: version {}, with its kill switch",
+        written.key, written.version
+    );
+    asking.terminal.result(&json!(written), shown(&text))?;
+    warnings::report_general(&asking.terminal, &written.warnings);
+    delivery::report(asking, written.delivery)
 }
 
 /// Whether the node said that the object is not, or was not, there.

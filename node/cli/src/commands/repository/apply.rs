@@ -166,7 +166,7 @@ async fn switch_off(
 /// Cancels the open changes of earlier applies that the files have overtaken. Returns one that is identical to the plan.
 async fn replace_requests(
     asking: &Asking,
-    plan: &Plan,
+    plan: &mut Plan,
     why: &WriteArgs,
 ) -> Result<Option<Posted>, Failure> {
     let is_applied = |change: &PendingChange| {
@@ -235,8 +235,12 @@ async fn replace_requests(
         // Someone else may have deferred it on purpose, from other files.
         let is_same_kind =
             why.is_deferred() && (is_replaced || change.at_ms.is_some() == why.is_scheduled());
-        let is_ours = is_replaced || has_file || plan.prunes;
-        let text = match (is_ours && (is_same_kind || is_own), why.is_dry_run()) {
+        let covers = |object| plan.files.contains_key(&object) || differences.contains_key(&object);
+        let has_other_projects = plan.is_partial && !change.objects().all(covers);
+        let is_reverted = !plan.keeps_pending && (has_file || plan.prunes);
+        let is_ours = (is_replaced || is_reverted) && !has_other_projects;
+        let cancels = is_ours && (is_same_kind || is_own);
+        let text = match (cancels, why.is_dry_run()) {
             (false, _) => {
                 format!("warning: {what} is still pending, and differs from these files")
             }
@@ -249,6 +253,11 @@ async fn replace_requests(
             }
         };
         asking.terminal.note(shown(&text));
+        if cancels {
+            let entry =
+                json!({"pending": object.key, "summary": change.summary(), "reason": reason});
+            plan.cancelled.get_or_insert_default().push(entry);
+        }
     }
     Ok(identical)
 }
@@ -267,6 +276,7 @@ async fn report(
         mut json,
     }: Posted,
 ) -> Result<(), Failure> {
+    json["cancelled"] = json!(plan.cancelled);
     json["kept"] = plan.kept.clone().into();
     json["not_applied"] = plan.not_applied.clone().into();
     if let Some(pending) = pending {

@@ -17,6 +17,7 @@ use pennon_editing::stored::used_by;
 use pennon_evaluator::document::IMPORTED;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::KILL_SWITCHES;
+use pennon_raft_store::machine::project_in;
 use pennon_raft_store::values::KillSwitch;
 use serde_json::Value;
 
@@ -55,6 +56,12 @@ pub(super) struct Plan {
     pub(super) adopted: Adopted,
     /// Whether a missing file means that its object is not wanted.
     pub(super) prunes: bool,
+    /// Whether it is limited to one project.
+    pub(super) is_partial: bool,
+    /// Whether pending changes stay, unless it writes their objects.
+    pub(super) keeps_pending: bool,
+    /// The pending changes that the run cancelled or, in a dry run, would cancel. A comparison has no such list.
+    pub(super) cancelled: Option<Vec<Value>>,
     /// The cluster once the plan is applied.
     after: Configuration,
     /// The rollouts that manage changed policies.
@@ -102,6 +109,15 @@ impl Plan {
             return Err(Failure::usage(text).hint(hint));
         }
         let has_records = cluster.feature_level >= KILL_SWITCHES;
+        let after = cluster.configuration();
+        let selected = scope
+            .project
+            .as_ref()
+            .map(|name| objects_of(name, &files, &cluster))
+            .transpose()?;
+        let is_selected =
+            |object: &ObjectId| selected.as_ref().is_none_or(|all| all.contains(object));
+        cluster.objects.retain(|object, _| is_selected(object));
         let missed = Vec::from_iter(
             cluster
                 .objects
@@ -123,9 +139,13 @@ impl Plan {
             files: BTreeMap::new(),
             adopted: Adopted::default(),
             prunes: scope.prune,
-            after: cluster.configuration(),
+            is_partial: scope.project.is_some(),
+            keeps_pending: false,
+            cancelled: will_write.then(Vec::new),
+            after,
             rollouts: BTreeMap::new(),
         };
+        files.objects.retain(|object, _| is_selected(object));
         for (object, mut file) in files.objects {
             let now = cluster.objects.remove(&object);
             // A file without an import record is an edit of the object, and does not remove the record.
@@ -374,6 +394,36 @@ impl Plan {
             })
         })
     }
+}
+
+/// The objects of a project. One that the files move between projects belongs to the project that it leaves.
+fn objects_of(
+    project: &str,
+    files: &Files,
+    cluster: &Cluster,
+) -> Result<BTreeSet<ObjectId>, Failure> {
+    let project_of = |object: &ObjectId| {
+        let owner = match object.stored_kind() {
+            Kind::Policy => object.sibling(Kind::Flag),
+            Kind::Flag | Kind::Segment => object.clone(),
+            _ => return None,
+        };
+        let stored = cluster
+            .objects
+            .get(&owner)
+            .and_then(|held| project_in(&held.value));
+        stored.or_else(|| project_in(&files.objects.get(&owner)?.value))
+    };
+    let all = files.objects.keys().chain(cluster.objects.keys());
+    let own = BTreeSet::from_iter(
+        all.filter(|one| project_of(one).as_deref() == Some(project))
+            .cloned(),
+    );
+    if own.is_empty() {
+        let text = format!("no flag or segment in the files or the cluster has project {project}");
+        return Err(Failure::new(Exit::NotFound, text));
+    }
+    Ok(own)
 }
 
 /// The objects that `--prune` leaves because their folder is empty, by folder.

@@ -41,7 +41,10 @@ impl Plan {
         let terminal = &asking.terminal;
         if !terminal.is_table() {
             let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
-            let rest = json!({"same": self.same, "without_file": self.only_there, "kept": self.kept, "not_applied": self.not_applied});
+            let mut rest = json!({"same": self.same, "without_file": self.only_there, "kept": self.kept, "not_applied": self.not_applied});
+            if let Some(cancelled) = &self.cancelled {
+                rest["cancelled"] = json!(cancelled);
+            }
             return terminal.list("objects", &objects, &rest);
         }
         for kept in self

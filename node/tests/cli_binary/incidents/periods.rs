@@ -1,0 +1,107 @@
+//! `undo --since`, with and without `--all`.
+
+use super::*;
+
+/// A site with the string flag `s`, and the command that undoes what follows.
+fn site(setup: &[&str]) -> (Site, String) {
+    let site = Site::new();
+    site.all(&[
+        "flag create s --type string --variant a=x --variant b=good",
+        "flag create h",
+    ]);
+    site.all(setup);
+    let version = site.version("flag enable s -e prod");
+    (site, format!("undo --since {version} -e prod --yes"))
+}
+
+#[test]
+fn all_undoes_values_and_archiving_but_no_description() {
+    let (site, undo) = site(&[]);
+    site.all(&[
+        "flag edit s --variant b=bad --description kept",
+        "flag archive f",
+        &format!("{undo} --all"),
+    ]);
+    site.run("flag get s").prints("good").prints("kept");
+    site.run("eval f -e prod -s u").prints("f = true");
+}
+
+#[test]
+fn all_cancels_only_the_rollouts_that_began_in_the_period() {
+    let start = |flag| format!("rollout start {flag} -e prod --steps 5,50,100 --every 1d");
+    let (site, undo) = site(&[&start("h")]);
+    let before = site.policy("f");
+    site.all(&[
+        "flag rollout f -e prod on=0",
+        &start("f"),
+        "rollout advance h -e prod",
+    ]);
+    site.run(&format!("{undo} --all --dry-run"))
+        .exits(7)
+        .complains("this first cancels");
+    assert_eq!(site.pending().len(), 2);
+    let said = site.run(&format!("{undo} --all -o json")).exits(7);
+    assert_eq!(
+        said.json()["remaining"],
+        json!(["pennon rollout cancel h --env=prod"])
+    );
+    assert_eq!(site.policy("f"), before);
+    site.run("rollout get f -e prod").prints("cancelled at 5%");
+}
+
+#[test]
+fn the_printed_commands_undo_what_remains() {
+    let (site, undo) = site(&[
+        "env create test",
+        "flag enable s -e test",
+        "metric create buy --kind conversion",
+    ]);
+    site.all(&[
+        "flag edit s --variant b=bad",
+        "flag disable g -e prod",
+        "env edit prod --hold-disables true",
+        "experiment start x -e prod --flag f --control off --metric buy",
+    ]);
+    let plain = site.run(&undo).exits(0);
+    let all = site.run(&format!("{undo} --all")).exits(7);
+    let commands = Vec::from_iter(
+        all.err
+            .lines()
+            .filter_map(|line| line.strip_prefix("  pennon ")),
+    );
+    assert_eq!(commands.len(), 4, "{all:?}");
+    assert!(commands.iter().all(|one| plain.err.contains(one)));
+    site.all(&commands);
+    site.all(&[&format!("{undo} --all")]);
+}
+
+#[test]
+fn all_does_not_change_the_value_of_an_older_kill_switch() {
+    let (site, _) = site(&[]);
+    let version = site.version("flag disable s -e prod --reason INC-7");
+    site.all(&["flag edit s --variant a=repaired"]);
+    site.run(&format!("undo --since {version} -e prod --yes --all"))
+        .exits(7)
+        .complains("INC-7");
+    site.run("flag get s").prints("repaired");
+}
+
+#[test]
+fn a_first_launch_is_turned_off_where_read_flags_are_protected() {
+    let (site, undo) = site(&["env edit prod --protect-read-flags true"]);
+    site.all(&["flag enable h -e prod", "eval h -e prod -s u", &undo]);
+    assert!(!site.is_on("h"));
+    site.run(&format!("{undo} --all"))
+        .exits(0)
+        .prints("nothing to change");
+}
+
+#[test]
+fn a_flag_that_was_turned_off_by_hand_needs_no_record_to_stay_off() {
+    let (site, undo) = site(&[]);
+    site.all(&[
+        r#"policy put f -e prod --value {"enabled":false,"default":{"variant":"on"}}"#,
+        &undo,
+    ]);
+    assert!(!site.is_on("f"));
+}
