@@ -101,9 +101,35 @@ test('the incident view undoes a period in one review, and keeps a kill switch',
   await ui.confirm('Undo these changes');
   expect([await cluster.variant('u'), await cluster.variant('u', {}, 'search'), await cluster.variant('u', {}, 'checkout', 'production')]).toEqual(['off', 'off', 'on']);
   await cluster.write(put('flag', 'search', { ...BOOLEAN, off_variant: 'on' }));
-  await expect(page.locator('main .notice')).toContainText('Undo each of their changes below: search');
+  await ui.click('Undo these changes');
+  await ui.sees('pennon flag enable search --env=staging');
   await ui.click('15 minutes');
   await expect(page.locator('.changes summary')).toHaveCount(7);
+});
+
+test('the incident view undoes a value and cancels a rollout', async ({ page, ui, cluster }) => {
+  const limit = (std) => put('flag', 'limit', { type: 'number', variants: { std }, off_variant: 'std' });
+  await cluster.write(limit(1), put('policy', 'limit', serving({ variant: 'std' })));
+  const since = new Date(Date.parse((await cluster.call('audit?limit=1')).items[0].updated_at) + 1000).toISOString();
+  await expect.poll(() => Date.now()).toBeGreaterThan(Date.parse(since));
+  await cluster.write(limit(2));
+  const { pending } = await cluster.call('environments/staging/flags/checkout:rollout', { steps: [5, 100], every_seconds: 3600 });
+  await ui.open(`incident?since=${since}`);
+  await ui.click('Undo these changes');
+  await expect(page.getByRole('dialog')).toContainText(`first cancels ${pending}`);
+  await ui.confirm('Undo these changes');
+  expect((await cluster.call(`pending-changes/${pending}`)).value.state).toBe('cancelled');
+  expect((await cluster.call('flags/limit')).value.variants).toEqual({ std: 1 });
+});
+
+test('a schedule is moved', async ({ ui, cluster }) => {
+  const { pending } = await cluster.call('environments/staging/flags/checkout:disable?at=2099-01-08T20:00:00Z', {});
+  await ui.open(`releases/${pending}`);
+  await ui.click('Move');
+  await ui.fill('Apply later', '2099-02-07T18:00');
+  await ui.click('Schedule change');
+  await ui.sees('The change is not applied yet');
+  expect((await cluster.call(`pending-changes/${pending}`)).value.at_ms).toBe(Date.parse('2099-02-07T09:00:00Z'));
 });
 
 test('the list has traffic, and fits six environments', async ({ page, ui, cluster }) => {

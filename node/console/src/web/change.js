@@ -20,14 +20,15 @@ export const forgetCancelled = () => cancelled.clear();
 /**
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * needsTime (can only be scheduled), * request (see `api.write`), environments (whose applications are waited for), objects (where the address of the request
+ * needsTime (can only be scheduled), request (see `api.write`), first (requests that precede it; they need no approval),
+ * environments (whose applications are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
  * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
  */
 export function change(plan) {
   return new Promise((done) => {
     const ended = new AbortController();
-    const { request, guarded = [] } = plan;
+    const { request, guarded = [], first = [] } = plan;
     let written = null;
     const giveBack = keeper(document.body);
     const id = JSON.stringify([plan.title, request.where, plan.objects]);
@@ -45,7 +46,7 @@ export function change(plan) {
     reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
     const later = h('input', { type: 'datetime-local', value: earlier?.later, required: plan.needsTime, 'aria-label': 'Apply later' });
-    const canWait = !plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where);
+    const canWait = plan.needsTime || (!plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where));
     const dismiss = plan.label.startsWith('Cancel') ? 'Back' : 'Cancel';
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, dismiss);
     const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
@@ -118,6 +119,11 @@ export function change(plan) {
       fill(outcome, h('p', null, 'Saving …'));
       dialog.scrollTop = dialog.scrollHeight;
       try {
+        // Each is removed once it is done, so that another attempt does not repeat it.
+        while (first.length > 0) {
+          await insist(first[0], { reason: reason.value.trim() }, outcome, ended.signal);
+          first.shift();
+        }
         written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
       } catch (why) {
         if (ended.signal.aborted) return;

@@ -1,12 +1,11 @@
 // @ts-check
 // What changed in an environment since a time, and one review that undoes it.
 
-import { path, read } from '../api.js';
 import { h, zonedTime } from '../dom.js';
 import { mayCreate, mayEdit, ownProjects } from '../session.js';
 import { button, form, select, submit, timeField } from '../ui/controls.js';
 import { Filters, labelsIn } from '../ui/filters.js';
-import { card, environmentBadge, heading, hint, linkTo, live, notice, row, watch } from '../ui/layout.js';
+import { card, environmentBadge, heading, hint, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { affectsFlags, changeList } from './history.js';
@@ -17,16 +16,6 @@ const PERIODS = { '15 minutes': 15, '1 hour': 60, '6 hours': 360, '1 day': 1440 
 
 /** At a full minute, which is all that the input shows. @param {number} minutes */
 const before = (minutes) => new Date((Math.floor(Date.now() / 60_000) - minutes) * 60_000).toISOString();
-
-/** Names the flags whose values may be the cause, which the review does not take back. @param {Page} page @param {Json[]} lines The newest first. */
-function remaining(page, lines) {
-  const served = (/** @type {Json | undefined} */ flag) => JSON.stringify([flag?.variants, flag?.off_variant, Boolean(flag?.archived)]);
-  const byFlag = [...Map.groupBy(lines.filter(({ op }) => op === 'change'), ({ key }) => key)];
-  const keys = byFlag.filter(([, own]) => own[0].values_omitted || served(own[0].after) !== served(own.at(-1)?.before)).map(([key]) => key);
-  return keys.length > 0 && notice(
-    'The definitions of these flags serve something else than they did then. Undo each of their changes below: ', keys.map((key, at) => [at > 0 && ', ', linkTo(page, 'flags', key)]),
-  );
-}
 
 /** @param {Page} page */
 export async function incidentPage(page) {
@@ -47,8 +36,7 @@ export async function incidentPage(page) {
   };
   const projects = labelsIn([...flags.values(), ...segments.values()].map(({ value }) => value), 'project');
   const isInProject = (/** @type {Json} */ { kind, key }) => !project || (kind === 'segment' ? segments : flags).get(key)?.value.project === project;
-  const definitions = await watch(page, () => read(path('audit'), { environment: page.env, kind: 'flag', from: since, values: 'small' }, page.signal));
-  const undo = reviewButton(page, 'Undo these changes', () => ({ undo_since: { environment: page.env, time: since, project: project || undefined } }));
+  const undo = reviewButton(page, 'Undo these changes', () => ({ undo_since: { environment: page.env, time: since, project: project || undefined, all: true } }));
   return [
     heading('Incident', environmentBadge(page, page.env)),
     hint('Pick the time before the problem began. The fastest way to stop one flag is its switch, under ', h('a', { href: page.link('flags') }, 'Flags'), '.'),
@@ -59,11 +47,10 @@ export async function incidentPage(page) {
     ))),
     card(
       `Go back to ${zonedTime(since)}`,
-      hint('One review gives the targeting and segments the values that they had then. It keeps flags off that were turned off since, and names what it '
-        + 'leaves alone: flag definitions, which all environments share, and running rollouts and experiments. To undo one change, open it below.'),
+      hint('One review restores the targeting, the segments and the values of flags that no other environment serves, and cancels the rollouts that began '
+        + 'since. It keeps flags off that were turned off, and names what it leaves alone. To undo one change, open it below.'),
       mayCreate(page.env) ? row(undo) : lackNotice(lackedCreator(page.env), 'Undoing'),
     ),
-    live(definitions, () => remaining(page, definitions.result?.items.filter(isInProject) ?? [])),
     h('h2', null, 'Changes since then'),
     await changeList(page, { environment: page.env, from: since }, (line) => affectsFlags(line) && isInProject(line)),
   ];

@@ -81,6 +81,10 @@ function actions(page, { key, value, version, title }, lacked) {
     title: verb === 'keep' ? `End the rollout of ${flag} in ${env} at its current percentage?` : `Advance the rollout of ${flag} in ${env}?`,
     about: h('p', null, about), label, immediate: true,
   }));
+  const move = () => act(page, env, `${api.path('pending-changes', key)}:move`, {
+    title: `Move: ${title}?`, label: 'Schedule change', needsTime: true,
+    about: value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
+  });
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
@@ -92,6 +96,7 @@ function actions(page, { key, value, version, title }, lacked) {
       value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', 'The next step starts without waiting for its time or its guards.'),
       shortcut('Keep at this percentage', 'keep', 'The split stays as it is. No further step follows, and no guard can roll it back.'),
     ],
+    !lacked.editor && value.step === 0 && value.at_ms !== undefined && button('Move', move),
     !lacked.editor && value.state === 'active' && action('Pause', 'pause'),
     !lacked.editor && ['paused', 'suspended'].includes(value.state) && action('Resume', 'resume'),
     mayStop && action(stop, 'cancel', { class: 'destructive' }),

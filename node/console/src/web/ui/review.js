@@ -14,6 +14,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 
 /** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
+const REMAINING = 'Some changes remain. Undo each in the list of changes, or run:';
 const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 
 /** @param {Edit} edit */
@@ -58,12 +59,13 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [tester] */
-function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval }, tester) {
+function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, remaining }, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [
     // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
+    remaining && [h('p', { class: 'notice' }, REMAINING), h('pre', null, remaining.join('\n'))],
     total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
     diffs.map(compact).map(diffView),
     tester,
@@ -77,10 +79,16 @@ function presented({ warnings, diffs, effects, effects_total: total, allowed, ne
  */
 export const review = async (page, title, edit, action) => {
   const preview = await dryRun(edit);
-  const { changes, base, diffs, warnings, effects_total: total, protected: guarded } = preview;
-  if (changes.length === 0) throw new api.Problem('unchanged', ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ') + '.');
+  const { changes, base, diffs, warnings, effects_total: total, protected: guarded, cancels = [], remaining } = preview;
+  /** @type {api.Request[]} */
+  const requests = cancels.map((key) => ({ method: 'POST', where: `${api.path('pending-changes', key)}:cancel` }));
+  if (changes.length > 0) requests.push({ method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } });
+  const request = requests.pop();
+  if (!request) {
+    const why = ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ');
+    throw new api.Problem('unchanged', remaining ? `${why}. ${REMAINING} ${remaining.join('; ')}` : `${why}.`);
+  }
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
-  const request = { method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } };
   const tester = total > 0 && beforeAndAfter(page, edit);
   // The dry run of a schedule lacks the notes on the edit.
   const scheduled = async (/** @type {string} */ at) => {
@@ -90,6 +98,8 @@ export const review = async (page, title, edit, action) => {
   const written = await change({
     title,
     label: 'Save',
+    immediate: cancels.length > 0,
+    first: requests,
     ...action,
     review: async (/** @type {string} */ at) => presented(at ? await scheduled(at) : preview, tester),
     guarded,

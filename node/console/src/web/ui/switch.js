@@ -3,6 +3,7 @@
 
 import { path } from '../api.js';
 import { h } from '../dom.js';
+import { short } from '../json.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
 import { button, checkbox } from './controls.js';
 import { unsavedNotice } from './draft.js';
@@ -33,9 +34,11 @@ const control = (page, env, { key, value }, policies) => {
   const where = path('environments', env, 'flags', key);
   return button(isOn ? 'On' : 'Off', () => {
     if (!isOn) return act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+    const off = policies.get(key)?.value.off_variant ?? value.off_variant;
+    const served = value.variants[off] === null ? 'the default in the code' : short(value.variants[off]);
     return turnOff(page, env, `${where}:disable`, {
       title: `Turn off ${key} in ${env}?`,
-      about: [h('p', null, `All subjects will get the variant "${policies.get(key)?.value.off_variant ?? value.off_variant}".`), unsavedNotice(env, key)],
+      about: [h('p', null, `All subjects will get the variant "${off}": ${served}.`), unsavedNotice(env, key)],
       immediate: !mayEdit(env, value.project),
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
