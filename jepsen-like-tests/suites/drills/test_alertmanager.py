@@ -1,4 +1,4 @@
-"""A real Prometheus and Alertmanager disable a flag."""
+"""A real Prometheus and Alertmanager disable a flag, set up as in the manual."""
 
 import json
 import re
@@ -7,14 +7,14 @@ import urllib.request
 
 import pytest
 from rig.cluster import Cluster
-from rig.processes import Server, free_addresses, prometheus, until
+from rig.processes import ROOT, Server, free_addresses, prometheus, until
+from ruamel.yaml import YAML
 
-RULE = {
-    "alert": "CheckoutErrors",
-    "expr": "trouble > 0",
-    "labels": {"pennon_flag": "checkout"},
-    "annotations": {"summary": "checkouts fail"},
-}
+
+def from_manual(title):
+    page = (ROOT / "docs/risky-changes.md").read_text()
+    block = page.split(f"```yaml\n# {title}\n")[1].split("```")[0]
+    return YAML(typ="safe").load(block)
 
 
 @pytest.fixture
@@ -24,22 +24,21 @@ def cluster(tmp_path):
 
 
 def test_an_alert_disables_its_flag_once_per_firing(cluster, tmp_path):
-    cluster.flag("checkout")
+    [rule] = from_manual("Prometheus")
+    rule["expr"] = "sum by (environment) (trouble) > 0"
+    flag = rule["labels"]["pennon_flag"]
+    cluster.flag(flag)
     cluster.token("server")
     token = cluster.cli("token create --role on-call -e production --name alerts")
     (tmp_path / "alerts.token").write_text(token + "\n")
     address, exporter = free_addresses(2)
-    webhook = {
-        "url": f"{cluster.urls[0]}/v1/environments/production/alerts",
-        "http_config": {"authorization": {"credentials_file": "alerts.token"}},
-    }
-    often = {"group_wait": "0s", "group_interval": "1s", "repeat_interval": "1s"}
-    routing = {
-        "route": {"receiver": "pennon"} | often,
-        "receivers": [{"name": "pennon", "webhook_configs": [webhook]}],
-    }
+    routing = from_manual("Alertmanager")
+    [webhook] = routing["receivers"][1]["webhook_configs"]
+    url = webhook["url"]
+    webhook["url"] = url.replace("https://pennon.example.com", cluster.urls[0])
+    webhook["http_config"]["authorization"]["credentials_file"] = "alerts.token"
     (tmp_path / "routing.yml").write_text(json.dumps(routing))
-    rules = {"groups": [{"name": "shop", "rules": [RULE]}]}
+    rules = {"groups": [{"name": "shop", "rules": [rule]}]}
     (tmp_path / "rules.yml").write_text(json.dumps(rules))
     scraped = {"job_name": "shop", "metrics_path": "/shop.txt"}
     config = {
@@ -53,11 +52,12 @@ def test_an_alert_disables_its_flag_once_per_firing(cluster, tmp_path):
     host, port = exporter.split(":")
     serve_files = [sys.executable, "-m", "http.server", "--bind", host, port]
 
-    def set_trouble(value):
-        (tmp_path / "shop.txt").write_text(f"trouble {value}\n")
+    def set_trouble(environment):
+        series = f'trouble{{environment="{environment}"}} 1\n'
+        (tmp_path / "shop.txt").write_text(series)
 
     def is_enabled():
-        policy = cluster.call("environments/production/policies/checkout")
+        policy = cluster.call(f"environments/production/policies/{flag}")
         return policy["value"]["enabled"]
 
     def get(path):
@@ -69,29 +69,32 @@ def test_an_alert_disables_its_flag_once_per_firing(cluster, tmp_path):
         pattern = rf'alertmanager_{name}{{integration="webhook"}} (\d+)'
         return int(re.search(pattern, get("/metrics"))[1])
 
-    def wait_for_notifications(more):
-        wanted = notifications() + more
-        until(lambda: notifications() >= wanted)
+    def firing():
+        alerts = json.loads(get("/api/v2/alerts"))
+        return {one["labels"]["environment"]: one["receivers"] for one in alerts}
 
-    set_trouble(1)
+    set_trouble("staging")
     with (
         Server(tmp_path / "exporter.log", *serve_files),
         Server(tmp_path / "alertmanager.log", *line.split()),
         prometheus(tmp_path, config),
     ):
+        only_staging = {"staging": [{"name": "pager"}]}
+        until(firing, only_staging)
+        assert is_enabled()
+
+        set_trouble("production")
         until(is_enabled, False)
-        record = cluster.cli("kill-switch get checkout -e production")
-        assert "alert CheckoutErrors: checkouts fail" in record
-        wait_for_notifications(2)
+        record = cluster.cli(f"kill-switch get {flag} -e production")
+        assert f"alert CheckoutErrors: {rule['annotations']['summary']}" in record
 
-        cluster.cli("flag enable checkout -e production")
-        wait_for_notifications(2)
+        # Alertmanager repeats the same firing, which must not disable the flag again.
+        cluster.cli(f"flag enable {flag} -e production")
+        until(lambda: notifications("notification_requests_total") >= 2)
+        set_trouble("staging")
+        until(firing, only_staging)
         assert is_enabled()
 
-        set_trouble(0)
-        until(lambda: get("/api/v2/alerts").strip(), "[]")
-        assert is_enabled()
-
-        set_trouble(1)
+        set_trouble("production")
         until(is_enabled, False)
         assert notifications("notifications_failed_total") == 0
