@@ -1,6 +1,7 @@
 """Commands, servers on loopback, and waiting for them."""
 
 import contextlib
+import functools
 import http.client
 import json
 import os
@@ -28,12 +29,13 @@ def until(
     observe: Callable[[], T],
     expected: object = None,
     ignore: tuple[type[Exception], ...] = (),
+    minutes: int = 2,
 ) -> T:
-    """Polls for two minutes, until `observe` returns `expected` or, without that, a true value.
+    """Polls until `observe` returns `expected` or, without that, a true value.
 
     Network errors and those in `ignore` are retried. Any other error fails at once.
     """
-    deadline = time.monotonic() + 120
+    deadline = time.monotonic() + 60 * minutes
     retried = NETWORK_ERRORS + ignore
     pause = 0.02
     last: object = None
@@ -61,6 +63,16 @@ def run(
         f"{command} exited with {done.returncode}\n{done.stdout}{done.stderr}"
     )
     return done
+
+
+@functools.cache
+def rust_example(name: str) -> Path:
+    """Builds a program of client/examples, unless PENNON_EXAMPLES names a folder that has it."""
+    if folder := os.environ.get("PENNON_EXAMPLES"):
+        return Path(folder) / name
+    build = f"with_lints cargo build --locked --workspace --example {name}"
+    run("bash", "-c", f". scripts/lib.sh && {build}", cwd=ROOT)
+    return WORK.parent / "debug/examples" / name
 
 
 def reserved_ports() -> Iterator[int]:

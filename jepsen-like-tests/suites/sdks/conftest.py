@@ -10,7 +10,7 @@ import pytest
 from openfeature import api
 from openfeature.evaluation_context import EvaluationContext
 from pennon.openfeature import PennonProvider
-from rig.processes import WORK
+from rig.processes import WORK, rust_example
 
 
 class PythonClient:
@@ -87,6 +87,14 @@ class DrivenClient:
         assert self.process.returncode == 0
 
 
+class RustClient(DrivenClient):
+    """It has only the methods and options that live reviews need, so it is not among CLIENTS."""
+
+    @property
+    def command(self):
+        return (rust_example("driver"),)
+
+
 class GoClient(DrivenClient):
     command = (WORK / "sdks/programs/go", "driver")
 
@@ -150,6 +158,7 @@ CLIENTS = {
     "golang": GoClient,
     "java": JavaClient,
 }
+ALL_CLIENTS = {"rust": RustClient} | CLIENTS
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -168,12 +177,17 @@ def client_types():
     return CLIENTS
 
 
+@pytest.fixture(scope="session")
+def all_client_types():
+    return ALL_CLIENTS
+
+
 @pytest.fixture(params=CLIENTS)
 def connect(request):
     clients = []
 
     def open_client(urls, environment="production", **options):
-        client_type = CLIENTS[request.param]
+        client_type = ALL_CLIENTS[request.param]
         clients.append(client_type(urls, environment=environment, **options))
         return clients[-1]
 

@@ -1,4 +1,4 @@
-"""`$host` in every client, and a canary among supervised processes of five languages."""
+"""`$host` in every client, and canaries among processes that crash, hang or fail their requests."""
 
 import contextlib
 import subprocess
@@ -10,7 +10,8 @@ from collections import Counter
 import pytest
 from rig.cluster import Cluster
 from rig.documents import when
-from rig.processes import ROOT, free_addresses, run, until
+from rig.processes import free_addresses, rust_example, until
+from sdks.canary_hosts import Fault, Rollout, running_hosts
 
 
 def test_a_client_supplies_its_host_unless_the_caller_does(cluster, connect):
@@ -69,7 +70,7 @@ class Supervised(threading.Thread):
             return client.process, lambda: client.is_enabled("risky", "ada")
         command = [sys.executable, "-c", PYTHON_PROGRAM]
         if self.language == "rust":
-            command = [ROOT / "target/debug/examples/minimal", "risky"]
+            command = [rust_example("minimal"), "risky"]
         environ = self.cluster.client_environ() | {
             "OTEL_SERVICE_NAME": self.language,
             "PENNON_HOST": self.host,
@@ -105,7 +106,7 @@ class Supervised(threading.Thread):
 def test_a_crashing_variant_hits_two_of_twenty_hosts(
     tmp_path, client_types, survival, order
 ):
-    run("cargo", "build", "--locked", "--workspace", "--example=minimal", cwd=ROOT)
+    rust_example("minimal")
     with Cluster(tmp_path, size=3) as cluster, contextlib.ExitStack() as stack:
         cluster.cli("flag create risky")
         start = "rollout start risky -e production --canary 2 --steps 1,100 --every 15s"
@@ -140,3 +141,43 @@ def test_a_crashing_variant_hits_two_of_twenty_hosts(
             first = min(crash for crash in crashes if crash > served)
             print(f"withdrawn {withdrawn - first:.1f} s after a crash")
             assert first < withdrawn
+
+
+@pytest.mark.chaos
+def test_a_hanging_variant_hits_at_most_twice_the_canaries(cluster, client_types):
+    with running_hosts(cluster, client_types["golang"], "risky", Fault.HANG) as hosts:
+        rollout = Rollout(cluster, "risky", "--every 15s")
+        change = rollout.wait_for()
+    assert change["state"] == "rolled_back"
+    assert "reads of the flag stopped" in change["evidence"]["summary"]
+    assert rollout.steps() == ["canary"]
+    assert hosts.hit == set(change["canary"]["exposed"])
+    assert 2 <= len(hosts.hit) <= 4
+
+
+@pytest.mark.chaos
+def test_a_variant_that_fails_every_request_hits_only_the_canaries(
+    cluster, client_types
+):
+    cluster.cli("metric create errors --kind conversion --direction decrease")
+    with running_hosts(cluster, client_types["golang"], "risky", Fault.ERROR) as hosts:
+        rollout = Rollout(cluster, "risky", "--every 15s --guard errors")
+        change = rollout.wait_for()
+    assert change["state"] == "rolled_back"
+    assert "errors" in change["evidence"]["summary"]
+    assert rollout.steps() == ["canary"]
+    assert hosts.hit == set(change["canary"]["exposed"])
+    assert len(hosts.hit) == 2
+
+
+@pytest.mark.chaos
+def test_a_later_crash_loop_under_new_host_names_rolls_back(cluster, client_types):
+    with running_hosts(cluster, client_types["golang"], "risky") as hosts:
+        rollout = Rollout(cluster, "risky", "--every 30s")
+        rollout.wait_for(lambda: "10%" in rollout.steps())
+        hosts.fault = Fault.CRASH
+        change = rollout.wait_for()
+    print(f"{len(hosts.crashed)} crashes")
+    assert change["state"] == "rolled_back"
+    assert "shop keep restarting" in change["evidence"]["summary"]
+    assert rollout.steps() == ["canary", "10%"]

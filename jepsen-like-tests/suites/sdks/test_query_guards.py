@@ -9,6 +9,7 @@ import pytest
 from rig.cluster import Cluster
 from rig.documents import BOOLEAN, put
 from rig.processes import PENNON, prometheus, run, until
+from sdks.canary_hosts import Rollout, running_hosts
 
 # The bcrypt hash of "secret".
 HASH = "$2b$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"
@@ -167,3 +168,26 @@ def test_the_last_step_is_watched_and_needs_consecutive_failures(world):
     assert not world.cluster.call("environments/production/policies/last")["value"][
         "enabled"
     ]
+
+
+@pytest.mark.chaos
+def test_canaries_in_a_query_stands_for_exactly_the_canary_hosts(world, client_types):
+    def set_errors(pods, value):
+        world.samples.update({f'pod_errors{{pod="{pod}"}}': value for pod in pods})
+
+    with running_hosts(world.cluster, client_types["golang"], "pods") as hosts:
+        set_errors(hosts.names, 0)
+        # These would match if the dot in a host name were not escaped.
+        set_errors([name.replace(".", "-") for name in hosts.names], 1000)
+        query = 'sum(pod_errors{pod=~"$canaries"})'
+        options = f"--every 15s --guard-query {query} --guard-max 100"
+        rollout = Rollout(world.cluster, "pods", options)
+        canaries = rollout.wait_for(lambda: hosts.hit)["canary"]["hosts"]
+        set_errors(set(hosts.names) - set(canaries), 1000)
+        # Only both together pass the bound, and any other host would show in the sum.
+        set_errors(canaries, 77)
+        change = rollout.wait_for()
+    assert change["state"] == "rolled_back"
+    assert " 154" in change["evidence"]["summary"]
+    assert rollout.steps() == ["canary"]
+    assert hosts.hit == set(canaries)

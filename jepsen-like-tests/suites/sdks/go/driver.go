@@ -172,6 +172,7 @@ type options struct {
 	Service          string             `json:"service"`
 	Host             string             `json:"host"`
 	OnDemand         bool               `json:"on_demand"`
+	LiveReview       bool               `json:"live_review"`
 	Token            string             `json:"token"`
 	TokenFile        string             `json:"token_file"`
 	CAFile           string             `json:"ca_file"`
@@ -187,10 +188,10 @@ type options struct {
 }
 
 func (d *driver) connect(a arguments) (err error) {
-	o := argument(a, 1, options{ConnectTimeout: new(float64)})
+	o := argument(a, 1, options{ConnectTimeout: new(float64), LiveReview: true})
 	config := pennon.Config{
 		URLs: argument[[]string](a, 0, nil), Environment: o.Environment, Application: o.Application, ClientID: o.ClientID,
-		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host, OnDemand: o.OnDemand,
+		FallbackURLs: o.FallbackURLs, Service: o.Service, Host: o.Host, OnDemand: o.OnDemand, DisableLiveReview: !o.LiveReview,
 		Token: o.Token, TokenFile: o.TokenFile, CAFile: o.CAFile, Proxy: o.Proxy,
 		CacheFile: o.CacheFile, Bootstrap: []byte(o.Bootstrap),
 		StalenessMax: seconds(o.StalenessMax), StalePolicy: o.StalePolicy, Polling: o.Polling,

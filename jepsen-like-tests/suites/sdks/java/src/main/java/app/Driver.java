@@ -130,6 +130,7 @@ final class Driver {
       case "service" -> builder.service(text);
       case "host" -> builder.host(text);
       case "on_demand" -> builder.onDemand((Boolean) value);
+      case "live_review" -> builder.liveReview((Boolean) value);
       case "token" -> builder.token(text);
       case "token_file" -> builder.tokenFile(Path.of(text));
       case "ca_file" -> builder.caFile(Path.of(text));
