@@ -16,7 +16,7 @@ use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
 use super::write::WriteArgs;
-use crate::commands::live::{self, LiveArgs};
+use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::Terminal;
 use crate::output::warnings;
@@ -251,7 +251,6 @@ impl<'a> ChangeSets<'a> {
         live: LiveArgs,
         asks: bool,
     ) -> Result<WriteArgs, Failure> {
-        const TOO_LARGE: &str = "no live review: the writes need several change sets";
         if self.writes.is_empty() || !(asks || live.is_given()) {
             return Ok(why.clone());
         }
@@ -259,10 +258,7 @@ impl<'a> ChangeSets<'a> {
             let post = ops::PostChanges::new(&self.body(set)).base(why.base);
             return why.with_live(live).after_live(asking, post, asks).await;
         }
-        if live.is_gate() {
-            return Err(live::refused().hint(TOO_LARGE));
-        }
-        asking.terminal.note(TOO_LARGE);
+        live.skip(asking, "the writes need several change sets")?;
         Ok(why.clone())
     }
 

@@ -163,6 +163,11 @@ impl ReviewArgs {
         preview: &Preview,
         always: bool,
     ) -> Result<WriteArgs, Failure> {
+        if preview.cancels.is_some() {
+            self.live
+                .skip(asking, "the undo has to cancel rollouts first")?;
+            return Ok(why.clone());
+        }
         let post = ops::PostChanges::new(&json!(preview.changes)).base(why.base);
         let asks = review::asks(why, preview, self.yes, always);
         why.with_live(self.live)

@@ -101,6 +101,18 @@ impl LiveArgs {
         self.is_gate() || self.wait.live.is_some()
     }
 
+    /// For a write that cannot be reviewed. A gate then fails.
+    pub(crate) fn skip(self, asking: &Asking, why: &str) -> Result<(), Failure> {
+        let text = format!("no live review: {why}");
+        if self.is_gate() {
+            return Err(refused().hint(text));
+        }
+        if self.is_given() {
+            asking.terminal.note(text);
+        }
+        Ok(())
+    }
+
     /// Reviews a write, if the options say so or a question follows. Fails if the gate does.
     pub(crate) async fn of_write(
         self,
@@ -171,7 +183,7 @@ impl LiveArgs {
     }
 }
 
-pub(crate) fn refused() -> Failure {
+fn refused() -> Failure {
     Failure::new(Exit::CheckFailed, "--max-moved stopped the change")
 }
 

@@ -318,6 +318,7 @@ mod tests {
             ..Receipts::default()
         };
         let report = Report {
+            proposals: BTreeMap::new(),
             name: "eu".into(),
             run: 1,
             sequence: 1,
