@@ -23,7 +23,7 @@ PROGRAMS = {
 }
 PROPOSAL = put("policy", "split", ON | {"default": {"variant": "off"}}, "compat")
 NOT_COVERED = {language: f"{language} 0.4.0" for language in PROGRAMS} | {
-    "old-behind-old": "go 0.4.0",
+    "old-behind-old": "behind a relay of 0.4.0",
     "old-behind-new": "go 0.4.0",
     "new-behind-old": "behind a relay of 0.4.0",
 }

@@ -3,6 +3,7 @@
 pub mod calls;
 pub mod compat;
 pub mod messages;
+pub mod readers;
 pub mod relays;
 pub mod reviews;
 pub mod sessions;

@@ -199,16 +199,16 @@ fn counts_and_rosters_are_frozen() {
 
     let rollout = "production-7".into();
     frozen("host-reads", &(cluster(), HostReadsCall { rollout }));
-    let reader = pennon_fleet::protocol::sessions::Reader {
+    let reader = pennon_fleet::protocol::readers::Reader {
         service: "shop".into(),
         host: "web-1".into(),
     };
-    let reads = pennon_fleet::protocol::sessions::HostReads {
+    let reads = pennon_fleet::protocol::readers::HostReads {
         read_ms: 3,
         served_ms: 2,
         wrong_type_ms: 1,
     };
-    let processes = pennon_fleet::protocol::sessions::ProcessReads::new(reads, 4, Some(5));
+    let processes = pennon_fleet::protocol::readers::ProcessReads::new(reads, 4, Some(5));
     frozen(
         "process-reads-reply",
         &Some(std::collections::BTreeMap::from([(

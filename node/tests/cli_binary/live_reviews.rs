@@ -47,7 +47,7 @@ fn an_edit_is_written_only_if_it_moves_few_reads() {
     let before = policy();
     edit("contry in DE")
         .exits(7)
-        .complains("100% lack contry, which rule 1 needs")
+        .complains("100% lack contry, which rule eu needs")
         .complains("the maximum is 5%");
     assert_eq!(policy(), before);
     edit("country in DE, AT")

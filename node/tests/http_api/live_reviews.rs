@@ -14,7 +14,11 @@ const PROD: &str = "/v1/environments/prod";
 const LIVE: &str = "/v1/changes?dry_run=true&live=true";
 
 fn put(kind: &str, key: &str, value: Value) -> Value {
-    json!({"op": "put", "kind": kind, "environment": (kind != "flag").then_some("prod"), "key": key, "value": value})
+    let mut change = json!({"op": "put", "kind": kind, "key": key, "value": value});
+    if kind != "flag" {
+        change["environment"] = "prod".into();
+    }
+    change
 }
 
 fn edit() -> Value {

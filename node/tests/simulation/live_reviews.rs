@@ -9,10 +9,11 @@ fn rule(attribute: &str) -> Value {
 }
 
 fn change(kind: &str, key: &str, value: Value) -> Value {
-    let environment = ["policy", "segment"]
-        .contains(&kind)
-        .then_some("production");
-    json!({"op": "put", "kind": kind, "environment": environment, "key": key, "value": value})
+    let mut change = json!({"op": "put", "kind": kind, "key": key, "value": value});
+    if ["policy", "segment"].contains(&kind) {
+        change["environment"] = "production".into();
+    }
+    change
 }
 
 fn policy(key: &str, rule: Value) -> Value {

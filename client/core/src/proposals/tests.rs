@@ -19,8 +19,23 @@ impl Clock for Stopped {
     }
 }
 
+/// This client builds its own pattern tables.
+fn without_tables(json: Value) -> Value {
+    match json {
+        Value::Array(items) => items.into_iter().map(without_tables).collect(),
+        Value::Object(fields) => fields
+            .into_iter()
+            .filter(|(name, _)| name != "automata")
+            .map(|(name, one)| (name, without_tables(one)))
+            .collect(),
+        other => other,
+    }
+}
+
 fn kit() -> Value {
-    serde_json::from_str(include_str!("../../../conformance/proposals.json")).unwrap()
+    without_tables(
+        serde_json::from_str(include_str!("../../../conformance/proposals.json")).unwrap(),
+    )
 }
 
 fn read(body: &Value) -> Answer {

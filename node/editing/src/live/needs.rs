@@ -70,6 +70,7 @@ fn uses_in(view: &Machine, object: &ObjectId, flag: &str) -> Vec<(AttributeUse, 
     {
         let place = |index: Option<usize>| match index {
             _ if object.key() != flag => format!("flag {}", object.key()),
+            Some(index) if let Some(id) = &policy.rules[index].id => format!("rule {id}"),
             Some(index) => format!("rule {}", index + 1),
             None => "the default rule".into(),
         };

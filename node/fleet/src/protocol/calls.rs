@@ -14,8 +14,9 @@ use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
 use super::messages::{Roll, Said, Tally, TallyQuery};
+use super::readers::{HostReads, ProcessReads, Reader};
 use super::reviews::{ReviewOffer, ReviewProgress};
-use super::sessions::{Changes, HostReads, ProcessReads, Reader};
+use super::sessions::Changes;
 use crate::usage_ledger::{Known, LedgerNews, Update};
 
 // Receipts.

@@ -118,7 +118,7 @@ impl<'a> Evidence<'a> {
             Some((_, user)) if *user != plan.key => {
                 return (
                     "prerequisite",
-                    format!("read only as a prerequisite, as of {user}"),
+                    format!("used only as a prerequisite, for example of {user}"),
                 );
             }
             Some(_) => Some("a client that does not report counts has read it".into()),
@@ -127,7 +127,7 @@ impl<'a> Evidence<'a> {
         match doubt {
             Some(doubt) => (
                 "unknown",
-                format!("unknown: no service is known to read it, but {doubt}"),
+                format!("unknown: no service has read it by its key, but {doubt}"),
             ),
             None => (
                 "unused",
@@ -138,6 +138,12 @@ impl<'a> Evidence<'a> {
 }
 
 fn why_uncovered(client: &Client) -> Option<String> {
+    if client.is_relayed()
+        && client.session.details.takes_proposals.is_none()
+        && client.state != ClientState::Polling
+    {
+        return Some("behind a relay of 0.4.0".into());
+    }
     if client.takes_proposals()
         || matches!(client.state, ClientState::Remote | ClientState::OnDemand)
     {
@@ -149,9 +155,6 @@ fn why_uncovered(client: &Client) -> Option<String> {
         None => "a client before 0.4.0".into(),
         Some((language, version)) if version.starts_with("0.4.") => format!("{language} {version}"),
         Some(_) if client.state == ClientState::Polling => "polling".into(),
-        Some(_) if client.session.details.takes_proposals.is_none() => {
-            "behind a relay of 0.4.0".into()
-        }
         Some(_) => "turned off in the client".into(),
     })
 }

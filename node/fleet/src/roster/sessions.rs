@@ -147,6 +147,7 @@ impl LocalSessions {
         };
         let mut session = self.session(Presence::Remote, Version::ZERO, profile);
         session.details.is_on_demand = is_on_demand;
+        session.details.takes_proposals = Some(true);
         self.refresh((environment.clone(), client), session);
     }
 

@@ -10,7 +10,7 @@ use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::PendingChange;
 
-use crate::protocol::sessions::{HostReads, ProcessReads, Reader};
+use crate::protocol::readers::{HostReads, ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult};
 
 /// The hosts of one rollout that are kept, besides its canaries and the first of each service. The others wait for room.

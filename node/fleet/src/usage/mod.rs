@@ -21,7 +21,8 @@ use self::last_reads::LastReads;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
 use crate::protocol::calls::{HostReadsCall, ProcessReadsCall, UsageCall};
-use crate::protocol::sessions::{ProcessReads, Reader};
+pub use crate::protocol::readers::REPORT_DELAY_MS;
+use crate::protocol::readers::{ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult, Series};
 
 mod archive;
@@ -39,8 +40,6 @@ const FIRST_ROUND_AFTER: Duration = Duration::from_secs(1);
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 /// A saved time may be this much too early, so that flags in constant use cause few writes.
 const SAVED_PRECISION_MS: u64 = 3_600_000;
-/// A client reports every minute, so a read can arrive this late.
-pub const REPORT_DELAY_MS: u64 = 65_000;
 /// The longest name from a client, in bytes.
 const NAME_LEN_MAX: usize = 128;
 

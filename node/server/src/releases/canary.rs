@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
-use pennon_fleet::protocol::sessions::Reader;
+use pennon_fleet::protocol::readers::Reader;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
     Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState,

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use pennon_fleet::protocol::sessions::{Presence, ProcessReads, Reader};
+use pennon_fleet::protocol::readers::{ProcessReads, Reader};
+use pennon_fleet::protocol::sessions::Presence;
 use pennon_fleet::usage::REPORT_DELAY_MS;
 
 /// A service is calm after this time without a wave, or after the interval if that is shorter. The exits of one deploy on
@@ -96,7 +97,7 @@ impl Fleet {
             all.entry(reader).or_default().1.push(process);
         }
         for (reader, (reads, processes)) in all {
-            let host = self.host(reads, processes);
+            let host = self.host(reads, &processes);
             self.services
                 .entry(reader.service)
                 .or_default()
@@ -105,21 +106,28 @@ impl Fleet {
         self
     }
 
-    fn host(&self, reads: ProcessReads, processes: Vec<Process>) -> Host {
+    fn host(&self, reads: ProcessReads, processes: &[Process]) -> Host {
         let mut host = Host::default();
         let has_read = |process: &Process| reads.last_of(process.id).is_some();
-        let has_reader = processes
-            .iter()
-            .any(|one| has_read(one) && !one.has_ended(self.now_ms));
-        // A crash loses the reads since the last report. So a process without any is taken for a reader if it is a worker
-        // from before the rollout, or its host has no other. A goodbye comes with all reads, and leaves no doubt.
+        let is_old = |process: &Process| {
+            process.started_ms <= self.tracked_ms && process.has_lived(self.calm_ms)
+        };
+        let is_beside_worker = |process: &Process| {
+            let mut running = processes
+                .iter()
+                .filter(|other| !other.has_ended(self.now_ms));
+            running.any(|other| {
+                has_read(other) || other.started_ms + self.calm_ms <= process.started_ms
+            })
+        };
+        // A crash loses the reads since the last report. So a process without any is taken for a reader, unless it looks
+        // like a job beside the host's workers. A goodbye comes with all reads, and leaves no doubt.
         let may_have_read = |process: &Process| {
             let is_cleared =
                 process.presence == Presence::Left && process.seen_ms > self.tracked_ms;
-            let is_old = process.started_ms <= self.tracked_ms && process.has_lived(self.calm_ms);
-            has_read(process) || !is_cleared && (is_old || !has_reader)
+            has_read(process) || !is_cleared && (is_old(process) || !is_beside_worker(process))
         };
-        for process in processes.into_iter().filter(may_have_read) {
+        for process in processes.iter().copied().filter(may_have_read) {
             match process.presence {
                 Presence::Remote => {}
                 Presence::Polling => host.polled_ms = host.polled_ms.max(Some(process.seen_ms)),
@@ -181,7 +189,7 @@ impl Host {
         self.reads.times.wrong_type_ms >= self.reads.times.read_ms.max(1)
     }
 
-    /// Whether the processes that it had at a time had stopped reading by then, for longer than chance or one lost report
+    /// Whether the processes that it had at a time had read steadily and stopped by then, for longer than chance or one lost report
     /// explains, and have not read since. A node takes its reports with it, so a new session starts the wait again.
     pub(super) fn is_silent_at(&self, at_ms: u64) -> bool {
         let processes = self.running.iter().chain(self.exits_since(at_ms));
@@ -197,7 +205,21 @@ impl Host {
             .map_or(0, |ms| at_ms.saturating_sub(ms + 2 * REPORT_DELAY_MS));
         let span_ms =
             self.reads.times.read_ms.saturating_sub(self.reads.first_ms) + REPORT_DELAY_MS;
-        self.reads.count.saturating_mul(silence_ms) / span_ms >= MISSED_READS_MIN
+        let from_ms = self.reads.first_ms.max(self.up_since_ms().unwrap_or(at_ms));
+        self.reads.gaps(from_ms, self.reads.times.read_ms) <= 1
+            && self.reads.count.saturating_mul(silence_ms) / span_ms >= MISSED_READS_MIN
+    }
+
+    /// Whether it has been reading since a time, and has missed at most one report. Reads often come in bursts, so their
+    /// number alone does not show that.
+    pub(super) fn reads_steadily(&self, since_ms: u64, now_ms: u64) -> bool {
+        let from_ms = self
+            .reads
+            .first_ms
+            .max(self.up_since_ms().unwrap_or(now_ms));
+        from_ms <= since_ms
+            && self.reads.times.read_ms + REPORT_DELAY_MS >= now_ms
+            && self.reads.gaps(from_ms, now_ms) <= 1
     }
 
     pub(super) fn exits_since(&self, from_ms: u64) -> &[Process] {

@@ -156,9 +156,9 @@ impl Situation<'_> {
     fn hangs(&self, name: &str, at_ms: u64) -> bool {
         self.watched().any(|(_, hosts)| {
             let others = self.unexposed(hosts);
-            let reading = others
-                .iter()
-                .filter(|host| host.reads.times.read_ms + REPORT_DELAY_MS >= at_ms);
+            let reading = others.iter().filter(|host| {
+                host.reads_steadily(at_ms.saturating_sub(2 * REPORT_DELAY_MS), self.fleet.now_ms)
+            });
             hosts.get(name).is_some_and(|host| host.is_silent_at(at_ms))
                 && 2 * reading.count() >= others.len()
         })

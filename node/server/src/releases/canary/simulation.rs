@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use crate::releases::guard::metric::{Arms, Finding, Observed, Terms};
 use pennon_analysis::statistics::{SUBJECTS_MIN, Sample};
-use pennon_fleet::protocol::sessions::{HostReads, Presence, ProcessReads, Reader};
+use pennon_fleet::protocol::readers::{HostReads, ProcessReads, Reader};
+use pennon_fleet::protocol::sessions::Presence;
 use pennon_raft_store::values::{Canary, CanaryAction, MetricDirection, MetricKind, Tolerance};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -378,31 +379,28 @@ impl World {
             let (reader, session) = &mut self.sessions[process];
             session.seen_ms = self.now_ms;
             let requests = self.scenario.requests_per_minute;
-            let mut reports = None;
             while host.reported_ms + MINUTE <= self.now_ms {
                 let is_hung = host.hung_ms.is_some_and(|ms| ms < host.reported_ms);
                 host.reported_ms += MINUTE;
                 if is_hung || !self.rng.random_bool(requests.min(1.0)) {
                     continue;
                 }
-                let (_, times, count) =
-                    reports.get_or_insert((host.reported_ms, HostReads::default(), 0));
-                *count += requests.ceil() as u64 * self.scenario.reads_per_request;
-                times.read_ms = host.reported_ms;
-                let Some(since_ms) = host.variant_ms.filter(|ms| *ms < host.reported_ms) else {
-                    continue;
+                let since_ms = host.variant_ms.filter(|ms| *ms < host.reported_ms);
+                let times = HostReads {
+                    read_ms: host.reported_ms,
+                    served_ms: since_ms.map_or(0, |_| host.reported_ms),
+                    wrong_type_ms: 0,
                 };
-                times.served_ms = host.reported_ms;
+                let count = requests.ceil() as u64 * self.scenario.reads_per_request;
+                self.reads
+                    .entry(reader.clone())
+                    .or_default()
+                    .merge(ProcessReads::new(times, count, Some(session.id)));
                 if let Variant::Hangs { after_ms } = self.scenario.variant
-                    && since_ms + after_ms < host.reported_ms
+                    && since_ms.is_some_and(|ms| ms + after_ms < host.reported_ms)
                 {
                     host.hung_ms = Some(host.reported_ms - 1);
                 }
-            }
-            if let Some((first_ms, times, count)) = reports {
-                let mut reads = ProcessReads::new(times, count, Some(session.id));
-                reads.first_ms = first_ms;
-                self.reads.entry(reader.clone()).or_default().merge(reads);
             }
             let has_variant =
                 self.step > 0 || self.canary.is_serving && self.canary.hosts.contains(&host.name);

@@ -1,5 +1,5 @@
+use pennon_fleet::protocol::readers::{HostReads, ProcessReads, Reader};
 use pennon_fleet::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
-use pennon_fleet::protocol::sessions::{HostReads, ProcessReads, Reader};
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Process};
@@ -35,7 +35,7 @@ fn judge_with(
     judge_reports(canary, is_canary_step, rows, |_| Some((reads, 1)))
 }
 
-/// `report` gives what the process of each row has reported last, with the number of reads.
+/// `report` gives what the process of each row has reported last, with the number of reads in each minute until then.
 fn judge_reports(
     canary: &Canary,
     is_canary_step: bool,
@@ -56,10 +56,17 @@ fn judge_reports(
             },
         ));
         if let Some((times, count)) = report(row) {
-            readers
-                .entry(reader(name))
-                .or_default()
-                .merge(ProcessReads::new(times, count, Some(id)));
+            let reads = readers.entry(reader(name)).or_default();
+            for read_ms in (START..times.read_ms)
+                .step_by(MINUTE as usize)
+                .chain([times.read_ms])
+            {
+                reads.merge(ProcessReads::new(
+                    HostReads { read_ms, ..times },
+                    count,
+                    Some(id),
+                ));
+            }
         }
     }
     let fleet = Fleet::new(NOW, START, HOUR).with(readers, processes);

@@ -69,7 +69,7 @@ impl Situation<'_> {
                     .exits_since(from_ms)
                     .iter()
                     .filter(|exit| !exit.is_node_lost() && selects(exit));
-                all.extend(own.map(|exit| (name.as_str(), exit.seen_ms)));
+                all.extend(own.map(|exit| (name.as_str(), *exit)));
             }
             all
         };
@@ -79,7 +79,7 @@ impl Situation<'_> {
         let lost = exits(from_ms, &|exit| {
             exit.has_lived(calm_ms) && (has_survivor || exit.started_ms <= from_ms)
         });
-        let first_ms = lost.iter().map(|(_, at_ms)| *at_ms).min()?;
+        let first_ms = lost.iter().map(|(_, exit)| exit.seen_ms).min()?;
         let replacements = exits(self.ago(span_ms), &|exit| {
             exit.started_ms >= first_ms && !exit.has_lived(span_ms)
         });
@@ -93,14 +93,20 @@ impl Situation<'_> {
             exit.seen_ms < first_ms && !exit.has_lived(calm_ms)
         });
         // One host alone may have a fault of its own.
-        let is_widespread = |exits: &[(&str, u64)]| {
+        let is_widespread = |exits: &[(&str, Process)]| {
             let is_other = |name: &str| exits.first().is_some_and(|(first, _)| *first != name);
             exits.iter().any(|(name, _)| is_other(name))
                 || !hosts
                     .iter()
                     .any(|(name, host)| is_other(name) && host.has_run_since(self.ago(calm_ms)))
         };
-        let is_loop = replacements.len() >= LOOP_REPLACEMENTS * (lost.len() + usual.len());
+        // Hosts that an autoscaler adds and removes together are no series.
+        let ended_ms = replacements.iter().map(|(_, exit)| exit.seen_ms).min()?;
+        let is_series = replacements
+            .iter()
+            .any(|(_, exit)| exit.started_ms >= ended_ms);
+        let is_loop =
+            is_series && replacements.len() >= LOOP_REPLACEMENTS * (lost.len() + usual.len());
         (is_loop && is_widespread(&lost) && is_widespread(&replacements))
             .then(|| listed(replacements.iter().map(|(name, _)| *name)))
     }
