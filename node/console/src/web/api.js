@@ -6,7 +6,7 @@
 
 import * as json from './json.js';
 /** @import { Fetched, Path, Posted, Read } from './routes.js' */
-/** @import { Fault, Preview, Warning } from './openapi.js' */
+/** @import { Fault, LiveReview, Preview, Warning } from './openapi.js' */
 
 /**
  * @typedef {Record<string, string | number | boolean | null | undefined>} Query
@@ -175,6 +175,11 @@ export function write({ method, where, text, at, query }, { key, reason, ...cond
 
 /** What a write would do, now or if it is scheduled for `at`. Nothing is written. @type {(request: Request, at?: string) => Promise<Preview>} */
 export const dryRun = ({ method, where, text, query }, at) => send(method, where, { query: { ...query, at, dry_run: true }, body: text });
+
+/** Starts or continues the live review of a write. @type {(request: Request, signal: AbortSignal) => Promise<LiveReview | undefined>} */
+export const liveCounts = async ({ method, where, text, query }, signal) => (
+  await send(method, where, { query: { ...query, dry_run: true, live: true }, body: text, signal })
+).live;
 
 /** UTF-8 for a header: a browser takes a character there for a byte. @param {string} text */
 const bytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));

@@ -24,6 +24,7 @@ export const forgetCancelled = () => cancelled.clear();
  * environments (whose applications are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
  * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
+ * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
  */
 export function change(plan) {
   return new Promise((done) => {
@@ -75,6 +76,7 @@ export function change(plan) {
     const reviewed = h('div');
     /** Counts reviews and saves, each of which outdates a review that is still loading. */
     let started = 0;
+    let replaced = new AbortController();
     const showReview = async () => {
       fill(go, later.value ? 'Schedule change' : plan.label);
       if (!plan.review || (plan.needsTime && !later.value)) return;
@@ -84,7 +86,10 @@ export function change(plan) {
       fill(outcome, h('p', { class: 'about' }, 'Loading the review …'));
       // Unless a role is missing, the change can be saved after an error, because the node checks the write itself.
       const failed = (why) => ({ error: why, allowed: why.slug !== 'forbidden' });
-      const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt()).catch(failed);
+      replaced.abort();
+      replaced = new AbortController();
+      const signal = AbortSignal.any([ended.signal, replaced.signal]);
+      const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
       fill(reviewed, view);
       fill(outcome, error && (plan.urgent ? h('p', { class: 'about' }, `No review: ${plain(error.message)}`) : problem(error)));

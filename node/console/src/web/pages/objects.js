@@ -2,7 +2,7 @@
 // The kinds that need only a list and a form.
 
 import { moment } from '../dom.js';
-import { field, numberField, option, select, tagsField } from '../ui/controls.js';
+import { checkbox, field, numberField, option, select, tagsField } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
@@ -19,11 +19,13 @@ const KINDS = {
     cell: (value) => [
       value.name, ' ', value.protected && badge('protected', 'warn'), value.require_approval && badge('approval', 'warn'),
       value.hold_disables && badge('holds disables', 'warn'), value.protect_read_flags && badge('protects flags in use', 'warn'),
+      value.live_review === false && badge('no live review'),
     ],
     fields: (value) => [
       field('Name', value, 'name'), numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }),
       option('Protected', value, 'protected'), option('Require approval', value, 'require_approval'), option('Hold every disable', value, 'hold_disables'),
       option('Protect flags in use', value, 'protect_read_flags'),
+      checkbox('Live review', value.live_review !== false, (on) => { value.live_review = on ? undefined : false; }),
     ],
   },
   application: {

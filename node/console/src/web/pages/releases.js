@@ -6,9 +6,10 @@ import { change, problem, warningList } from '../change.js';
 import { address, clock, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
-import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
+import { OPEN, entryLink, isAtCanary, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
 import { button } from '../ui/controls.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
+import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
 import { openGuards, rolloutView } from '../ui/ramp.js';
 import { act, diffView, effectView } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
@@ -42,13 +43,13 @@ export async function releasesPage(page) {
   })];
 }
 
-/** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key */
-async function reviewOf(key) {
+/** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key @param {(flagCount: number) => unknown} [liveReview] */
+async function reviewOf(key, liveReview) {
   const { warnings, diffs, differences = [], effects = [] } = await api.read(api.path('pending-changes', key, 'review'));
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map(diffView)),
   ];
-  return [changed, warningList(warnings), effects.length > 0 && h('ul', null, effects.map(effectView)), diffs.map(diffView)];
+  return [changed, warningList(warnings), effects.length > 0 && [liveReview?.(effects.length), h('ul', null, effects.map(effectView))], diffs.map(diffView)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
@@ -63,14 +64,17 @@ function limits(value, lacked) {
 }
 
 /** @param {Page} page @param {Entry} entry @param {Lacked} lacked */
-function actions(page, { key, value, version, title }, lacked) {
+function actions(page, entry, lacked) {
+  const { key, value, version, title } = entry;
   const becomesAuthor = value.state === 'suspended' && value.needs_approval
     && notice('If you resume this, you become an author. It then needs a new approval from another person.');
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
     const about = verb === 'resume' && becomesAuthor;
-    const review = ['approve', 'resume'].includes(verb) && (async () => ({ view: await reviewOf(key) }));
+    const review = ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
+      { view: await reviewOf(key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
+    ));
     await change({ title: `${label}: ${title}?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);
@@ -86,6 +90,7 @@ function actions(page, { key, value, version, title }, lacked) {
     about: value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
   });
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
+  const skipsCanary = isAtCanary(value) ? 'This skips the canary, so nothing has been tested. ' : '';
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
   const mayStop = !lacked.editor || !lacked.approver;
@@ -93,7 +98,7 @@ function actions(page, { key, value, version, title }, lacked) {
   return OPEN.includes(value.state) && [
     isWaiting && !lacked.approver && !isAuthor(value) && action('Approve', 'approve', { class: 'primary' }),
     !lacked.editor && isRunning && [
-      value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', 'The next step starts without waiting for its time or its guards.'),
+      value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', `${skipsCanary}The next step starts without waiting for its time or its guards.`),
       shortcut('Keep at this percentage', 'keep', 'The split stays as it is. No further step follows, and no guard can roll it back.'),
     ],
     !lacked.editor && value.step === 0 && value.at_ms !== undefined && button('Move', move),
@@ -120,6 +125,7 @@ export async function releasePage(page, key) {
     live(agenda.page, () => [heading(now().title, actions(page, now(), lacked)), hint(status(now().value)), flagLink, limits(now().value, lacked)]),
     first.value.rollout && card('Rollout', live(agenda.page, () => rolloutView(now().value)), openGuards(agenda.page, now)),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
+    followLiveReview(agenda.page, now),
     h('h2', null, 'Timeline'), live(agenda.page, () => timeline(now().value)),
   ];
 }

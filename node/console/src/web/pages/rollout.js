@@ -75,7 +75,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       numberField('Minutes between steps', typed, 'minutes', { required: true }),
       numberField('Canary hosts', typed, 'canary', { min: 1, max: 100, step: 1, placeholder: 'None' }),
     ),
-    hint('With canary hosts, only that many hosts serve the variant first, and the rollout is taken back if their processes keep ending.'),
+    hint('With canary hosts, only that many hosts serve the variant first. The rollout is rolled back if their processes keep crashing or hanging. To catch errors too, add a guard.'),
     hint('Each guard must allow a step, and rolls back on a regression. A flag that already has a split continues from there.'),
     guardList(guards, metrics),
     h('details', { open: hasMore }, h('summary', null, 'More options'), row(

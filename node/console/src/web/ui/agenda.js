@@ -4,6 +4,7 @@
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { capitalized, clock, h, shortTime } from '../dom.js';
+import { withPlainNumbers } from '../store.js';
 import { badge, hint, live, watch } from './layout.js';
 /** @import { Query } from '../api.js' */
 /** @import { PendingChange } from '../openapi.js' */
@@ -25,6 +26,9 @@ const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', ro
 /** @param {{value: PendingChange}} entry */
 export const isOpen = ({ value }) => OPEN.includes(value.state);
 
+/** A canary is a step of 0%. @param {Pick<PendingChange, 'rollout' | 'step'>} value */
+export const isAtCanary = ({ rollout, step }) => withPlainNumbers(rollout?.steps ?? [])[step - 1] === 0;
+
 /** @param {string} name */
 export const words = (name) => name.replace('_', ' ');
 
@@ -40,6 +44,7 @@ export function status({ state, step, held, blind, rollout, timeline: events, du
   const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
   if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('held', 'warn'), held];
+  if (isAtCanary({ rollout, step })) return [badge('running', 'yes'), 'at the canary step'];
   if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
   return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];

@@ -4,7 +4,7 @@
 import { path } from '../api.js';
 import { fill, h, shortTime } from '../dom.js';
 import { withPlainNumbers } from '../store.js';
-import { OPEN, words } from './agenda.js';
+import { OPEN, isAtCanary, words } from './agenda.js';
 import { badge, hint, notice, polled } from './layout.js';
 import { intervalPlot, signed, svg } from './plots.js';
 /** @import { Comparison, GuardGauge, GuardStatus, PendingChange } from '../openapi.js' */
@@ -23,7 +23,7 @@ function steps({ rollout, step, state, timeline, due_ms: due }) {
   const when = (at) => {
     // A long timeline drops old events.
     if (at < step) return taken.length === step && shortTime(Number(taken[at].at_ms));
-    return at === step && state === 'active' && Number(rollout?.steps[at - 1]) !== 0 && `due ${shortTime(Number(due))}`;
+    return at === step && state === 'active' && !isAtCanary({ rollout, step }) && `due ${shortTime(Number(due))}`;
   };
   return h('ol', { class: 'ramp', 'aria-label': 'Steps' }, withPlainNumbers(rollout?.steps ?? []).map((percent, at) => h(
     'li', { class: at < step && (isUndone ? 'undone' : 'done'), 'aria-current': at === step - 1 && 'step' },
@@ -51,7 +51,7 @@ export function rolloutView(value) {
   const { rollout, canary, state, receipt } = value;
   return [
     rollout && steps(value),
-    canary?.is_serving && OPEN.includes(state) && h('p', null, 'Canary hosts: ', canary.hosts.map((host) => [badge(host, 'warn'), ' '])),
+    canary?.is_serving && OPEN.includes(state) && h('p', null, 'Canary hosts: ', canary.hosts.map((host) => [badge(host), ' '])),
     !OPEN.includes(state) && lastEvidence(value),
     receipt && hint(
       `${receipt.acknowledged} of ${receipt.connected} connected clients have the rollback.`, receipt.laggards.length > 0 && ` Lagging: ${receipt.laggards.join(', ')}.`,
@@ -78,7 +78,8 @@ function gaugeView({ value, min, max, unit }, tone) {
 /** @param {GuardStatus} reading */
 const guardView = ({ guard, verdict, text, gauge }) => h(
   'div', { class: 'guard' },
-  h('p', null, 'Guard ', h('code', null, guard), ' ', badge(words(verdict), GUARD_TONES[verdict])),
+  guard === 'canary' && verdict === 'waiting' ? h('p', null, 'Canary ', badge('in progress'))
+    : h('p', null, 'Guard ', h('code', null, guard), ' ', badge(words(verdict), GUARD_TONES[verdict])),
   gauge && gaugeView(withPlainNumbers(gauge), GUARD_TONES[verdict] ?? ''), hint(text),
 );
 

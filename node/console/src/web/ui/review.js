@@ -7,6 +7,7 @@ import { counted, fill, h } from '../dom.js';
 import { short } from '../json.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
+import { liveReview } from './live-review.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Change, FlagEffect, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
@@ -58,20 +59,24 @@ function beforeAndAfter(page, edit) {
   }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
 }
 
-/** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [tester] */
-function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, remaining }, tester) {
+/** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
+function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [
     // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('pre', null, remaining.join('\n'))],
-    total > 0 && [h('h3', null, `Effect on ${flags}`), h('ul', null, effects.map(effectView))],
+    total > 0 && [h('h3', null, `Effect on ${flags}`), live, h('ul', null, effects.map(effectView))],
     diffs.map(compact).map(diffView),
     tester,
   ];
   return { view, allowed, needs_approval };
 }
+
+/** @type {(page: Page, closed: AbortSignal, request: api.Request, preview: Preview) => HTMLElement | false} */
+const liveReviewOf = (page, closed, request, { effects_total: total }) => total > 0
+  && liveReview(page, closed, total, (signal) => api.liveCounts(request, signal));
 
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
@@ -101,7 +106,9 @@ export const review = async (page, title, edit, action) => {
     immediate: cancels.length > 0,
     first: requests,
     ...action,
-    review: async (/** @type {string} */ at) => presented(at ? await scheduled(at) : preview, tester),
+    review: async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => (
+      presented(at ? await scheduled(at) : preview, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
+    ),
     guarded,
     request,
     objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
@@ -126,7 +133,11 @@ export const reviewButton = (page, title, edit, next) => form(async () => {
 export const act = async (page, env, where, { body, query, ...plan }) => {
   const guarded = page.environments.get(env)?.value.protected ? [env] : [];
   const request = { method: 'POST', where, text: JSON.stringify(body), query };
-  const reviewAt = async (/** @type {string} */ at) => presented(await api.dryRun(request, at));
+  const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
+    const preview = await api.dryRun(request, at);
+    // A kill switch asks nothing of applications, and a change that needs a time does not apply to what is served now.
+    return presented(preview, !plan.urgent && !plan.needsTime && liveReviewOf(page, closed, request, preview));
+  };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();
   return written;
