@@ -191,7 +191,7 @@ impl Host {
 
     /// Whether the processes that it had at a time had read steadily and stopped by then, for longer than chance or one lost report
     /// explains, and have not read since. A node takes its reports with it, so a new session starts the wait again.
-    pub(super) fn is_silent_at(&self, at_ms: u64) -> bool {
+    pub(super) fn is_silent_at(&self, at_ms: u64, peers: &[&Host]) -> bool {
         let processes = self.running.iter().chain(self.exits_since(at_ms));
         let heard = processes
             .filter(|process| process.started_ms <= at_ms)
@@ -203,11 +203,21 @@ impl Host {
         let silence_ms = heard
             .max()
             .map_or(0, |ms| at_ms.saturating_sub(ms + 2 * REPORT_DELAY_MS));
-        let span_ms =
-            self.reads.times.read_ms.saturating_sub(self.reads.first_ms) + REPORT_DELAY_MS;
+        let span_ms = |host: &Host| host.reads.times.read_ms.saturating_sub(host.reads.first_ms);
+        let missed = |host: &Host| {
+            host.reads.count.saturating_mul(silence_ms) / (span_ms(host) + REPORT_DELAY_MS)
+        };
+        // Its first reports may have only a read or two, so until then the slowest of its peers gives the rate.
+        let peers = peers
+            .iter()
+            .filter(|_| self.is_reader() && span_ms(self) < REPORT_DELAY_MS);
+        let missed = peers
+            .map(|peer| missed(peer))
+            .min()
+            .unwrap_or(0)
+            .max(missed(self));
         let from_ms = self.reads.first_ms.max(self.up_since_ms().unwrap_or(at_ms));
-        self.reads.gaps(from_ms, self.reads.times.read_ms) <= 1
-            && self.reads.count.saturating_mul(silence_ms) / span_ms >= MISSED_READS_MIN
+        self.reads.gaps(from_ms, self.reads.times.read_ms) <= 1 && missed >= MISSED_READS_MIN
     }
 
     /// Whether it has been reading since a time, and has missed at most one report. Reads often come in bursts, so their

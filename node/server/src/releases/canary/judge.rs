@@ -94,7 +94,10 @@ impl Situation<'_> {
         let is_watchable = |hosts: &Hosts| {
             let up = Vec::from_iter(hosts.values().filter(|host| host.is_up()));
             let recycled = up.iter().filter(|host| self.is_recycled(host)).count();
-            let is_steady = |host: &&Host| host.is_steady_since(self.ago(self.fleet.calm_ms));
+            // After a skipped canary, a service that has just started is better than none.
+            let is_needed = !self.is_canary_step && self.canary.services.is_empty();
+            let from_ms = self.ago(if is_needed { 0 } else { self.fleet.calm_ms });
+            let is_steady = |host: &&Host| host.is_steady_since(from_ms);
             hosts.values().any(|host| host.is_reader())
                 && up.iter().any(is_steady)
                 && 2 * recycled <= up.len()
@@ -155,23 +158,37 @@ impl Situation<'_> {
     /// stopped, or come in bursts.
     fn hangs(&self, name: &str, at_ms: u64) -> bool {
         self.watched().any(|(_, hosts)| {
-            let others = self.unexposed(hosts);
-            let reading = others.iter().filter(|host| {
-                host.reads_steadily(at_ms.saturating_sub(2 * REPORT_DELAY_MS), self.fleet.now_ms)
-            });
-            hosts.get(name).is_some_and(|host| host.is_silent_at(at_ms))
-                && 2 * reading.count() >= others.len()
+            let peers = self.steady_peers(hosts, at_ms.saturating_sub(2 * REPORT_DELAY_MS));
+            hosts
+                .get(name)
+                .zip(peers)
+                .is_some_and(|(host, peers)| host.is_silent_at(at_ms, &peers))
         })
     }
 
-    /// The readers of a service that are up, and have never had the variant.
+    /// The unexposed hosts that have read steadily since a time, unless they are fewer than half.
+    fn steady_peers<'h>(&self, hosts: &'h Hosts, since_ms: u64) -> Option<Vec<&'h Host>> {
+        let mut peers = self.unexposed(hosts);
+        let count = peers.len();
+        peers.retain(|host| host.reads_steadily(since_ms, self.fleet.now_ms));
+        (2 * peers.len() >= count).then_some(peers)
+    }
+
+    /// Whether it has had the variant, and has neither restarted nor reported a read since the withdrawal.
+    fn may_hang(&self, name: &str, host: &Host) -> bool {
+        self.canary.exposed.iter().any(|one| one == name)
+            && host.has_run_since(self.canary.withdrawn_ms)
+            && host.reads.times.read_ms <= self.canary.withdrawn_ms
+    }
+
+    /// The hosts of a service that have had time to report, and have never had the variant.
     fn unexposed<'h>(&self, hosts: &'h Hosts) -> Vec<&'h Host> {
         let others = hosts
             .iter()
             .filter(|(name, _)| !self.canary.exposed.contains(name));
         others
             .map(|(_, host)| host)
-            .filter(|host| host.is_up() && host.is_reader())
+            .filter(|host| host.has_run_since(self.ago(2 * REPORT_DELAY_MS)))
             .collect()
     }
 
@@ -210,7 +227,7 @@ impl Situation<'_> {
                 CanaryVerdict::Quiet(format!("{all} still served the variant after the interval"))
             }
             (Some(hosts), true) if is_overdue => wait(format!(
-                "waiting for {hosts} to report serving the variant to a subject that no earlier rule matches"
+                "waiting for {hosts} to report serving the variant; traffic is low, earlier rules match it all, or the variant hangs"
             )),
             (Some(hosts), false) if is_overdue => CanaryVerdict::Unsure(format!(
                 "no read of the variant was reported by {hosts} after the interval; traffic is low, or the variant hangs"
@@ -280,21 +297,29 @@ impl Situation<'_> {
         let failures = self.canary.failures + u32::from(failure.is_some());
         let suspend = |why: &str| {
             let why = format!(
-                "the variant is withdrawn after {attempts} attempts: {cause}, but {why}; resume to try again"
+                "the variant is withdrawn after attempt {attempts}: {cause}, but {why}; resume to try again"
             );
             CanaryVerdict::Act(CanaryAction::Suspend(why))
         };
-        if failures >= FAILURES_MAX {
+        // Only an exit needs a second attempt: no deploy leaves a process running without reads.
+        let is_hung = self
+            .canaries_where(|name| self.hangs(name, withdrawn_ms))
+            .is_some();
+        if failures >= FAILURES_MAX || is_hung {
             return match self.other_cause() {
                 Some(why) => suspend(&why),
+                None if is_hung => CanaryVerdict::Harm(cause.into()),
                 None => CanaryVerdict::Harm(format!("in the second attempt too, {cause}")),
             };
         }
         if attempts >= ATTEMPTS_MAX {
             return suspend("it is not known why");
         }
-        let is_restarting = self
-            .canaries_where(|name| !self.on(name).any(|host| host.is_steady_since(calm_from_ms)));
+        let is_restarting = self.canaries_where(|name| {
+            !self
+                .on(name)
+                .any(|host| host.is_steady_since(calm_from_ms) && !self.may_hang(name, host))
+        });
         let may_return = self.ago((2 * self.fleet.calm_ms).max(RESTART_MIN_MS)) < withdrawn_ms;
         let has_wave = self
             .watched()
@@ -326,6 +351,15 @@ impl Situation<'_> {
         }
         if exits.iter().all(|exit| exit.is_node_lost()) {
             return Some("its node failed too".into());
+        }
+        // With few reads, a canary lasts for hours, on whichever hosts have read. Some are then removed by chance.
+        let is_gone = own.iter().any(|name| !self.on(name).any(Host::is_up));
+        if is_gone
+            && self
+                .watched()
+                .all(|(_, hosts)| self.steady_peers(hosts, self.fleet.now_ms).is_none())
+        {
+            return Some("traffic is low, and the host may only have been removed".into());
         }
         let from_ms = withdrawn_ms.saturating_sub(self.fleet.calm_ms);
         self.watched().find_map(|(service, hosts)| {

@@ -338,7 +338,7 @@ fn silence_is_a_failure_only_after_many_reads_and_while_other_hosts_read() {
 }
 
 #[test]
-fn a_hung_canary_is_a_failure_and_is_not_chosen_again() {
+fn a_canary_that_stays_silent_after_the_withdrawal_rolls_back_also_with_one_early_report() {
     let mut canary = confirmed();
     canary
         .take(
@@ -350,13 +350,13 @@ fn a_hung_canary_is_a_failure_and_is_not_chosen_again() {
     let report = |row: &Row| {
         Some((
             served_at(if row.0 == "shop/a" { START + 1 } else { NOW }),
-            600,
+            if row.0 == "shop/a" { 1 } else { 600 },
         ))
     };
     let rows = [up("shop/a"), up("shop/b"), up("shop/c")];
     contains(
         judge_reports(&canary, true, &rows, report),
-        r#"["b"], failures: 1"#,
+        "Harm(\"reads of the flag stopped on a",
     );
 }
 
@@ -483,4 +483,44 @@ fn a_hold_pauses_the_clock_of_a_later_step() {
         canary.due_after_wait(START + HOUR, HOUR, NOW + 5 * MINUTE),
         START + HOUR + 5 * MINUTE
     );
+}
+
+#[test]
+fn a_former_canary_is_chosen_again_only_once_it_reads() {
+    let rows = [up("shop/a"), up("shop/b"), up("shop/c")];
+    let report = |row: &Row| {
+        Some((
+            served_at(if row.0 == "shop/a" { START + 1 } else { NOW }),
+            600,
+        ))
+    };
+    contains(
+        judge_reports(&withdrawn(0), true, &rows, report),
+        r#"["b"]"#,
+    );
+}
+
+#[test]
+fn a_new_service_is_watched_after_a_skipped_canary() {
+    expect(
+        &begun(false),
+        false,
+        &[("shop/a", NOW - MINUTE, NOW, Streaming)],
+        "no wave of exits in shop",
+    );
+}
+
+#[test]
+fn at_low_traffic_a_host_that_is_gone_proves_no_harm() {
+    let rows = [
+        ("shop/a", 0, START + MINUTE, Closed),
+        up("shop/b"),
+        up("shop/c"),
+    ];
+    for (read_ms, expected) in [(NOW, "Harm"), (START + 1, "traffic is low")] {
+        contains(
+            judge_with(&withdrawn(1), true, &rows, served_at(read_ms)),
+            expected,
+        );
+    }
 }

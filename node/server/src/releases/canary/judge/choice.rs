@@ -31,7 +31,9 @@ impl Situation<'_> {
         let was_canary = self.canary.hosts.iter().any(|one| one == name);
         let polls = |host: &Host| host.polled_ms > Some(self.ago(REPORT_DELAY_MS));
         let has_history = |host: &Host| self.is_recycled(host) || host.is_mistyped();
-        let is_reader = |host: &Host| host.is_reader() && host.is_steady_since(calm_from_ms);
+        let is_reader = |host: &Host| {
+            host.is_reader() && host.is_steady_since(calm_from_ms) && !self.may_hang(name, host)
+        };
         // `$host` also reaches the readers there that are not watched.
         let mut readers = self
             .fleet
@@ -40,26 +42,20 @@ impl Situation<'_> {
             .filter_map(|hosts| hosts.get(name));
         self.on(name).any(is_reader)
             && !is_ambiguous(name)
-            && !self
-                .on(name)
-                .any(|host| host.is_silent_at(self.fleet.now_ms))
             && !readers.any(|host| host.is_reader() && polls(host))
             && (was_canary || !self.on(name).any(has_history))
     }
 
     /// Whether every reading service with several hosts keeps a working one without the variant.
     fn spares_one(&self, chosen: &BTreeSet<&str>) -> bool {
-        let is_hung = |name: &String, host: &Host| {
-            self.canary.exposed.contains(name) && host.is_silent_at(self.fleet.now_ms)
-        };
         let readers = self.fleet.services.values();
         let mut readers = readers.filter(|hosts| hosts.values().any(|host| host.is_reader()));
         readers.all(|hosts| {
             let up = Vec::from_iter(hosts.iter().filter(|(_, host)| host.is_up()));
             up.len() < 2
-                || up
-                    .iter()
-                    .any(|(name, host)| !chosen.contains(name.as_str()) && !is_hung(name, host))
+                || up.iter().any(|(name, host)| {
+                    !chosen.contains(name.as_str()) && !self.may_hang(name, host)
+                })
         })
     }
 
@@ -69,7 +65,9 @@ impl Situation<'_> {
         let mut ranked = Vec::new();
         for (_, hosts) in self.watched() {
             let mut fit = Vec::from_iter(hosts.iter().filter(|(name, _)| self.is_fit(name)));
-            fit.sort_by_key(|(_, host)| host.up_since_ms());
+            fit.sort_by_key(|(_, host)| {
+                host.running.iter().map(|process| process.started_ms).min()
+            });
             let is_alone = hosts.values().filter(|host| host.is_up()).count() == 1;
             let turns = fit.into_iter().enumerate();
             ranked.extend(turns.map(|(turn, (name, _))| {
@@ -105,13 +103,15 @@ impl Situation<'_> {
                 }
                 _ if host.polled_ms > Some(self.ago(REPORT_DELAY_MS)) => "polls",
                 _ if !host.is_up() => "is not connected",
-                _ if host.is_silent_at(self.fleet.now_ms) => "has stopped reading the flag",
+                _ if self.may_hang(name, host) => "has not read the flag since it had the variant",
                 _ if host.is_mistyped() => "reads the wrong type",
                 _ if self.is_recycled(host) => "restarts its processes often",
                 _ if !host.is_steady_since(self.ago(self.fleet.calm_ms)) => {
                     "has not been up for long enough"
                 }
-                _ => "the other hosts of its service restart often, or were canaries already",
+                _ => {
+                    "is the last working host, or its service restarts often or has had enough canaries"
+                }
             };
             reasons.entry(reason).or_default().push(name.as_str());
         }

@@ -49,7 +49,9 @@ impl Situation<'_> {
             return CanaryVerdict::Unsure("a process is not connected".into());
         }
         CanaryVerdict::Quiet(match self.canary.services.is_empty() {
-            true => "no steady service has reported reading the flag".into(),
+            true => {
+                "nothing is tested, because no steady service has reported reading the flag".into()
+            }
             false => format!(
                 "no wave of exits in {}",
                 listed(self.canary.services.iter().map(String::as_str))
@@ -76,8 +78,9 @@ impl Situation<'_> {
         // While some processes survive, only quick exits tell a loop from the ordinary turnover.
         let has_survivor = hosts.values().any(|host| host.has_run_since(from_ms));
         let span_ms = if has_survivor { calm_ms } else { LOOP_MS };
-        let lost = exits(from_ms, &|exit| {
-            exit.has_lived(calm_ms) && (has_survivor || exit.started_ms <= from_ms)
+        let lost = exits(from_ms, &|exit| match has_survivor {
+            true => exit.has_lived(calm_ms),
+            false => exit.started_ms <= from_ms,
         });
         let first_ms = lost.iter().map(|(_, exit)| exit.seen_ms).min()?;
         let replacements = exits(self.ago(span_ms), &|exit| {
@@ -128,7 +131,8 @@ impl Situation<'_> {
             .values()
             .filter(|host| host.is_up() && host.is_reader())
             .peekable();
-        if readers.peek().is_some() && readers.all(|host| host.is_silent_at(self.fleet.now_ms)) {
+        if readers.peek().is_some() && readers.all(|host| host.is_silent_at(self.fleet.now_ms, &[]))
+        {
             return Some(format!(
                 "{service} has stopped reading the flag; waiting until it reads again"
             ));
