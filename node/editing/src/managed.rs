@@ -56,13 +56,22 @@ pub fn rollout(view: &Machine, policy: &ObjectId) -> Option<Owner> {
 
 /// The guarded rollout that wrote a rule, unless it has passed its guards or the cluster does not know it.
 pub(crate) fn unproven_rollout(view: &Machine, policy: &ObjectId, rule: &Rule) -> Option<String> {
+    let (key, change) = incomplete_rollout(view, policy, rule)?;
+    change.rollout?.is_guarded().then_some(key)
+}
+
+/// The same for any rollout.
+pub(crate) fn incomplete_rollout(
+    view: &Machine,
+    policy: &ObjectId,
+    rule: &Rule,
+) -> Option<(String, PendingChange)> {
     let created = rule.id.as_deref()?.strip_prefix("rollout-")?;
     let key = format!("{}-{created}", policy.environment()?);
     let change =
         PendingChange::parse(&view.object(&ObjectId::pending(key.as_str()))?.value).ok()?;
     let is_its_own = change.objects().next().as_ref() == Some(policy);
-    (is_its_own && change.rollout?.is_guarded() && change.state != PendingState::Applied)
-        .then_some(key)
+    (is_its_own && change.state != PendingState::Applied).then_some((key, change))
 }
 
 impl Owners {

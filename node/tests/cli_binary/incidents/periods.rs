@@ -47,6 +47,18 @@ fn all_cancels_only_the_rollouts_that_began_in_the_period() {
     );
     assert_eq!(site.policy("f"), before);
     site.run("rollout get f -e prod").prints("cancelled at 5%");
+    site.all(&["rollout cancel h -e prod", &format!("{undo} --all")]);
+    assert!(!site.policy("h").to_string().contains("rollout"));
+}
+
+#[test]
+fn a_kill_switch_and_a_schedule_are_named_but_are_nothing_to_undo() {
+    let (site, undo) = site(&[]);
+    site.all(&["flag disable g -e prod", "flag enable h -e prod --at +1d"]);
+    site.run(&format!("{undo} --all"))
+        .exits(0)
+        .complains("pennon flag enable g --env=prod")
+        .complains("pennon pending cancel");
 }
 
 #[test]
@@ -58,7 +70,6 @@ fn the_printed_commands_undo_what_remains() {
     ]);
     site.all(&[
         "flag edit s --variant b=bad",
-        "flag disable g -e prod",
         "env edit prod --hold-disables true",
         "experiment start x -e prod --flag f --control off --metric buy",
     ]);
@@ -69,7 +80,7 @@ fn the_printed_commands_undo_what_remains() {
             .lines()
             .filter_map(|line| line.strip_prefix("  pennon ")),
     );
-    assert_eq!(commands.len(), 4, "{all:?}");
+    assert_eq!(commands.len(), 3, "{all:?}");
     assert!(commands.iter().all(|one| plain.err.contains(one)));
     site.all(&commands);
     site.all(&[&format!("{undo} --all")]);

@@ -105,3 +105,19 @@ fn apply_lists_its_cancellations_and_keep_pending_prevents_them() {
     let id = schedule(&site, "apply -f DIR/files --yes --at +7d");
     assert_eq!(cancelled("--keep-pending --at +8d")[0]["pending"], id);
 }
+
+#[test]
+fn a_sale_cannot_be_moved_past_its_end() {
+    let site = Site::new();
+    site.all(&["flag create sale"]);
+    let start = schedule(&site, "flag enable sale -e prod --at +2d");
+    let end = schedule(&site, "flag disable sale -e prod --at +3d");
+    site.run(&format!("pending move {start} --at +7d"))
+        .complains(&format!("cannot pass {end}"));
+    site.run(&format!("pending move {end} --at +1d"))
+        .complains(&format!("cannot pass {start}"));
+    site.all(&[
+        &format!("pending move {end} --at +9d"),
+        &format!("pending move {start} --at +7d"),
+    ]);
+}

@@ -14,6 +14,11 @@ impl Transition<'_> {
         if self.change.step > 0 {
             return Err(self.blocked("has started, so it cannot be moved; pause it instead".into()));
         }
+        if let Some(key) = self.opposite_between(at_ms) {
+            return Err(self.blocked(format!(
+                "cannot pass {key}, which switches the flag back; move or cancel that first"
+            )));
+        }
         self.change.at_ms = Some(at_ms);
         self.change.held = None;
         let time = jiff::Timestamp::from_second((at_ms / 1_000) as i64).unwrap_or_default();
@@ -47,6 +52,25 @@ impl Transition<'_> {
                 "cannot be moved to that time: {key} would come before a change that it builds on"
             ))),
         }
+    }
+
+    /// A disable that an enable would pass on its way to a time, or the reverse. A sale would then never end.
+    fn opposite_between(&self, at_ms: u64) -> Option<String> {
+        let from_ms = self.change.at_ms?;
+        let passed = from_ms.min(at_ms)..=from_ms.max(at_ms);
+        self.change.writes.iter().find_map(|own| {
+            let policy = own.object()?;
+            let (key, _) = self.draft.machine.pending_on(&policy).find(|(_, other)| {
+                let mut writes = other.writes.iter().filter(|write| write.is_of(&policy));
+                other.step == 0
+                    && other.at_ms.is_some_and(|ms| passed.contains(&ms))
+                    && writes.any(|write| {
+                        own.enables() && write.only_disables()
+                            || own.only_disables() && write.enables()
+                    })
+            })?;
+            Some(key.to_string())
+        })
     }
 
     /// An object in which an enable would differ from what it showed, because it has passed another change.

@@ -113,7 +113,7 @@ impl Plan {
         let selected = scope
             .project
             .as_ref()
-            .map(|name| objects_of(name, &files, &cluster))
+            .map(|name| objects_of(asking, name, &files, &cluster))
             .transpose()?;
         let is_selected =
             |object: &ObjectId| selected.as_ref().is_none_or(|all| all.contains(object));
@@ -398,6 +398,7 @@ impl Plan {
 
 /// The objects of a project. One that the files move between projects belongs to the project that it leaves.
 fn objects_of(
+    asking: &Asking,
     project: &str,
     files: &Files,
     cluster: &Cluster,
@@ -422,6 +423,17 @@ fn objects_of(
     if own.is_empty() {
         let text = format!("no flag or segment in the files or the cluster has project {project}");
         return Err(Failure::new(Exit::NotFound, text));
+    }
+    let new = files
+        .objects
+        .keys()
+        .filter(|one| !cluster.objects.contains_key(one) && project_of(one).is_none());
+    if let unowned @ [_, ..] = &Vec::from_iter(new.map(ToString::to_string))[..] {
+        let text = format!(
+            "note: left out, because it is new and in no project: {}",
+            some_of(unowned, SHOWN_MAX)
+        );
+        asking.terminal.note(crate::output::terminal::shown(&text));
     }
     Ok(own)
 }

@@ -60,6 +60,7 @@ impl Editor {
             self.undo_object(object, &mut undo);
         }
         let mut preview = self.review_valid(&mut undo)?;
+        preview.warnings.extend(self.scheduled_since(&undo));
         for change in preview.changes.iter_mut().filter_map(Value::as_object_mut) {
             // The version of a cancellation is not known yet. `base` still protects a kill switch.
             if change["expected_version"].as_u64() > Some(version) {
@@ -200,6 +201,28 @@ impl Editor {
         notes.collect()
     }
 
+    /// Names what was scheduled in the period. It has served nothing yet, so it is no cause.
+    fn scheduled_since(&self, undo: &PeriodUndo<'_>) -> Vec<Warning> {
+        let is_here = |object: ObjectId| {
+            object.environment() == Some(&undo.earlier.environment)
+                && self.is_selected(undo, &object)
+        };
+        let scheduled = self.view.unfinished().filter(|(key, change)| {
+            change.state == PendingState::Active
+                && change.step == 0
+                && change.created() > undo.earlier.version.get()
+                && change.objects().any(is_here)
+                && self.caller.may_see_pending(&self.view, key) // I12
+        });
+        let notes = scheduled.map(|(key, change)| {
+            let title = title::of_pending(change);
+            note(format!(
+                "{key} ({title}) stays scheduled; to cancel it: pennon pending cancel {key}"
+            ))
+        });
+        notes.collect()
+    }
+
     /// Whether the change of an object can matter for what the environment serves.
     fn was_served(&self, earlier: &Earlier, object: &ObjectId, then: Option<&str>) -> bool {
         match object.stored_kind() {
@@ -290,7 +313,11 @@ impl Editor {
         if let Some((record, current)) = record.zip(current.as_ref()) {
             let was_enabled = std::mem::replace(&mut policy.enabled, false);
             if was_enabled {
-                undo.add_command("flag enable", object);
+                let later = format!(
+                    "once its cause is fixed, lift the kill switch with: {}",
+                    command("flag enable", object)
+                );
+                undo.edited.notes.push(note(later));
             }
             if policy.off_variant != current.off_variant {
                 policy.off_variant.clone_from(&current.off_variant);
@@ -306,7 +333,7 @@ impl Editor {
             }
         }
         let has_ended = |rule: &Rule| match Ramp::has_written(rule) {
-            true => managed::unproven_rollout(view, object, rule).is_some(),
+            true => managed::incomplete_rollout(view, object, rule).is_some(),
             false => rule.experiment().is_some_and(|one| {
                 let config = object
                     .environment()
@@ -382,19 +409,23 @@ impl PeriodUndo<'_> {
         self.add_command(&verb, object);
     }
 
-    /// A key needs no quotes in a shell, but it can look like an option.
     fn add_command(&mut self, verb: &str, object: &ObjectId) {
-        let key = object.key();
-        let scope = object
-            .environment()
-            .map_or(String::new(), |name| format!(" --env={name}"));
-        let command = match key.starts_with('-') {
-            true => format!("pennon {verb}{scope} -- {key}"),
-            false => format!("pennon {verb} {key}{scope}"),
-        };
+        let command = command(verb, object);
         if !self.remaining.contains(&command) {
             self.remaining.push(command);
         }
+    }
+}
+
+/// A key needs no quotes in a shell, but it can look like an option.
+fn command(verb: &str, object: &ObjectId) -> String {
+    let key = object.key();
+    let scope = object
+        .environment()
+        .map_or(String::new(), |name| format!(" --env={name}"));
+    match key.starts_with('-') {
+        true => format!("pennon {verb}{scope} -- {key}"),
+        false => format!("pennon {verb} {key}{scope}"),
     }
 }
 
