@@ -65,7 +65,7 @@ demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) =
   await ui.open('releases');
   await expectNoPolling(page);
   await page.getByRole('link', { name: /payments.apple-pay/ }).click();
-  await ui.sees('lack contry, which rule 2 needs');
+  await ui.sees('lack contry, which rule america needs');
   await ui.inspect('live-pending');
   await ui.click('Approve');
   await expect(panel(page)).toContainText('go from on to off');

@@ -24,7 +24,7 @@ test('a rollout with a canary says what it waits for', async ({ page, ui }) => {
   await ui.sees('waiting for clients to report which hosts read the flag');
   await ui.inspect('canary');
   await ui.click('Advance');
-  await ui.sees('This skips the canary, so nothing has been tested.');
+  await ui.sees('so nothing was tested');
 });
 
 test('a schema refuses a value that violates it', async ({ page, ui, cluster }) => {

@@ -39,7 +39,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-fleet",
-        "evaluator raft-store client editing cluster",
+        "evaluator raft-store client client-core editing cluster",
     ),
     ("pennon-console", ""),
     (

@@ -60,7 +60,7 @@ impl<O: Operation> DryRun<O> {
         Self(request, PhantomData)
     }
 
-    /// Starts or continues the live review of a write. The response has only [`Preview::live`].
+    /// Starts or continues the live review of a write. The counts are in [`Preview::live`].
     pub fn live(mut self) -> Self {
         self.0.set("live", Some(true));
         self

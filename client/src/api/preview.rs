@@ -125,7 +125,7 @@ api_types! {
         effects: Vec<FlagEffect>,
         /// The number of affected flags.
         effects_total: usize,
-        /// With `live=true`, which leaves the other fields empty.
+        /// With `live=true`, which leaves the rest empty, except for warnings of lifted kill switches.
         live?: super::LiveReview,
     }
 

@@ -5,7 +5,7 @@ mod needs;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_evaluator::document::is_enabled;
+use pennon_evaluator::document::{Flag, is_enabled};
 use pennon_evaluator::wire::ProposalMessage;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, TokenRole};
 use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
@@ -104,12 +104,17 @@ pub enum Unavailable {
     #[error("it needs the editor or approver role here, for everything that the change writes")]
     NoRole,
     #[error(
-        "this environment requires approval, so it runs only on a stored request, or for an approver"
+        "this environment requires approval, so it runs only on a stored request, or for an approver; \
+         request the approval first, and review that request"
     )]
     NotRequested,
+    #[error(
+        "the change hides a flag from an application or from browsers, which they cannot evaluate in advance"
+    )]
+    HidesFlag,
     #[error("the change affects {0} flags; the maximum is {FLAGS_MAX}")]
     TooManyFlags(usize),
-    #[error("the changed flags and segments take {} KiB; the maximum is {}", .0.div_ceil(1024), BYTES_MAX >> 10)]
+    #[error("the changed flags and segments take {} KiB; the maximum is {} KiB", .0.div_ceil(1024), BYTES_MAX >> 10)]
     TooLarge(usize),
 }
 
@@ -157,8 +162,15 @@ impl PlannedChange<'_> {
                 changes.insert(change.key.clone(), change);
             }
         }
+        let hidden = self.hidden_flags();
+        for environment in self.before.environments().filter(|_| !hidden.is_empty()) {
+            environments.entry(environment.clone()).or_default();
+        }
         let plans = environments.into_iter().map(|(environment, changes)| {
-            self.plan(self.proposal(environment, changes.into_values().collect()))
+            self.plan(
+                self.proposal(environment, changes.into_values().collect()),
+                &hidden,
+            )
         });
         plans.filter(|plan| !plan.flags.is_empty()).collect()
     }
@@ -192,9 +204,37 @@ impl PlannedChange<'_> {
         }
     }
 
-    fn plan(&self, proposal: Proposal) -> LivePlan {
+    /// The flags that stay, but that an application or browsers would no longer get. No state shows that.
+    fn hidden_flags(&self) -> Vec<&str> {
+        let views = [self.before, self.after];
+        let keys = |kind| {
+            self.before
+                .objects_of(kind, None, None)
+                .map(|(id, _)| id.key())
+        };
+        let tagged = Vec::from_iter(
+            keys(Kind::Application).map(|key| views.map(|view| view.tagged_for(key))),
+        );
+        let is_hidden = |flag: &&str| {
+            views.map(|view| view.is_server_only(flag)) == [false, true]
+                || tagged.iter().any(|[had, has]| had(flag) && !has(flag))
+        };
+        let stays = |flag: &&str| self.after.object(&ObjectId::flag(*flag)).is_some();
+        keys(Kind::Flag).filter(is_hidden).filter(stays).collect()
+    }
+
+    fn plan(&self, proposal: Proposal, hidden: &[&str]) -> LivePlan {
         let environment = &proposal.environment;
-        let unavailable = self.check(&proposal).err();
+        let is_served = |flag: &&str| {
+            self.before
+                .object(&ObjectId::policy(environment.clone(), *flag))
+                .is_some()
+        };
+        let hidden = Vec::from_iter(hidden.iter().copied().filter(is_served).map(String::from));
+        let unavailable = self
+            .check(&proposal)
+            .err()
+            .or(hidden.first().map(|_| Unavailable::HidesFlag));
         let changed = || proposal.changes.iter().map(|change| change.key.clone());
         let without_disabled = |mut keys: Vec<StateKey>| {
             keys.retain(|key| !self.only_disables(environment, key));
@@ -207,15 +247,18 @@ impl PlannedChange<'_> {
             gated
                 .iter()
                 .filter_map(StateKey::as_flag)
-                .map(|flag| flag.to_string()),
+                .map(|flag| flag.to_string())
+                .chain(hidden.clone()),
         );
         let mut flags = proposal.flags.clone();
+        flags.extend(
+            hidden
+                .into_iter()
+                .filter(|flag| !proposal.flags.contains(flag)),
+        );
         flags.sort_by_key(|key| !gated.contains(key));
         let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
-            is_new: self
-                .before
-                .object(&ObjectId::policy(environment.clone(), &*key))
-                .is_none(),
+            is_new: !is_served(&key.as_str()),
             is_gated: gated.contains(&key),
             needs: needs::added([self.before, self.after], environment, &key),
             key,
@@ -292,18 +335,25 @@ impl PlannedChange<'_> {
         self.after.users_of(environment, key).cloned().collect()
     }
 
-    /// Whether a flag goes from on to off, and keeps its definition.
+    /// Whether a flag goes from on to off and keeps its off value, or is added as a feature that is off.
     fn only_disables(&self, environment: &EnvironmentKey, key: &StateKey) -> bool {
         let policy = ObjectId::policy(environment.clone(), key.key());
+        let definition = policy.sibling(Kind::Flag);
         let views = [self.before, self.after];
         let [old, new] = views.map(|view| {
-            view.object(&policy.sibling(Kind::Flag))
-                .map(|found| found.version)
+            stored::document::<Flag>(view, &definition)
+                .map(|flag| flag.under(stored::document(view, &policy).as_ref()))
         });
-        key.kind() == StateKind::Flag
-            && old == new
-            && views.map(|view| is_enabled(&view.object(&policy)?.value))
-                == [Some(true), Some(false)]
+        let [old, new] = [old, new].map(|flag| {
+            flag.filter(|flag| !flag.archived)
+                .and_then(|flag| flag.variants.get(&flag.off_variant).cloned())
+        });
+        match views.map(|view| is_enabled(&view.object(&policy)?.value)) {
+            _ if key.kind() != StateKind::Flag => false,
+            [Some(true), Some(false)] => old == new,
+            [None, Some(false)] => new == Some(false.into()),
+            _ => false,
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pennon_client::{Client, Subject};
 use serde_json::Value;
 
-use crate::support::{Single, eventually};
+use crate::support::{Process, Single, eventually};
 
 /// Reads the flag of `Single::with_flag` for a German and a French subject, until the result is dropped.
 fn traffic(node: &Single) -> mpsc::Sender<()> {
@@ -50,6 +50,8 @@ fn an_edit_is_written_only_if_it_moves_few_reads() {
         .complains("100% lack contry, which rule eu needs")
         .complains("the maximum is 5%");
     assert_eq!(policy(), before);
+    node.run("rule remove web/new:ui 1 -e prod --dry-run --max-moved 0% --ignore-service shop")
+        .exits(0);
     edit("country in DE, AT")
         .exits(0)
         .complains("shop  no change")
@@ -95,4 +97,32 @@ fn an_apply_turns_flags_off_before_its_gate() {
     };
     assert_eq!(policy("g")["enabled"], false);
     assert_eq!(policy("h")["default"]["variant"], "on");
+}
+
+#[test]
+fn a_kill_switch_during_the_wait_stays() {
+    for (setup, command) in [
+        (
+            "flag disable web/new:ui -e prod",
+            "flag enable web/new:ui -e prod",
+        ),
+        (
+            "flag enable web/new:ui -e test",
+            "flag promote web/new:ui --from test --to prod --yes",
+        ),
+    ] {
+        let mut node = Single::with_flag();
+        node.run("env create test").exits(0);
+        node.run(setup).exits(0);
+        let arguments = Vec::from_iter(command.split(' ').chain(["--live", "10m"]));
+        let mut waiting = Process::start(&arguments, &[("PENNON_URL", &node.url)]);
+        node.process.says("live review started");
+        node.run("flag disable web/new:ui -e prod --reason INC-7")
+            .exits(0);
+        assert_eq!(waiting.ended(), Some(4), "{}", waiting.err());
+        assert_eq!(
+            node.run("policy get web/new:ui -e prod -o json").json()["value"]["enabled"],
+            false
+        );
+    }
 }

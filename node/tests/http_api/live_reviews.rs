@@ -48,6 +48,7 @@ async fn objections(api: &Api, changes: Value) -> String {
     let gate = Gate {
         moved_percent_max: 5.0,
         reads_min: 2,
+        ignored: &[],
     };
     gate.objections(&review)
         .into_iter()
@@ -218,15 +219,64 @@ async fn the_gate_passes_new_flags_and_disables_but_no_unknown_use() {
         "gave 1 of the 2 reads needed",
         "has 100% of its reads moved; the maximum is 5%",
     ] {
-        api.post(
-            &format!("{PROD}/flags/a:evaluate"),
-            json!({"subject_key": "ada"}),
-        )
-        .await
-        .ok();
+        api.post(&format!("{PROD}/evaluate/a"), json!({"subject_key": "ada"}))
+            .await
+            .ok();
         assert_eq!(
             objections(&api, edit()).await,
             format!("a in prod: unnamed caller {expected}")
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_flag_that_is_read_already_can_be_added_while_it_is_off() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    api.post(
+        &format!("{PROD}/evaluate/new"),
+        json!({"subject_key": "ada"}),
+    )
+    .await
+    .ok();
+    for enabled in [false, true] {
+        let policy = json!({"enabled": enabled, "default": {"variant": "on"}});
+        let found = objections(
+            &api,
+            json!([put("flag", "new", flag()), put("policy", "new", policy)]),
+        )
+        .await;
+        assert_eq!(found.is_empty(), !enabled, "{found}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gate_stops_a_change_that_hides_a_flag() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let definition = |tag: &str, server_only: bool| {
+        let mut value = flag();
+        value["tags"] = json!([tag]);
+        value["server_only"] = server_only.into();
+        put("flag", "a", value)
+    };
+    let application =
+        |tag| json!({"op": "put", "kind": "application", "key": "app", "value": {"tags": [tag]}});
+    api.post(
+        "/v1/changes",
+        json!([definition("web", false), application("web")]),
+    )
+    .await
+    .ok();
+    for change in [
+        definition("other", false),
+        definition("web", true),
+        application("wbe"),
+    ] {
+        assert!(
+            objections(&api, json!([change]))
+                .await
+                .contains("hides a flag")
         );
     }
 }

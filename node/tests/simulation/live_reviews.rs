@@ -138,7 +138,7 @@ async fn every_reading_service_has_a_line_wherever_it_is_connected() {
         clients[0].all_flags(&Subject::new("bob").with("contry", "FR"));
         let subject = json!({"subject_key": "eve", "attributes": {"contry": "DE"}});
         site.0
-            .post(2, "/v1/environments/production/flags/ui:evaluate", subject)
+            .post(2, "/v1/environments/production/evaluate/ui", subject)
             .await;
     };
     assert_eq!(

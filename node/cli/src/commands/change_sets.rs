@@ -248,7 +248,7 @@ impl<'a> ChangeSets<'a> {
         &self,
         asking: &Asking,
         why: &WriteArgs,
-        live: LiveArgs,
+        live: &LiveArgs,
         asks: bool,
     ) -> Result<WriteArgs, Failure> {
         if self.writes.is_empty() || !(asks || live.is_given()) {
@@ -256,7 +256,10 @@ impl<'a> ChangeSets<'a> {
         }
         if let [set] = &self.sets[..] {
             let post = ops::PostChanges::new(&self.body(set)).base(why.base);
-            return why.with_live(live).after_live(asking, post, asks).await;
+            return why
+                .with_live(live.clone())
+                .after_live(asking, post, asks)
+                .await;
         }
         live.skip(asking, "the writes need several change sets")?;
         Ok(why.clone())

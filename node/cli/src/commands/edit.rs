@@ -78,8 +78,10 @@ impl ReviewArgs {
         notes: &[Warning],
         remaining: &mut Vec<String>,
     ) -> Result<(), Failure> {
-        let (terminal, attributes, mut retries) =
-            (&asking.terminal, self.attributes.read()?, 0..RETRIES_MAX);
+        let terminal = &asking.terminal;
+        let attributes = self.attributes.read()?;
+        // After a wait, the other write is no race but a later decision, such as a kill switch.
+        let mut retries = 0..if self.live.is_given() { 0 } else { RETRIES_MAX };
         let subject = |key| json!(EvaluationRequest::new(key, attributes.clone()));
         request.subjects = Some(self.subjects.iter().map(subject).collect());
         loop {
@@ -137,6 +139,12 @@ impl ReviewArgs {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;
                 }
+                Err(failure) if failure.is(Code::ApprovalRequired) && preview.cancels.is_some() => {
+                    return Err(failure.reworded(
+                        "only the rollouts were cancelled; the rest needs --request-approval"
+                            .into(),
+                    ));
+                }
                 response => response?.into_inner(),
             };
             // The write can lift a kill switch that is newer than its review.
@@ -170,7 +178,7 @@ impl ReviewArgs {
         }
         let post = ops::PostChanges::new(&json!(preview.changes)).base(why.base);
         let asks = review::asks(why, preview, self.yes, always);
-        why.with_live(self.live)
+        why.with_live(self.live.clone())
             .after_live(asking, post, asks)
             .await
     }

@@ -1,5 +1,6 @@
 //! Waits for a live review and shows it. With `--max-moved`, it decides whether the write goes on.
 
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
@@ -10,7 +11,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
-use crate::output::terminal::{SHOWN_MAX, Terminal, add_to_result, shown};
+use crate::output::terminal::{SHOWN_MAX, Terminal, add_to_result, is_interactive, shown};
 use crate::remote::connection::Asking;
 use serde_json::json;
 
@@ -30,12 +31,12 @@ pub struct LiveWaitArgs {
     live: Option<Duration>,
 }
 
-#[derive(Args, Clone, Copy, Debug, Default)]
-pub(crate) struct LiveArgs {
+#[derive(Args, Clone, Debug, Default)]
+pub struct LiveArgs {
     #[command(flatten)]
     wait: LiveWaitArgs,
 
-    /// Write only if the live review moves at most this share of each service's reads; otherwise exit with 7. Waits up to --live, or 60s
+    /// Exit with 7, without writing, unless the live review moves at most this share of each service's reads. Waits up to --live, or 60s
     #[arg(long, value_name = "PERCENT", value_parser = share, help_heading = "Review")]
     max_moved: Option<f64>,
 
@@ -47,6 +48,15 @@ pub(crate) struct LiveArgs {
         help_heading = "Review"
     )]
     min_reads: Option<u64>,
+
+    /// A service that --max-moved does not judge, such as a nightly job; may be repeated
+    #[arg(
+        long,
+        value_name = "SERVICE",
+        requires = "max_moved",
+        help_heading = "Review"
+    )]
+    ignore_service: Vec<String>,
 }
 
 fn wait(text: &str) -> Result<Duration, String> {
@@ -75,34 +85,17 @@ impl From<LiveWaitArgs> for LiveArgs {
     }
 }
 
-impl LiveWaitArgs {
-    pub(crate) async fn of_pending(
-        self,
-        asking: &Asking,
-        id: &str,
-        asks: bool,
-    ) -> Result<(), Failure> {
-        let poll = async || {
-            Ok(asking
-                .question(ops::ReviewPendingLive::new(id))
-                .await?
-                .into_inner())
-        };
-        LiveArgs::from(self).run(asking, asks, poll).await.map(drop)
-    }
-}
-
 impl LiveArgs {
-    pub(crate) fn is_gate(self) -> bool {
+    pub(crate) fn is_gate(&self) -> bool {
         self.max_moved.is_some()
     }
 
-    pub(crate) fn is_given(self) -> bool {
+    pub(crate) fn is_given(&self) -> bool {
         self.is_gate() || self.wait.live.is_some()
     }
 
     /// For a write that cannot be reviewed. A gate then fails.
-    pub(crate) fn skip(self, asking: &Asking, why: &str) -> Result<(), Failure> {
+    pub(crate) fn skip(&self, asking: &Asking, why: &str) -> Result<(), Failure> {
         let text = format!("no live review: {why}");
         if self.is_gate() {
             return Err(refused().hint(text));
@@ -115,25 +108,46 @@ impl LiveArgs {
 
     /// Reviews a write, if the options say so or a question follows. Fails if the gate does.
     pub(crate) async fn of_write(
-        self,
+        &self,
         asking: &Asking,
         operation: impl WriteOperation + Clone,
         asks: bool,
     ) -> Result<Option<LiveReview>, Failure> {
+        let first_lifts = OnceLock::new();
         let poll = async || {
             let preview = asking
                 .question(DryRun::new(operation.clone()).live())
-                .await?;
+                .await?
+                .into_inner();
+            let known = first_lifts.get_or_init(|| preview.warnings.clone());
+            if let Some(lift) = preview.warnings.iter().find(|lift| !known.contains(lift)) {
+                let text = "a flag was disabled during the live review, so nothing was changed";
+                return Err(Failure::new(Exit::Conflict, text).hint(&lift.message)); // I14
+            }
             preview
-                .into_inner()
                 .live
                 .ok_or_else(|| Failure::other("the node returned no live review"))
         };
         self.run(asking, asks, poll).await
     }
 
+    pub(crate) async fn of_pending(
+        &self,
+        asking: &Asking,
+        id: &str,
+        asks: bool,
+    ) -> Result<(), Failure> {
+        let poll = async || {
+            Ok(asking
+                .question(ops::ReviewPendingLive::new(id))
+                .await?
+                .into_inner())
+        };
+        self.run(asking, asks, poll).await.map(drop)
+    }
+
     async fn run(
-        self,
+        &self,
         asking: &Asking,
         asks: bool,
         poll: impl AsyncFn() -> Result<LiveReview, Failure>,
@@ -141,15 +155,24 @@ impl LiveArgs {
         let gate = self.max_moved.map(|moved_percent_max| Gate {
             moved_percent_max,
             reads_min: self.min_reads.unwrap_or(READS_MIN),
+            ignored: &self.ignore_service,
         });
         let mut latest = None;
         match self.wait.live.or(gate.map(|_| GATE_WAIT)) {
             Some(Duration::ZERO) if gate.is_none() => {}
-            Some(wait) => watch(poll, wait, gate, &mut latest).await?,
+            Some(wait) => {
+                if is_interactive() {
+                    asking
+                        .terminal
+                        .note(format!("counting reads for up to {} s", wait.as_secs()));
+                }
+                watch(poll, wait, gate, &mut latest).await?;
+            }
             None if asks => {
-                // Nobody asked for it, so it neither fails the command nor holds up the question.
+                // Nobody asked for it, so only a conflict fails the command, and nothing holds up the question.
                 let watching = watch(poll, QUESTION_WAIT, None, &mut latest);
                 match timeout_at(Instant::now() + QUESTION_WAIT, watching).await {
+                    Ok(Err(why)) if why.exit() == Exit::Conflict => return Err(why),
                     _ if latest.is_some() => {}
                     Ok(Err(why)) => asking
                         .terminal
@@ -165,21 +188,34 @@ impl LiveArgs {
             return Ok(None);
         };
         if asking.terminal.is_table() {
-            print(&Terminal::aside(), &review)?;
+            print(&Terminal::aside(), &review, self.is_gate())?;
+            if review.environments.is_empty() && self.is_given() {
+                asking
+                    .terminal
+                    .note("no live review: this gives no flag other rules or values now");
+            }
         }
         add_to_result("live", json!(review));
         let objections = gate.map_or_else(Vec::new, |gate| gate.objections(&review));
         if objections.is_empty() {
             return Ok(Some(review));
         }
-        let failure = objections
-            .into_iter()
-            .take(SHOWN_MAX)
-            .fold(refused(), |failure, one| failure.hint(one.text));
-        match review.environments.iter().flat_map(|one| &one.flags).all(|flag| flag.gated) {
-            true => Err(failure),
-            false => Err(failure.hint("The flags that it turns off are still on. To turn them off now, use pennon flag disable.")),
+        let lacks_reads = objections.iter().any(|one| one.lacks_reads);
+        let mut hints = Vec::from_iter(objections.into_iter().take(SHOWN_MAX).map(|one| one.text));
+        if lacks_reads {
+            hints.push(
+                "Wait longer with --live, or leave a service out with --ignore-service.".into(),
+            );
         }
+        if review
+            .environments
+            .iter()
+            .flat_map(|one| &one.flags)
+            .any(|flag| !flag.gated)
+        {
+            hints.push("The disables in this change were not made either.".into());
+        }
+        Err(hints.into_iter().fold(refused(), Failure::hint))
     }
 }
 
@@ -191,7 +227,7 @@ fn refused() -> Failure {
 async fn watch(
     poll: impl AsyncFn() -> Result<LiveReview, Failure>,
     wait: Duration,
-    gate: Option<Gate>,
+    gate: Option<Gate<'_>>,
     latest: &mut Option<LiveReview>,
 ) -> Result<(), Failure> {
     let deadline = Instant::now() + wait;
@@ -217,7 +253,7 @@ async fn watch(
     }
 }
 
-fn print(terminal: &Terminal, review: &LiveReview) -> Result<(), Failure> {
+fn print(terminal: &Terminal, review: &LiveReview, is_gate: bool) -> Result<(), Failure> {
     for environment in &review.environments {
         let name = &environment.environment;
         if let Some(reason) = environment
@@ -229,6 +265,13 @@ fn print(terminal: &Terminal, review: &LiveReview) -> Result<(), Failure> {
             continue;
         }
         for flag in &environment.flags {
+            if is_gate && !flag.gated {
+                terminal.line(shown(&format!(
+                    "{} in {name}: a disable is not gated",
+                    flag.flag
+                )))?;
+                continue;
+            }
             terminal.line(shown(&format!(
                 "{} in {name}, live for {} s:",
                 flag.flag, environment.seconds

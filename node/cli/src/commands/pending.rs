@@ -21,7 +21,7 @@ use self::start::StartArgs;
 use super::edit::PolicyArgs;
 use super::review::Review;
 use super::write::{DryRunArgs, WriteArgs};
-use crate::commands::live::LiveWaitArgs;
+use crate::commands::live::{LiveArgs, LiveWaitArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::future_time;
 use crate::output::differ::print_diff;
@@ -87,7 +87,7 @@ pub enum PendingVerb {
         target: IdArgs,
 
         #[command(flatten)]
-        live: LiveWaitArgs,
+        live: LiveArgs,
     },
     /// Approve another person's change
     Approve {
@@ -335,6 +335,10 @@ impl PendingVerb {
                     .await;
             }
             Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
+            Self::Get { target, live } if asking.terminal.is_table() => {
+                print::show(asking, &target.id).await?;
+                return live.of_pending(asking, &target.id, false).await;
+            }
             Self::Get { target, live } => {
                 live.of_pending(asking, &target.id, false).await?;
                 return print::show(asking, &target.id).await.map(drop);
@@ -353,7 +357,7 @@ impl PendingVerb {
                     asking.terminal.line("")?;
                 }
                 let asks = is_shown && !yes && is_interactive();
-                live.of_pending(asking, id, asks).await?;
+                LiveArgs::from(live).of_pending(asking, id, asks).await?;
                 if asks {
                     agree("Approve?", "use --yes to approve")?;
                 }

@@ -162,7 +162,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         .with_base(plan.base.filter(|_| !command.force));
     let written = match plan.conflict().filter(|_| !command.force) {
         Some(conflict) => Err(conflict),
-        None => apply::write(&asking, &mut plan, &why, command.live, command.yes).await,
+        None => apply::write(&asking, &mut plan, &why, &command.live, command.yes).await,
     };
     // In JSON the plan comes last, because it lists the cancellations.
     if !is_table && writes_nothing {

@@ -69,7 +69,10 @@ impl EnableCommand {
         let sent = send(
             asking,
             enable,
-            &self.why.with_review(Review::Print).with_live(self.live),
+            &self
+                .why
+                .with_review(Review::Print)
+                .with_live(self.live.clone()),
         )
         .await;
         let answer = hints::at(asking, &ObjectName::policy(&scope.env, flag), sent).await?;

@@ -128,7 +128,7 @@ pub struct WriteArgs {
 
     /// The live review that is still to run.
     #[arg(skip)]
-    live: LiveArgs,
+    live: Box<LiveArgs>,
 
     /// The fingerprint of the live review that passed the gate.
     #[arg(skip)]
@@ -215,7 +215,10 @@ impl PutCommand {
             place,
             &value,
             precondition,
-            &self.why.with_review(Review::Print).with_live(self.live),
+            &self
+                .why
+                .with_review(Review::Print)
+                .with_live(self.live.clone()),
         )
         .await
         .map_err(|failure| again(failure, place, "put"))
@@ -314,7 +317,7 @@ pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failur
     post_and_report(
         &asking,
         &read_file(&command.file)?,
-        &command.why.with_live(command.live),
+        &command.why.with_live(command.live.clone()),
     )
     .await
 }
@@ -427,7 +430,7 @@ impl WriteArgs {
     /// The same, with a live review before the write.
     pub(crate) fn with_live(&self, live: impl Into<LiveArgs>) -> Self {
         Self {
-            live: live.into(),
+            live: Box::new(live.into()),
             ..self.clone()
         }
     }

@@ -3,9 +3,11 @@
 use pennon_client::api::{LiveReview, LiveService};
 
 #[derive(Clone, Copy, Debug)]
-pub struct Gate {
+pub struct Gate<'a> {
     pub moved_percent_max: f64,
     pub reads_min: u64,
+    /// The services that it does not judge.
+    pub ignored: &'a [String],
 }
 
 /// Why a gate does not pass.
@@ -14,9 +16,11 @@ pub struct Objection {
     pub text: String,
     /// Whether waiting for more reads is of no use.
     pub is_final: bool,
+    /// Whether it is about a service that gave too few reads, or none.
+    pub lacks_reads: bool,
 }
 
-impl Gate {
+impl Gate<'_> {
     pub fn objections(self, review: &LiveReview) -> Vec<Objection> {
         let mut all = Vec::new();
         for environment in &review.environments {
@@ -35,6 +39,7 @@ impl Gate {
                 all.push(Objection {
                     text,
                     is_final: environment.state == "unavailable",
+                    lacks_reads: false,
                 });
                 continue;
             }
@@ -45,9 +50,13 @@ impl Gate {
                     all.push(Objection {
                         text,
                         is_final: false,
+                        lacks_reads: false,
                     });
                 }
-                let services = flag.services.iter().filter(|line| line.gated);
+                let services = flag
+                    .services
+                    .iter()
+                    .filter(|line| line.gated && !self.ignored.contains(&line.service));
                 all.extend(services.filter_map(|line| self.judge(&place, line)));
             }
         }
@@ -57,7 +66,11 @@ impl Gate {
     fn judge(self, place: &str, line: &LiveService) -> Option<Objection> {
         let objection = |what: String, is_final| {
             let text = format!("{place}: {} {what}", line.service);
-            Some(Objection { text, is_final })
+            Some(Objection {
+                text,
+                is_final,
+                lacks_reads: line.reads < self.reads_min,
+            })
         };
         if line.not_covered {
             return objection("is not covered".into(), true);

@@ -86,6 +86,16 @@ impl<'a> Evidence<'a> {
         for service in readers.chain(oldest.map(|(service, _)| service.as_str())) {
             lines.entry((false, service)).or_default();
         }
+        // Other bulk readers without reads may not even have the flag.
+        for service in self.gathered.summary.readers("").into_keys() {
+            if self
+                .coverage
+                .get(service)
+                .is_some_and(|one| !one.has_covered)
+            {
+                lines.entry((true, service)).or_default();
+            }
+        }
         if lines.keys().all(|(is_bulk, _)| *is_bulk) {
             let (usage, summary) = self.unread(plan);
             flag.usage = Some(usage.into());

@@ -124,6 +124,9 @@ pub struct Ending {
     late: Option<Duration>,
     #[command(flatten)]
     why: WriteArgs,
+
+    #[command(flatten)]
+    live: LiveWaitArgs,
 }
 
 #[derive(Args, Debug)]
@@ -314,7 +317,9 @@ impl ExperimentVerb {
                 let stop = ops::StopExperiment::new(&target.env.env, &target.key)
                     .backend(ending.backend.backend.as_deref())
                     .late(ending.late);
-                target.act(asking, stop, &ending.why, "stopped").await
+                target
+                    .act(asking, stop, &ending.why.with_live(ending.live), "stopped")
+                    .await
             }
             Self::Ship {
                 ending,
@@ -330,7 +335,10 @@ impl ExperimentVerb {
                     .act(
                         asking,
                         ship,
-                        &ending.why.with_review(Review::Ask { yes }),
+                        &ending
+                            .why
+                            .with_live(ending.live)
+                            .with_review(Review::Ask { yes }),
                         &done,
                     )
                     .await

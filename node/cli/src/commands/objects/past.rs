@@ -135,7 +135,7 @@ impl RevertCommand {
         let why = self
             .why
             .with_review(Review::Print)
-            .with_live(self.live)
+            .with_live(self.live.clone())
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
         let put = match lifted_since(asking, place, self.to).await? {

@@ -26,7 +26,7 @@ pub struct StartArgs {
     /// Variant to roll out [default: the other one of two]
     #[arg(long)]
     variant: Option<String>,
-    /// Serve the variant on this many hosts first, and roll back if the processes that read the flag keep ending
+    /// Serve the variant on this many hosts first, and roll back if the processes that read the flag crash or hang. In --guard-query, $canaries stands for those hosts
     #[arg(long, value_name = "N", conflicts_with = "rule")]
     canary: Option<u32>,
     /// Attribute to hash, so that subjects with the same value get the same variant [default: the subject key]

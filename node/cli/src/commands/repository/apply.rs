@@ -27,7 +27,7 @@ pub(super) async fn write(
     asking: &Asking,
     plan: &mut Plan,
     why: &WriteArgs,
-    live: LiveArgs,
+    live: &LiveArgs,
     yes: bool,
 ) -> Result<(), Failure> {
     let sets = plan.change_sets();

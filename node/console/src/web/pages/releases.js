@@ -6,7 +6,7 @@ import { change, problem, warningList } from '../change.js';
 import { address, clock, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
-import { OPEN, entryLink, isAtCanary, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
+import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
 import { button } from '../ui/controls.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
 import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
@@ -90,7 +90,6 @@ function actions(page, entry, lacked) {
     about: value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
   });
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
-  const skipsCanary = isAtCanary(value) ? 'This skips the canary, so nothing has been tested. ' : '';
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
   const mayStop = !lacked.editor || !lacked.approver;
@@ -98,7 +97,7 @@ function actions(page, entry, lacked) {
   return OPEN.includes(value.state) && [
     isWaiting && !lacked.approver && !isAuthor(value) && action('Approve', 'approve', { class: 'primary' }),
     !lacked.editor && isRunning && [
-      value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', `${skipsCanary}The next step starts without waiting for its time or its guards.`),
+      value.step !== value.rollout?.steps.length && shortcut('Advance', 'advance', 'The next step starts without waiting for its time or its guards.'),
       shortcut('Keep at this percentage', 'keep', 'The split stays as it is. No further step follows, and no guard can roll it back.'),
     ],
     !lacked.editor && value.step === 0 && value.at_ms !== undefined && button('Move', move),

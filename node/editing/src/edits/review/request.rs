@@ -130,10 +130,13 @@ impl Editor {
     }
 
     /// The live reviews of a request, or of the start of the pending change that it creates. Fails as the request would.
-    pub fn live(&self, request: Request) -> Result<Vec<LivePlan>, EditError> {
+    ///
+    /// The warnings quote the kill switches that it lifts.
+    pub fn live(&self, request: Request) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
+        let mut preview = api::Preview::default();
         self.check_projects(&request)?;
-        let Some(run) = self.run(request, Naming::None, &mut api::Preview::default())? else {
-            return Ok(Vec::new());
+        let Some(run) = self.run(request, Naming::None, &mut preview)? else {
+            return Ok(Default::default());
         };
         let mut after = run.draft.machine().clone();
         let mut compiled = run.compiled;
@@ -149,6 +152,7 @@ impl Editor {
                 change,
                 now_ms: self.now_ms,
             };
+            preview.warnings.extend(review.warnings());
             let [(_, earlier), (started, own)] = self.plan_steps(&review);
             compiled.extend(earlier.into_iter().chain(own));
             after = started;
@@ -159,7 +163,8 @@ impl Editor {
             caller: &self.caller,
             is_stored: false,
         };
-        Ok(change.plans(compiled))
+        preview.warnings.retain(|one| one.is(Code::TurnsOn));
+        Ok((change.plans(compiled), preview.warnings))
     }
 
     /// The live reviews of a stored change that has not started.

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use pennon_client::api;
 use pennon_editing::live::{LivePlan, fingerprint};
 use pennon_editing::releases::review::Review;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Expected;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
@@ -25,16 +26,13 @@ pub(super) async fn of_request(
     in_list: bool,
 ) -> Result<Answer, Problem> {
     let Read { view, decided } = read::global(call, Consistency::Linearizable).await?;
-    let plans = plan(call, &view, request, in_list).await;
-    let live = Some(
-        poll(
-            call,
-            &view,
-            plans.map_err(|problem| problem.decided(decided))?,
-        )
-        .await?,
-    );
-    Ok(preview::of_dry_run(decided, &build!(api::Preview { live })))
+    let planned = plan(call, &view, request, in_list).await;
+    let (plans, warnings) = planned.map_err(|problem| problem.decided(decided))?;
+    let live = Some(poll(call, &view, plans).await?);
+    Ok(preview::of_dry_run(
+        decided,
+        &build!(api::Preview { live, warnings }),
+    ))
 }
 
 pub(crate) async fn of_pending(call: Call) -> Result<Answer, Problem> {
@@ -66,7 +64,7 @@ pub(super) async fn preconditions(
     };
     let Read { view, decided } = read::global(call, Consistency::Linearizable).await?;
     // The leader decides a write that fails or alters no flag, because it may repeat one that has succeeded. (I9)
-    let plans = plan(call, &view, request.clone(), false)
+    let (plans, _) = plan(call, &view, request.clone(), false)
         .await
         .unwrap_or_default();
     if !plans.is_empty() && fingerprint(&plans) != reviewed {
@@ -90,7 +88,7 @@ async fn plan(
     view: &View,
     request: Request,
     in_list: bool,
-) -> Result<Vec<LivePlan>, Problem> {
+) -> Result<(Vec<LivePlan>, Vec<Warning>), Problem> {
     let editor = preview::editor(call, view.clone(), Vec::new())?;
     let planned = call.core()?.compute(move || {
         editor

@@ -159,6 +159,14 @@ pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Pro
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
     require_level(&call, KILL_SWITCHES).await?;
+    let skips_canary = !keeps
+        && call
+            .core()?
+            .view()
+            .pending_on(&object)
+            .any(|(_, one)| one.is_at_canary());
+    let untested = "this skips the canary before it has passed, so nothing was tested";
+    let notes = Vec::from_iter(skips_canary.then(|| Code::Rollout.warning(untested.into())));
     let change = build!(PendingChange {
         writes: vec![PendingWrite::new(&object, PendingOp::Put, Value::Null)],
         shortcut: Some(build!(Shortcut { keeps }))
@@ -167,7 +175,7 @@ pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Pro
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
     let writes = creation(&call, change, Vec::from_iter(precondition))?;
-    respond(&call, writes, false, Vec::new(), StatusCode::OK).await
+    respond(&call, writes, false, notes, StatusCode::OK).await
 }
 
 /// Stands for writes of these objects where only the roles for them are checked.
