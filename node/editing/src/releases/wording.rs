@@ -29,8 +29,15 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
     )];
     lines.extend(ramp.canary.map(|count| {
         let hosts = if count == 1 { "host" } else { "hosts" };
-        let share = if ramp.metrics().is_empty() { "" } else { ", to half of their subjects" };
-        format!("Serve it on {count} canary {hosts} first{share}; roll back if processes keep ending or hanging")
+        let share = if ramp.metrics().is_empty() {
+            ""
+        } else {
+            ", to half of their subjects"
+        };
+        format!(
+            "Serve it on {count} canary {hosts} first{share}; \
+             roll back if processes keep ending or hanging"
+        )
     }));
     lines.extend(ramp.from_percent.map(|percent| {
         let rule = ramp
