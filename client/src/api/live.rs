@@ -29,7 +29,7 @@ api_types! {
     struct LiveFlag {
         /// The flag.
         flag: String,
-        /// Whether a gate judges it. It does not if only a disable affects the flag.
+        /// Whether a gate judges it. It does not if the changed flag is off afterwards.
         gated: bool,
         /// The services that have read it within a day, or during the review.
         services: Vec<LiveService>,

@@ -121,7 +121,7 @@ pub enum Unavailable {
 pub struct FlagPlan {
     pub key: String,
     pub is_new: bool,
-    /// False if only a disable affects it.
+    /// False if it is affected only through a flag that is off afterwards.
     pub is_gated: bool,
     /// By attribute, the new or changed rule that needs it.
     pub needs: BTreeMap<String, String>,
@@ -156,7 +156,11 @@ impl PlannedChange<'_> {
     pub(crate) fn plans(&self, compiled: Vec<CompiledChange>) -> Vec<LivePlan> {
         let mut environments = BTreeMap::<_, BTreeMap<_, _>>::new();
         for change in compiled {
-            let [old, new] = [self.before, self.after].map(|view| meaning(view, &change));
+            let [old, mut new] = [self.before, self.after].map(|view| meaning(view, &change));
+            // A new variant matters only if a rule names it.
+            if let Some(Value::Object(variants)) = new.get_mut("variants") {
+                variants.retain(|name, _| old["variants"].get(name).is_some());
+            }
             if old != new {
                 let changes = environments.entry(change.environment.clone()).or_default();
                 changes.insert(change.key.clone(), change);
@@ -186,7 +190,7 @@ impl PlannedChange<'_> {
         });
         let base = hash_states(self.before, &environment, &inputs);
         let mut hash = Xxh3::with_seed(base);
-        // A new rollout names its rule and its salt after the next version.
+        // A new rollout names its salt after the next version.
         let rollout = format!("rollout-{}", self.before.next_version());
         for change in &changes {
             let state = meaning(self.after, change)
@@ -237,7 +241,7 @@ impl PlannedChange<'_> {
             .or(hidden.first().map(|_| Unavailable::HidesFlag));
         let changed = || proposal.changes.iter().map(|change| change.key.clone());
         let without_disabled = |mut keys: Vec<StateKey>| {
-            keys.retain(|key| !self.only_disables(environment, key));
+            keys.retain(|key| !self.ends_off(environment, key));
             keys
         };
         let gated = reachable(without_disabled(changed().collect()), |key| {
@@ -335,8 +339,8 @@ impl PlannedChange<'_> {
         self.after.users_of(environment, key).cloned().collect()
     }
 
-    /// Whether a flag goes from on to off and keeps its off value, or is added as a feature that is off.
-    fn only_disables(&self, environment: &EnvironmentKey, key: &StateKey) -> bool {
+    /// Whether a flag is off afterwards and keeps its off value, or is added as a feature that is off.
+    fn ends_off(&self, environment: &EnvironmentKey, key: &StateKey) -> bool {
         let policy = ObjectId::policy(environment.clone(), key.key());
         let definition = policy.sibling(Kind::Flag);
         let views = [self.before, self.after];
@@ -350,7 +354,7 @@ impl PlannedChange<'_> {
         });
         match views.map(|view| is_enabled(&view.object(&policy)?.value)) {
             _ if key.kind() != StateKind::Flag => false,
-            [Some(true), Some(false)] => old == new,
+            [Some(_), Some(false)] => old == new,
             [None, Some(false)] => new == Some(false.into()),
             _ => false,
         }
@@ -400,7 +404,7 @@ fn hash_states(view: &Machine, environment: &EnvironmentKey, keys: &BTreeSet<Sta
     hash.digest()
 }
 
-/// A view's state of a change, without the versions, which unrelated writes would alter.
+/// A view's state of a change, without its versions and rule ids, which decide no result.
 fn meaning(view: &Machine, change: &CompiledChange) -> Value {
     let Some(state) = view
         .compiled(&change.environment)
@@ -415,5 +419,13 @@ fn meaning(view: &Machine, change: &CompiledChange) -> Value {
     fields.retain(|name, _| {
         !["hash", "changed_at", "config_at", "policy_at"].contains(&name.as_str())
     });
+    for rule in fields
+        .get_mut("rules")
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+    {
+        rule["id"].take();
+    }
     fields.into()
 }

@@ -50,8 +50,10 @@ fn an_edit_is_written_only_if_it_moves_few_reads() {
         .complains("100% lack contry, which rule eu needs")
         .complains("the maximum is 5%");
     assert_eq!(policy(), before);
-    node.run("rule remove web/new:ui 1 -e prod --dry-run --max-moved 0% --ignore-service shop")
-        .exits(0);
+    node.run(
+        "rule remove web/new:ui 1 -e prod --dry-run --live 1s --max-moved 0% --ignore-service shop",
+    )
+    .exits(0);
     edit("country in DE, AT")
         .exits(0)
         .complains("shop  no change")
@@ -125,4 +127,21 @@ fn a_kill_switch_during_the_wait_stays() {
             false
         );
     }
+}
+
+#[test]
+fn a_request_is_judged_and_does_not_pass_once_it_has_ended() {
+    let node = Single::with_flag();
+    let _traffic = traffic(&node);
+    let request = node
+        .run("rule remove web/new:ui 1 -e prod --request-approval -o json")
+        .json();
+    let id = request["pending"].as_str().unwrap();
+    let gate = || {
+        node.run(&format!("pending get {id} --max-moved 5%"))
+            .exits(7)
+    };
+    gate().complains("of its reads moved");
+    node.run(&format!("pending cancel {id}")).exits(0);
+    gate().complains("is cancelled");
 }

@@ -280,3 +280,28 @@ async fn the_gate_stops_a_change_that_hides_a_flag() {
         );
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_edit_that_can_move_nobody_needs_no_reads() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let mut policy = for_segment();
+    api.post(
+        "/v1/changes",
+        json!([put("segment", "vip", json!({})), policy]),
+    )
+    .await
+    .ok();
+    policy["value"]["rules"][0]["id"] = "named".into();
+    let mut definition = flag();
+    definition["variants"]["unserved"] = true.into();
+    assert_eq!(
+        objections(&api, json!([policy, put("flag", "a", definition)])).await,
+        ""
+    );
+    api.post(&format!("{PROD}/flags/a:disable"), json!({}))
+        .await
+        .ok();
+    policy["value"] = json!({"enabled": false, "default": {"variant": "on"}});
+    assert_eq!(objections(&api, json!([policy])).await, "");
+}

@@ -29,7 +29,8 @@ pub(crate) struct Course<'a> {
 pub(crate) struct TakenBack {
     /// False if someone else disabled the flag since.
     pub(crate) owns_switch: bool,
-    pub(crate) by_guard: bool,
+    /// Whether a guard or a kill switch has stopped it.
+    pub(crate) after_harm: bool,
 }
 
 /// Sets the fields of a rollout that follow from the flag and its policy.
@@ -431,9 +432,9 @@ impl Course<'_> {
             policy.enabled = false;
         }
         if default.is_some() {
-            // The default of a disabled flag was not served, and must not be now, or after proven harm by the next enable.
+            // The default of a disabled flag was not served, and must not be now, or after harm by the next enable.
             let would_launch =
-                !before.enabled && (policy.enabled || is_retargeted || cause.by_guard);
+                !before.enabled && (policy.enabled || is_retargeted || cause.after_harm);
             policy.default = match would_launch {
                 true => Serve::Variant(self.ramp.control.clone()),
                 false => before.default.clone(),

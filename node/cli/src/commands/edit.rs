@@ -110,7 +110,12 @@ impl ReviewArgs {
                 review::print(terminal, &preview)?;
             }
             if preview.changes.is_empty() && preview.cancels.is_none() {
-                return terminal.result(&body, "nothing to change");
+                let text = if remaining.is_empty() {
+                    "nothing to change"
+                } else {
+                    "nothing was undone"
+                };
+                return terminal.result(&body, text);
             }
             let always = request.promote.is_some() || request.undo_since.is_some();
             let why = match self.after_live(asking, &why, &preview, always).await {

@@ -203,24 +203,14 @@ impl LiveArgs {
         let lacks_reads = objections.iter().any(|one| one.lacks_reads);
         let mut hints = Vec::from_iter(objections.into_iter().take(SHOWN_MAX).map(|one| one.text));
         if lacks_reads {
-            hints.push(
-                "Wait longer with --live, or leave a service out with --ignore-service.".into(),
-            );
-        }
-        if review
-            .environments
-            .iter()
-            .flat_map(|one| &one.flags)
-            .any(|flag| !flag.gated)
-        {
-            hints.push("The disables in this change were not made either.".into());
+            hints.push("To leave a service out, add --ignore-service NAME.".into());
         }
         Err(hints.into_iter().fold(refused(), Failure::hint))
     }
 }
 
 fn refused() -> Failure {
-    Failure::new(Exit::CheckFailed, "--max-moved stopped the change")
+    Failure::new(Exit::CheckFailed, "the change does not pass --max-moved")
 }
 
 /// Polls until the time is up, or waiting is of no more use.
@@ -242,8 +232,14 @@ async fn watch(
             None => running.next().is_none(),
             Some(objections) => {
                 let mut gated = running.filter(|one| one.flags.iter().any(|flag| flag.gated));
-                gated.all(|one| one.seconds >= GATE_WAIT_MIN.as_secs())
-                    && (objections.is_empty() || objections.iter().any(|one| one.is_final))
+                // A pass looks for longer, so that it does not fall between two bursts of a job.
+                let least = if objections.is_empty() {
+                    GATE_WAIT_MIN.max(wait / 3)
+                } else {
+                    GATE_WAIT_MIN
+                };
+                gated.all(|one| one.seconds >= least.as_secs())
+                    && objections.iter().all(|one| one.is_final)
             }
         };
         if is_done || began >= deadline {
@@ -267,7 +263,7 @@ fn print(terminal: &Terminal, review: &LiveReview, is_gate: bool) -> Result<(), 
         for flag in &environment.flags {
             if is_gate && !flag.gated {
                 terminal.line(shown(&format!(
-                    "{} in {name}: a disable is not gated",
+                    "{} in {name}: not gated, because the changed flag is off afterwards",
                     flag.flag
                 )))?;
                 continue;

@@ -11,7 +11,9 @@ use pennon_client::api::ops::{
     AdvanceRollout, ApprovePending, CancelPending, GetAgenda, KeepRollout, MovePending,
     PausePending, ResumePending, ReviewPending,
 };
-use pennon_client::api::{Approval, Expected, Object, Operation, PendingWritten, WriteOperation};
+use pennon_client::api::{
+    Approval, Expected, Object, ObjectName, Operation, PendingWritten, WriteOperation,
+};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
@@ -208,6 +210,23 @@ impl<T: Args> ResumeArgs<T> {
     }
 }
 
+/// A change that has run, or cannot, moves nothing. That must not pass a gate.
+async fn review_live(asking: &Asking, id: &str, live: &LiveArgs) -> Result<(), Failure> {
+    live.of_pending(asking, id, false).await?;
+    if !live.is_gate() {
+        return Ok(());
+    }
+    let name = ObjectName::new(Kind::Pending.as_str(), None, id);
+    let change: PendingChange = decode(&asking.get(&name).await?.value)?;
+    match (change.state, change.step) {
+        (PendingState::AwaitingApproval | PendingState::Active, 0) => Ok(()),
+        (state, _) => live.skip(
+            asking,
+            &format!("{id} is {}, and no longer waits to start", state.words()),
+        ),
+    }
+}
+
 /// Advances a rollout or ends it where it is, as a pending change of its own.
 async fn take_shortcut(
     asking: &Asking,
@@ -337,10 +356,10 @@ impl PendingVerb {
             Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
             Self::Get { target, live } if asking.terminal.is_table() => {
                 print::show(asking, &target.id).await?;
-                return live.of_pending(asking, &target.id, false).await;
+                return review_live(asking, &target.id, &live).await;
             }
             Self::Get { target, live } => {
-                live.of_pending(asking, &target.id, false).await?;
+                review_live(asking, &target.id, &live).await?;
                 return print::show(asking, &target.id).await.map(drop);
             }
             Self::Approve {

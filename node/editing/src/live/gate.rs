@@ -60,6 +60,10 @@ impl Gate<'_> {
                 all.extend(services.filter_map(|line| self.judge(&place, line)));
             }
         }
+        // A review that ends early has had no time for the others.
+        if all.iter().any(|one| one.is_final) {
+            all.retain(|one| one.is_final);
+        }
         all
     }
 

@@ -116,3 +116,17 @@ fn a_flag_that_was_turned_off_by_hand_needs_no_record_to_stay_off() {
     ]);
     assert!(!site.is_on("f"));
 }
+
+#[test]
+fn enabling_a_flag_after_its_rollout_was_killed_and_undone_launches_nothing() {
+    let (site, undo) = site(&[]);
+    site.all(&["rollout start h -e prod --steps 5,100 --every 1d"]);
+    site.run(&format!("{undo} --all --dry-run"))
+        .prints("5% go from on to off");
+    site.all(&[
+        "flag disable h -e prod",
+        &format!("{undo} --all"),
+        "flag enable h -e prod",
+    ]);
+    site.run("eval h -e prod -s u").prints("h = false");
+}

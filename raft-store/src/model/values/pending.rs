@@ -384,7 +384,7 @@ impl PendingChange {
         {
             let cause = TakenBack {
                 owns_switch: false,
-                by_guard: false,
+                after_harm: false,
             };
             course.take_back(policy, step, flag, cause);
         }

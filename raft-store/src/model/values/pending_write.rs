@@ -36,6 +36,7 @@ pub struct PendingWrite {
     pub shown: Option<PendingEffect>,
     /// The kill switch that it lifted when it was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub lifted: Option<KillSwitch>,
 }
 

@@ -273,7 +273,7 @@ impl Transition<'_> {
             true => {
                 let cause = TakenBack {
                     owns_switch: !change.was_disabled && !is_unknown,
-                    by_guard: change.state == PendingState::RolledBack,
+                    after_harm: change.state == PendingState::RolledBack || change.was_disabled,
                 };
                 course.take_back(&mut next, step, &flag, cause);
             }

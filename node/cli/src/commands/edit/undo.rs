@@ -103,7 +103,12 @@ impl UndoCommand {
         }
         match self.all {
             true => Err(Failure::silent(Exit::CheckFailed)),
-            false => saved,
+            false => {
+                asking.terminal.note(
+                    "With --all, the undo also covers value edits, archiving and new rollouts.",
+                );
+                saved
+            }
         }
     }
 }

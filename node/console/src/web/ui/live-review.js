@@ -89,7 +89,7 @@ function verdict(flags) {
   const moved = flags.filter((one) => one.services.some(moves)).length;
   const isPartial = services.some(({ reads }) => reads === 0) || flags.some(({ usage }) => usage === 'unknown');
   const where = flags.length > 1 ? ` in ${moved} of ${counted(flags.length, 'flag')}` : '';
-  return `${moved > 0 ? `Results change${where}` : 'No counted read changes'}${isPartial ? '; some are unknown' : ''}`;
+  return `${moved > 0 ? `Results change${where}` : 'No change in the reads so far'}${isPartial ? '; some are unknown' : ''}`;
 }
 
 /** Replaces only the nodes that differ, so that a selection and a screen reader keep their place. @param {Node} shown @param {Node} wanted */

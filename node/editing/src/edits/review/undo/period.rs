@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, StateKey, StateKind};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::project_in;
 use pennon_raft_store::plan::{Draft, Request, lifted};
@@ -13,7 +14,7 @@ use serde_json::Value;
 
 use super::Editor;
 use crate::earlier::Earlier;
-use crate::edits::{EditError, Edited, invalid, note};
+use crate::edits::{EditError, Edited, effects, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
@@ -60,6 +61,8 @@ impl Editor {
             self.undo_object(object, &mut undo);
         }
         let mut preview = self.review_valid(&mut undo)?;
+        // The advice to stage a new value does not fit the return of an old one.
+        preview.warnings.retain(|one| !one.is(Code::ServedValue));
         preview.warnings.extend(self.scheduled_since(&undo));
         for change in preview.changes.iter_mut().filter_map(Value::as_object_mut) {
             // The version of a cancellation is not known yet. `base` still protects a kill switch.
@@ -69,6 +72,8 @@ impl Editor {
         }
         for (key, review) in cancellations {
             preview.cancels.get_or_insert_default().push(key);
+            preview.effects_total += review.effects.len();
+            preview.effects.splice(0..0, review.effects);
             preview.diffs.splice(0..0, review.diffs);
             preview.warnings.splice(0..0, review.warnings);
             if stored::value(&self.view, &settings)["protected"] == true {
@@ -106,9 +111,12 @@ impl Editor {
                 "this first cancels {key} ({})",
                 change.summary()
             )));
-            reviews.push((key.to_string(), review));
             let mut draft = Draft::on(&self.view).at(self.now_ms);
             draft.plan_request(&request);
+            let flag = StateKey::new(StateKind::Flag, policy.key()).map_err(invalid)?;
+            let flags = [(&undo.earlier.environment, &flag)];
+            review.effects = effects::effects([&self.view, draft.machine()], &flags, self);
+            reviews.push((key.to_string(), review));
             self.view = draft.machine().clone().into();
         }
         Ok(reviews)
@@ -314,7 +322,8 @@ impl Editor {
             let was_enabled = std::mem::replace(&mut policy.enabled, false);
             if was_enabled {
                 let later = format!(
-                    "once its cause is fixed, lift the kill switch with: {}",
+                    "{} stays off; once that is safe, run: {}",
+                    object.key(),
                     command("flag enable", object)
                 );
                 undo.edited.notes.push(note(later));
