@@ -162,6 +162,8 @@ struct LeasedProposal {
     /// After a fork, the counts are the parent's, and their lock may never be released.
     process: Process,
     counter: Arc<ProposalCounter>,
+    /// The states that the counter still lacks. Until it has all, nothing is counted.
+    unloaded: Vec<bytes::Bytes>,
 }
 
 /// The proposals of a client. Any thread observes, and only the client's own task changes them.
@@ -191,7 +193,7 @@ impl Proposals {
             .leased
             .load()
             .iter()
-            .filter(|one| !one.process.has_forked())
+            .filter(|one| one.unloaded.is_empty() && !one.process.has_forked())
         {
             let counter = &leased.counter;
             let observe = |flag| {
@@ -221,18 +223,45 @@ impl Proposals {
         if let Some(known) = all.iter_mut().find(|one| one.id == message.id) {
             known.until = until;
         } else if !message.flags.is_empty() {
-            let snapshots = ProposedSnapshots::new(held, &message.upserts, &message.removals)?;
+            let snapshots = ProposedSnapshots::new(held, &[], &message.removals)?;
             all.push(LeasedProposal {
                 id: message.id,
                 until,
                 process: Process::default(),
                 counter: ProposalCounter::new(snapshots, &message.flags).into(),
+                unloaded: message.upserts,
             });
         }
         all.retain(|one| one.until > now);
         all.drain(..all.len().saturating_sub(PROPOSALS_MAX));
         self.replace(all);
         Ok(())
+    }
+
+    /// Loads one state, and returns whether there was any. Patterns take long to build, and a kill switch must not wait
+    /// for those of a whole proposal. One that cannot be read is dropped.
+    pub(crate) fn load_next(&self) -> Result<bool, DecodeError> {
+        let Some(at) = self
+            .leased
+            .load()
+            .iter()
+            .position(|one| !one.unloaded.is_empty())
+        else {
+            return Ok(false);
+        };
+        let mut all = Vec::clone(&self.leased.load());
+        let mut next = all.remove(at);
+        let loaded = next
+            .counter
+            .snapshots
+            .with(next.unloaded.swap_remove(0))
+            .map(|snapshots| {
+                let flags = Vec::from_iter(next.counter.numbers.keys().cloned());
+                next.counter = ProposalCounter::new(snapshots, &flags).into();
+                all.insert(at, next);
+            });
+        self.replace(all);
+        loaded.map(|()| true)
     }
 
     pub(crate) fn expire(&self, now: Duration) {

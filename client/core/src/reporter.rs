@@ -26,6 +26,8 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 /// Shorter, because an edge runtime discards a client without notice.
 const INTERVAL_ON_DEMAND: Duration = Duration::from_secs(10);
 const INTERVAL_PROPOSALS: Duration = Duration::from_millis(500);
+/// Lets the host read its stream between two states of a proposal.
+const LOAD_PAUSE: Duration = Duration::from_millis(1);
 const ENTRIES_MAX: usize = 2_000;
 const UNKNOWN_KEYS_MAX: usize = 100;
 
@@ -153,6 +155,8 @@ pub struct Reporter {
     /// Counts of live reviews to send now, and when to take the next.
     proposals: Vec<ProposalCount>,
     proposals_at: Option<Duration>,
+    /// When to load the next state of a proposal.
+    load_at: Option<Duration>,
 }
 
 impl Reporter {
@@ -179,7 +183,7 @@ impl Reporter {
     /// When `tick` is due for a live review.
     #[doc(hidden)]
     pub fn wake_at(&self) -> Option<Duration> {
-        self.proposals_at
+        self.load_at.or(self.proposals_at)
     }
 
     fn collect_proposals(&mut self, counts: &Counts, now: Duration) {
@@ -190,7 +194,13 @@ impl Reporter {
                 self.proposals = counts.proposals.take();
             }
         }
+        self.load_at = None;
         if counts.proposals.are_active() {
+            let loaded = counts
+                .proposals
+                .load_next()
+                .inspect_err(|why| counts.warn_of_proposal(why));
+            self.load_at = (loaded != Ok(false)).then_some(now + LOAD_PAUSE);
             self.proposals_at.get_or_insert(now + INTERVAL_PROPOSALS);
         }
     }

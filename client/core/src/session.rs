@@ -329,8 +329,7 @@ impl Session {
                 if let Some(held) = &self.held
                     && let Err(why) = counts.proposals.receive(message, &held.snapshot, now)
                 {
-                    let warning = format!("cannot take part in a live review: {why}");
-                    counts.warn_once(&warning, || warning.clone());
+                    counts.warn_of_proposal(&why);
                 }
             }
             _ => {}

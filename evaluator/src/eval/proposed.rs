@@ -65,6 +65,15 @@ impl ProposedSnapshots {
         })
     }
 
+    /// The same with one more changed state.
+    pub fn with(&self, upsert: bytes::Bytes) -> Result<Self, DecodeError> {
+        let after = Self::new(&self.after, &[upsert], &[])?.after;
+        Ok(Self {
+            before: self.before.clone(),
+            after,
+        })
+    }
+
     /// The attributes of `supplied` stand in for those that the subject lacks. The flag is not marked as used.
     pub fn compare(
         &self,

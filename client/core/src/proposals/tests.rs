@@ -118,6 +118,7 @@ fn proposals_are_counted_as_in_the_kit_and_never_served() {
                 proposals
                     .receive(message(json.clone(), &kit["snapshot"]), &held.snapshot, now)
                     .unwrap();
+                while proposals.load_next().unwrap() {}
             } else if let Some(ms) = step["wait_ms"].as_u64() {
                 now += Duration::from_millis(ms);
                 proposals.expire(now);
@@ -144,4 +145,32 @@ fn proposals_are_counted_as_in_the_kit_and_never_served() {
         assert_eq!(counted, expected, "{}", case["why"]);
         assert!(queue.is_empty(), "{}", case["why"]);
     }
+}
+
+#[test]
+fn a_proposal_is_loaded_one_state_at_a_time_and_counts_only_when_whole() {
+    let Answer::Full(config) = read(&kit()["snapshot"]) else {
+        panic!()
+    };
+    let mut message = ProposalMessage::default();
+    message.lease_ms = 1;
+    message.flags = vec!["ui".into()];
+    message.upserts = config
+        .states()
+        .iter()
+        .map(|state| state.bytes().clone())
+        .collect();
+    let proposals = Proposals::default();
+    proposals
+        .receive(message, &Snapshot::load(&config).unwrap(), Duration::ZERO)
+        .unwrap();
+    let counts = || {
+        proposals.observe(Some("ui"), &Subject::new("ada"), None, &|| None);
+        !proposals.take().is_empty()
+    };
+    for _ in config.states() {
+        assert!(!counts());
+        assert_eq!(proposals.load_next(), Ok(true));
+    }
+    assert!(counts());
 }

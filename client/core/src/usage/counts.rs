@@ -179,6 +179,11 @@ impl Counts {
         key
     }
 
+    pub(crate) fn warn_of_proposal(&self, why: &pennon_evaluator::DecodeError) {
+        let warning = format!("cannot take part in a live review: {why}");
+        self.warn_once(&warning, || warning.clone());
+    }
+
     /// Logs a warning, unless one about the same name was logged.
     pub(crate) fn warn_once(&self, name: &str, warning: impl FnOnce() -> String) {
         let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
