@@ -193,6 +193,7 @@ impl Admin {
             timeout: TIMEOUT_DEFAULT,
             connect: CONNECT_TIMEOUT,
             attempts_max: count.saturating_mul(ROUNDS_MAX),
+            allows_slow_body: false,
         };
         let token = token.map(http1::bearer).transpose()?;
         let pool = Arc::new(Pool::new(endpoints, connector));
@@ -236,7 +237,19 @@ impl Admin {
     /// When it holds no certificate.
     #[cfg(feature = "tls")]
     pub fn with_root_certificate(self, pem: &[u8]) -> Result<Admin, Error> {
-        let tls = crate::net::tls::Tls::trusting(&[pem.to_vec()])?;
+        self.with_root_certificate_from(pem, None)
+    }
+
+    /// The same for the content of a file, which is read again after a failed handshake.
+    #[cfg(feature = "tls")]
+    #[doc(hidden)]
+    pub fn with_root_certificate_from(
+        self,
+        pem: &[u8],
+        file: Option<&std::path::Path>,
+    ) -> Result<Admin, Error> {
+        use crate::net::tls::{Roots, Tls};
+        let tls = Tls::trusting(vec![Roots::new(pem.to_vec(), file)])?;
         let pool = Arc::new(self.pool.trusting(&tls));
         Ok(Admin { pool, ..self })
     }
@@ -281,6 +294,12 @@ impl Admin {
         self
     }
 
+    /// Waits for a node that is still starting: a request is retried until the timeout, not for a number of attempts.
+    #[must_use]
+    pub fn with_wait_for_node(self) -> Admin {
+        self.with_attempts_max(u32::MAX)
+    }
+
     /// Makes idempotency keys and pauses repeatable, for simulations. Two clients with one seed
     /// would use the same keys.
     #[must_use]
@@ -315,7 +334,7 @@ impl Admin {
             .await
     }
 
-    /// Posts bytes once, with exactly these headers, and returns whatever a node answers.
+    /// Posts bytes once, with exactly these headers, and returns whatever a node answers. The timeout bounds silence.
     ///
     /// # Errors
     /// No answer. See [`Error::outcome_unknown`].
@@ -334,7 +353,14 @@ impl Admin {
         };
         let raw = self
             .pool
-            .send(&outgoing, Repeat::Never, self.limits)
+            .send(
+                &outgoing,
+                Repeat::Never,
+                Limits {
+                    allows_slow_body: true,
+                    ..self.limits
+                },
+            )
             .await?;
         Ok((raw.status, raw.headers, raw.body))
     }

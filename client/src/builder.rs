@@ -28,6 +28,8 @@ use crate::eval::status::Report;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::proxy::ProxyConnector;
+#[cfg(feature = "tls")]
+use crate::net::tls::{Roots, Tls};
 use crate::net::token::Token;
 use crate::platform::clock::{BootClock, Clock};
 use crate::platform::process::{Instance, host_name, program_name};
@@ -73,7 +75,7 @@ pub struct ClientBuilder {
     exposure_capacity: usize,
     broken: Option<Broken>,
     #[cfg(feature = "tls")]
-    root_certificates: Vec<Vec<u8>>,
+    root_certificates: Vec<Roots>,
 }
 
 impl Client {
@@ -168,9 +170,9 @@ impl ClientBuilder {
         }
         #[cfg(feature = "tls")]
         let builder = match set("PENNON_CA_FILE") {
-            Some(path) => builder.root_certificate(std::fs::read(&path).map_err(|e| {
-                Error::settings(format!("PENNON_CA_FILE {path:?} cannot be read: {e}"))
-            })?),
+            Some(path) => builder
+                .ca_file(path)
+                .map_err(|error| error.during("PENNON_CA_FILE"))?,
             None => builder,
         };
         Ok(builder)
@@ -261,8 +263,26 @@ impl ClientBuilder {
     /// Trusts the certificates in this PEM text, and those of other calls, for `https://` endpoints,
     /// in the place of those that the operating system trusts.
     #[cfg(feature = "tls")]
-    pub fn root_certificate(mut self, pem: impl Into<Vec<u8>>) -> ClientBuilder {
-        self.root_certificates.push(pem.into());
+    pub fn root_certificate(self, pem: impl Into<Vec<u8>>) -> ClientBuilder {
+        self.root_certificate_from(pem.into(), None)
+    }
+
+    /// As [`ClientBuilder::root_certificate`] with a file, which is read again after a failed handshake.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    #[cfg(feature = "tls")]
+    pub fn ca_file(self, path: impl AsRef<Path>) -> Result<ClientBuilder, Error> {
+        let path = path.as_ref();
+        let pem = std::fs::read(path)
+            .map_err(|e| Error::settings(format!("{path:?} cannot be read: {e}")))?;
+        Ok(self.root_certificate_from(pem, Some(path)))
+    }
+
+    #[cfg(feature = "tls")]
+    #[doc(hidden)]
+    pub fn root_certificate_from(mut self, pem: Vec<u8>, file: Option<&Path>) -> ClientBuilder {
+        self.root_certificates.push(Roots::new(pem, file));
         self
     }
 
@@ -518,7 +538,7 @@ impl ClientBuilder {
             Endpoint::parse_all(settings::with_fallbacks(&self.urls, &self.fallback_urls))?;
         #[cfg(feature = "tls")]
         if !self.root_certificates.is_empty() {
-            let tls = crate::net::tls::Tls::trusting(&self.root_certificates)?;
+            let tls = Tls::trusting(self.root_certificates.clone())?;
             let trusting = endpoints.iter().map(|at| at.clone().trusting(&tls));
             return Ok(trusting.collect());
         }
@@ -642,7 +662,11 @@ impl ClientBuilder {
 
 /// Waits for the first snapshot, and briefly for a node if it came from elsewhere.
 async fn connected(client: &Client, deadline: Duration) -> Result<(), Error> {
-    client.ready(deadline).await?;
+    tokio::select! {
+        biased;
+        ready = client.ready(deadline) => ready?,
+        Some(refusal) = client.refused() => return Err(refusal),
+    }
     if client.status().source != Some(Source::Node) {
         client.settled(SETTLE_TIME_MAX.min(deadline)).await;
     }

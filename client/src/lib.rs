@@ -23,6 +23,7 @@
 //! let flags = Client::builder(urls).environment("production").connect().await?;
 //! let user = Subject::new("user-42").with("country", "DE");
 //! if flags.is_enabled("checkout.new-ui", &user) { /* … */ }
+//! flags.close().await;
 //! # Ok(()) }
 //! ```
 //!
@@ -86,8 +87,8 @@ pub use pennon_client_core::broken;
 pub use pennon_client_core::compat;
 use pennon_client_core::{error, session};
 pub use pennon_evaluator::{
-    Attribute, AttributeValue, Code, Detail, FlagKey, Freshness, Reason as DecidedReason, Scalar,
-    Subject, TokenKind, ValueRef, ValueType, Version,
+    Attribute, AttributeValue, Code, Detail, FlagKey, Freshness, IntoAttribute,
+    Reason as DecidedReason, Scalar, Subject, TokenKind, ValueRef, ValueType, Version,
 };
 pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
 pub use platform::text_file::read_text;

@@ -112,7 +112,7 @@ pub use eval::explain::{
 pub use eval::exposure::Exposure;
 pub use eval::loaded::{LoadError, Snapshot};
 pub use eval::proposed::{ComparedRead, ProposedSnapshots};
-pub use eval::subject::{Attribute, AttributeValue, Scalar, Subject};
+pub use eval::subject::{Attribute, AttributeValue, IntoAttribute, Scalar, Subject};
 pub use eval::usage::{AttributeFault, FirstFault};
 pub use model::config::{
     Application, Environment, FlagConfig, OnStale, Setting, UnknownSetting, ValueType,

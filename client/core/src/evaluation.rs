@@ -113,6 +113,25 @@ pub struct Evaluation<'a> {
     outcome: Outcome,
 }
 
+impl serde::Serialize for Evaluation<'_> {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let fields = serde_json::json!({
+            "value": self.value().map(|value| value.to_json()),
+            "variant": self.variant(),
+            "reason": self.reason().as_str(),
+            "detail": self.detail().map(Detail::as_str),
+            "rule_id": self.rule_id(),
+            "experiment": self.experiment(),
+            "bucket": self.bucket(),
+            "config_version": self.config_version(),
+            "snapshot_version": self.snapshot_version(),
+            "age_ms": self.age().map(|age| age.as_millis() as u64),
+            "freshness": self.freshness(),
+        });
+        fields.serialize(serializer)
+    }
+}
+
 /// The part of an [`Evaluation`] without a destructor, which the compiler removes from a getter that ignores it.
 #[derive(Clone, Copy, Debug)]
 struct Outcome {

@@ -108,7 +108,7 @@ pub enum Event {
 pub type Queued = (Event, Option<SystemTime>);
 
 /// What became of the exposures and outcomes of a client since it started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct ExposureCounters {
     /// Recorded: they were put on the queue.

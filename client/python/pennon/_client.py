@@ -75,6 +75,7 @@ class Client(Flags):
             "on_demand": on_demand,
             "live_review": live_review,
             "ca": Path(ca_file).read_bytes() if ca_file else None,
+            "ca_file": os.path.abspath(ca_file) if ca_file else None,
             "proxy": proxy,
             "cache_file": os.path.abspath(cache_file) if cache_file else None,
             "bootstrap": bootstrap,

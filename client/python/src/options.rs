@@ -22,6 +22,7 @@ pub(crate) struct Options {
     on_demand: bool,
     live_review: bool,
     ca: Option<Vec<u8>>,
+    ca_file: Option<PathBuf>,
     proxy: Option<String>,
     cache_file: Option<PathBuf>,
     bootstrap: Option<Vec<u8>>,
@@ -64,8 +65,11 @@ impl Options {
         }
         optional!(
             token => token, token_file => token_file, application => application, client_id => client_id,
-            host => host, ca => root_certificate, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
+            host => host, proxy => proxy, cache_file => cache_file, bootstrap => bootstrap
         );
+        if let Some(pem) = &self.ca {
+            builder = builder.root_certificate_from(pem.clone(), self.ca_file.as_deref());
+        }
         if let Some(capacity) = self.exposure_capacity {
             // The builder rejects zero, and names the range.
             builder = builder.exposure_capacity(usize::try_from(capacity).unwrap_or(0));

@@ -44,6 +44,8 @@ pub(crate) struct Limits {
     pub(crate) connect: Duration,
     /// Attempts on all endpoints together.
     pub(crate) attempts_max: u32,
+    /// Whether a body may take any time, if none of its pauses exceeds the timeout.
+    pub(crate) allows_slow_body: bool,
 }
 
 /// Endpoints and the connections to them.
@@ -312,30 +314,29 @@ impl Pool {
                 }
             }
         };
-        let exchange = async {
-            // What comes a moment before its time is up still gets here.
-            let sent = Instant::now();
-            let within = until.saturating_duration_since(sent).mul_f64(0.9);
-            let response = connection.send_within(outgoing, endpoint, Some(within));
-            let response = response.await?;
-            let (head, body) = response.into_parts();
-            let body = http1::read_body(body, ANSWER_LEN_MAX).await;
-            let body = body.map_err(|e| NoAnswer::Lost(e.at(endpoint)))?;
-            Ok(RawAnswer {
-                status: head.status,
-                headers: head.headers,
-                body,
-                endpoint: n,
-                // It is told in whole milliseconds.
-                out_of_time: sent.elapsed().as_millis() >= within.as_millis(),
-            })
+        // What comes a moment before its time is up still gets here.
+        let sent = Instant::now();
+        let within = until.saturating_duration_since(sent).mul_f64(0.9);
+        let response = connection.send_within(outgoing, endpoint, Some(within));
+        let response = tokio::time::timeout_at(until, response).await;
+        let (head, body) = response
+            .map_err(|_| NoAnswer::Lost(late("the answer")))??
+            .into_parts();
+        let next_piece_by = || match limits.allows_slow_body {
+            true => Some(Instant::now() + limits.timeout),
+            false => Some(until),
         };
-        let answer = match tokio::time::timeout_at(until, exchange).await {
-            Ok(answer) => answer?,
-            Err(_) => return Err(NoAnswer::Lost(late("the answer"))),
-        };
+        let body = http1::read_body_by(body, ANSWER_LEN_MAX, next_piece_by).await;
+        let body = body.map_err(|e| NoAnswer::Lost(e.at(endpoint)))?;
         self.put_back(n, connection);
-        Ok(answer)
+        Ok(RawAnswer {
+            status: head.status,
+            headers: head.headers,
+            body,
+            endpoint: n,
+            // It is told in whole milliseconds.
+            out_of_time: sent.elapsed().as_millis() >= within.as_millis(),
+        })
     }
 
     fn take_idle(&self, n: usize) -> Option<Connection> {

@@ -26,6 +26,11 @@ pub struct EnvironmentSnapshot {
 }
 
 impl EnvironmentSnapshot {
+    #[doc(hidden)]
+    pub fn config(&self) -> &ConfigSnapshot {
+        &self.config
+    }
+
     /// Returns the version.
     pub fn version(&self) -> Version {
         self.config.version()

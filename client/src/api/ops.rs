@@ -140,7 +140,7 @@ operations! {
         new() -> CleanupList { period: Duration, project: &'a str, owner: &'a str };
     /// Gets the flag manifest for the OpenFeature CLI.
     GetManifest "getManifest": Read Get "/v1/manifest"
-        new() -> FlagManifest { project: &'a str, owner: &'a str };
+        new() -> FlagManifest { project: &'a str, owner: &'a str, app: &'a str, browser: bool };
     /// Lists clients with their version and lag.
     ListClients "listClients": Read Get "/v1/environments/{environment}/clients"
         new(environment: &str) -> ClientList;

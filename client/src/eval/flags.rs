@@ -406,6 +406,17 @@ impl Client {
         }
     }
 
+    /// Waits until the client has no state and is refused. One of several URLs could be wrong, so each gets a try.
+    pub(crate) async fn refused(&self) -> Option<Error> {
+        let mut reports = self.shared.reports.subscribe();
+        let refused = reports.wait_for(|report| {
+            let status = report.last_error.as_ref().and_then(Error::status);
+            let has_tried_all = report.counters.failures >= self.shared.endpoints.len() as u64;
+            report.held.is_none() && has_tried_all && matches!(status, Some(401 | 403 | 404))
+        });
+        refused.await.ok()?.last_error.clone()
+    }
+
     /// Waits for a moment for a node, when the state held did not come from one: until the state is
     /// fresh, an attempt failed, or the time is over.
     pub(crate) async fn settled(&self, timeout: Duration) {

@@ -72,6 +72,32 @@ impl Status {
     }
 }
 
+/// For health endpoints and logs. Durations are in milliseconds, and errors are text.
+impl serde::Serialize for Status {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let ms = |time: Option<Duration>| time.map(|time| time.as_millis() as u64);
+        let cache_warning = self.cache.as_ref().and_then(|cache| cache.warning.as_ref());
+        let fields = serde_json::json!({
+            "endpoint": self.endpoint.to_string(),
+            "connected_for_ms": ms(self.connected_for),
+            "version": self.version,
+            "cluster_id": self.cluster_id,
+            "source": self.source,
+            "age_ms": ms(self.age),
+            "freshness": self.freshness,
+            "staleness_max_ms": ms(self.staleness_max),
+            "polling": self.polling,
+            "acknowledged": self.acknowledged,
+            "last_error": self.last_error.as_ref().map(Error::to_string),
+            "token_rejected": self.token_rejected,
+            "cache_warning": cache_warning.map(ToString::to_string),
+            "exposures": self.exposures,
+            "counters": self.counters,
+        });
+        fields.serialize(serializer)
+    }
+}
+
 /// What the background task tells; a [`Status`] is this at a moment.
 #[derive(Clone, Debug)]
 pub(crate) struct Report {

@@ -23,6 +23,7 @@ use hyper_util::rt::TokioIo;
 pub(crate) use pennon_client_core::request::{Outgoing, bearer, segment};
 pub(crate) use pennon_client_core::response::version_of;
 use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout_at};
 
 use crate::error::Error;
 use crate::net::endpoint::{self, Connector, Endpoint};
@@ -258,9 +259,25 @@ impl Driving {
 
 /// Reads a whole body, up to a length. Holds at most three times what came
 /// of it: it grows by doubling, and what it grows out of is there meanwhile.
-pub(crate) async fn read_body(mut body: Incoming, len_max: usize) -> Result<Bytes, Error> {
+pub(crate) async fn read_body(body: Incoming, len_max: usize) -> Result<Bytes, Error> {
+    read_body_by(body, len_max, || None).await
+}
+
+/// The same with a deadline for each piece.
+pub(crate) async fn read_body_by(
+    mut body: Incoming,
+    len_max: usize,
+    deadline: impl Fn() -> Option<Instant>,
+) -> Result<Bytes, Error> {
     let mut whole = Vec::new();
-    while let Some(frame) = body.frame().await {
+    loop {
+        let next = match deadline() {
+            Some(deadline) => timeout_at(deadline, body.frame()).await,
+            None => Ok(body.frame().await),
+        };
+        let Some(frame) = next.map_err(|_| Error::timed_out("the answer took too long"))? else {
+            break;
+        };
         let frame = frame.map_err(|error| {
             Error::unreachable(format!("the response was cut off: {}", causes(&error)))
         })?;

@@ -9,7 +9,7 @@
 pub(crate) use self::without::Tls;
 
 #[cfg(feature = "tls")]
-pub(crate) use self::with::Tls;
+pub(crate) use self::with::{Roots, Tls};
 
 #[cfg(not(feature = "tls"))]
 mod without {
@@ -38,8 +38,10 @@ mod without {
 #[cfg(feature = "tls")]
 mod with {
     use std::io;
+    use std::path::{Path, PathBuf};
     use std::sync::{Arc, OnceLock};
 
+    use arc_swap::ArcSwap;
     use pennon_evaluator::Code;
     use rustls::pki_types::pem::PemObject;
     use rustls::pki_types::{CertificateDer, ServerName};
@@ -52,7 +54,44 @@ mod with {
     #[derive(Clone, Debug)]
     pub(crate) struct Tls {
         /// None: what the operating system trusts.
-        config: Option<Arc<ClientConfig>>,
+        config: Option<Arc<PrivateTrust>>,
+    }
+
+    /// Certificates in PEM, and the file that they came from.
+    #[derive(Clone, Debug)]
+    pub(crate) struct Roots {
+        pem: Vec<u8>,
+        file: Option<PathBuf>,
+    }
+
+    impl Roots {
+        pub(crate) fn new(pem: Vec<u8>, file: Option<&Path>) -> Roots {
+            // Absolute, because daemons change their directory. A pipe can be read only once.
+            let file = file
+                .and_then(|file| std::path::absolute(file).ok())
+                .filter(|file| file.is_file());
+            Roots { pem, file }
+        }
+    }
+
+    #[derive(Debug)]
+    struct PrivateTrust {
+        sources: Vec<Roots>,
+        current: ArcSwap<ClientConfig>,
+    }
+
+    impl PrivateTrust {
+        /// Reads the files again. After an error, the previous certificates stay.
+        fn reload(&self) -> io::Result<()> {
+            let texts = self.sources.iter().map(|roots| match &roots.file {
+                Some(file) => std::fs::read(file),
+                None => Ok(roots.pem.clone()),
+            });
+            let texts: Vec<_> = texts.collect::<io::Result<_>>()?;
+            self.current
+                .store(parse(texts.iter()).map_err(io::Error::other)?);
+            Ok(())
+        }
     }
 
     impl PartialEq for Tls {
@@ -75,29 +114,11 @@ mod with {
         }
 
         /// Trusts the certificates in these PEM texts and no others.
-        pub(crate) fn trusting(texts: &[Vec<u8>]) -> Result<Tls, Error> {
-            let mut roots = RootCertStore::empty();
-            for text in texts {
-                let refused = |why: &dyn std::fmt::Display| {
-                    Error::settings(format!("invalid root certificate: {why}"))
-                };
-                let before = roots.len();
-                let decoded = pennon_evaluator::decode_text(text);
-                // Comments around PEM blocks may be in any encoding.
-                let text = decoded.as_deref().map_or(&text[..], str::as_bytes);
-                // Concatenated files keep their byte order marks, and the parser skips a block that starts with one.
-                let text = String::from_utf8_lossy(text).replace('\u{feff}', "");
-                for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
-                    let certificate = certificate.map_err(|e| refused(&e))?;
-                    roots.add(certificate).map_err(|e| refused(&e))?;
-                }
-                if roots.len() == before {
-                    return Err(refused(&"no certificate found in the PEM text"));
-                }
-            }
-            let config = configure(roots).map_err(|e| Error::settings(e.to_string()))?;
-            let config = Some(config);
-            Ok(Tls { config })
+        pub(crate) fn trusting(sources: Vec<Roots>) -> Result<Tls, Error> {
+            let current = ArcSwap::new(parse(sources.iter().map(|roots| &roots.pem))?);
+            Ok(Tls {
+                config: Some(Arc::new(PrivateTrust { sources, current })),
+            })
         }
 
         /// Encrypts a connection, once the other side has shown that it is the endpoint's host.
@@ -107,15 +128,45 @@ mod with {
             endpoint: &Endpoint,
         ) -> io::Result<Box<dyn Io>> {
             let config = match &self.config {
-                Some(config) => Arc::clone(config),
+                Some(trust) => trust.current.load_full(),
                 None => system()?,
             };
             let host = ServerName::try_from(endpoint.host().to_owned());
             let host = host.map_err(|e| io::Error::other(format!("{}: {e}", endpoint.host())))?;
             let connector = tokio_rustls::TlsConnector::from(config);
             let connected = connector.connect(host, io).await;
+            // The CA may have been replaced.
+            if connected.is_err()
+                && let Some(trust) = &self.config
+                && let Err(why) = trust.reload()
+            {
+                tracing::warn!(%why, "cannot read the CA file again; keeping its previous certificates");
+            }
             Ok(Box::new(connected.map_err(explained)?))
         }
+    }
+
+    fn parse<'a>(texts: impl Iterator<Item = &'a Vec<u8>>) -> Result<Arc<ClientConfig>, Error> {
+        let mut roots = RootCertStore::empty();
+        for text in texts {
+            let refused = |why: &dyn std::fmt::Display| {
+                Error::settings(format!("invalid root certificate: {why}"))
+            };
+            let before = roots.len();
+            let decoded = pennon_evaluator::decode_text(text);
+            // Comments around PEM blocks may be in any encoding.
+            let text = decoded.as_deref().map_or(&text[..], str::as_bytes);
+            // Concatenated files keep their byte order marks, and the parser skips a block that starts with one.
+            let text = String::from_utf8_lossy(text).replace('\u{feff}', "");
+            for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
+                let certificate = certificate.map_err(|e| refused(&e))?;
+                roots.add(certificate).map_err(|e| refused(&e))?;
+            }
+            if roots.len() == before {
+                return Err(refused(&"no certificate found in the PEM text"));
+            }
+        }
+        configure(roots).map_err(|e| Error::settings(e.to_string()))
     }
 
     /// Says what to do where the words of rustls do not.

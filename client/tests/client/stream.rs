@@ -354,7 +354,7 @@ async fn an_unknown_environment_is_said_and_tried_again() {
         "{error:?}"
     );
     let text = error.to_string();
-    assert!(text.contains("no snapshot after 2s"), "{text}");
+    assert!(!text.contains("no snapshot after"), "{text}");
     assert!(text.contains("no environment production (404)"), "{text}");
     assert!(text.ends_with("[http://n1:1]"), "{text}");
 

@@ -96,3 +96,21 @@ fn what_no_flag_can_be_is_refused_with_its_name() {
     let text = refusal(|flags| drop(flags.set("x", 1).set_for("u", "x", "text")));
     assert!(text.contains("/variants/value-0"), "{text}");
 }
+
+#[test]
+fn a_status_and_an_evaluation_serialize() {
+    let client = TestClient::new().set("limits", json!({"rows": 2})).client();
+    let evaluation = json!(client.evaluate("limits", &Subject::new("ada")));
+    assert_eq!(evaluation["value"], json!({"rows": 2}));
+    let status = json!(client.status());
+    assert_eq!([&status["source"], &status["freshness"]], ["code", "FRESH"]);
+    assert_eq!(status["version"], evaluation["snapshot_version"]);
+}
+
+#[test]
+fn only_the_feature_changes_the_order_of_an_applications_json() {
+    let is_sorted = json!({"zone": 1, "amount": 2})
+        .to_string()
+        .starts_with(r#"{"amount""#);
+    assert_eq!(is_sorted, !cfg!(feature = "preserve_order"));
+}

@@ -9,6 +9,7 @@
 
 use std::fmt;
 use std::sync::OnceLock;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use arrayvec::ArrayString;
 use serde_json::Map;
@@ -97,6 +98,41 @@ pub enum AttributeValue<'a> {
     Text(&'a str),
     /// Any other value.
     Owned(Attribute),
+}
+
+/// A value for [`Subject::with`]: a text, number, boolean or [`SystemTime`], a list of those, or an `Option` of either.
+///
+/// ```
+/// use std::time::{Duration, UNIX_EPOCH};
+/// use pennon_evaluator::Subject;
+/// let roles = vec!["admin".to_owned()];
+/// let user = Subject::new("ada")
+///     .with("plan", None::<String>)
+///     .with("roles", &roles[..])
+///     .with("since", UNIX_EPOCH + Duration::from_secs(2));
+/// assert_eq!(user, Subject::new("ada").with("roles", ["admin"]).with("since", 2_000));
+/// ```
+pub trait IntoAttribute {
+    /// The attribute, or `None` if the subject does not have it.
+    fn into_attribute(self) -> Option<Attribute>;
+}
+
+impl<T: Into<Attribute>> IntoAttribute for T {
+    fn into_attribute(self) -> Option<Attribute> {
+        Some(self.into())
+    }
+}
+
+impl<T: Into<Attribute>> IntoAttribute for Option<T> {
+    fn into_attribute(self) -> Option<Attribute> {
+        self.map(Into::into)
+    }
+}
+
+impl<T: Clone + Into<Attribute>> IntoAttribute for &Option<T> {
+    fn into_attribute(self) -> Option<Attribute> {
+        self.clone().map(Into::into)
+    }
 }
 
 /// An attribute under its name.
@@ -204,11 +240,15 @@ impl Subject {
         self.now_ms
     }
 
-    /// Sets an attribute. The name `subject_key` always means the key, so setting it has no effect.
+    /// Sets an attribute, or with `None` removes it. The name `subject_key` always means the key, so setting it has no effect.
     #[must_use]
-    pub fn with(mut self, name: impl Into<String>, value: impl Into<Attribute>) -> Subject {
+    pub fn with(mut self, name: impl Into<String>, value: impl IntoAttribute) -> Subject {
         self.owned.take();
-        self.set_converted(&name.into(), value.into());
+        let name = name.into();
+        match value.into_attribute() {
+            Some(value) => self.set_converted(&name, value),
+            None => self.entries.retain(|entry| *entry.name != *name),
+        }
         self
     }
 
@@ -600,8 +640,15 @@ scalar_from! {
     f64 => |number| Scalar::Number(number),
     f32 => |number| Scalar::Number(f64::from(number)),
     u8 => |number| Scalar::Number(f64::from(number)),
+    i8 => |number| Scalar::Number(f64::from(number)),
+    u16 => |number| Scalar::Number(f64::from(number)),
+    i16 => |number| Scalar::Number(f64::from(number)),
     i32 => |number| Scalar::Number(f64::from(number)),
     u32 => |number| Scalar::Number(f64::from(number)),
+    SystemTime => |time| Scalar::Number(match time.duration_since(UNIX_EPOCH) {
+        Ok(after) => after.as_millis() as f64,
+        Err(before) => -(before.duration().as_millis() as f64),
+    }),
 }
 
 macro_rules! integer_from {
@@ -626,7 +673,24 @@ macro_rules! integer_from {
     )* };
 }
 
-integer_from!(i64, u64, usize);
+integer_from!(i64, u64, usize, isize);
+
+macro_rules! wide_integer_from {
+    ($($from:ty => $to:ty),*) => { $(
+        /// Beyond 64 bits it is its digits as text, so that a rollout still tells ids apart.
+        impl From<$from> for $to {
+            fn from(integer: $from) -> $to {
+                match (i64::try_from(integer), u64::try_from(integer)) {
+                    (Ok(signed), _) => signed.into(),
+                    (_, Ok(unsigned)) => unsigned.into(),
+                    _ => integer.to_string().into(),
+                }
+            }
+        }
+    )* };
+}
+
+wide_integer_from!(i128 => Scalar, i128 => Attribute, u128 => Scalar, u128 => Attribute);
 
 macro_rules! value_from {
     ($variant:ident: $($from:ty),*) => { $(
@@ -641,6 +705,7 @@ macro_rules! value_from {
 
 value_from!(Text: &'a str);
 value_from!(Owned: bool, f64, f32, u8, i32, u32, i64, u64, usize, String, Attribute);
+value_from!(Owned: i8, u16, i16, isize, i128, u128, SystemTime);
 
 impl<'a> From<&'a String> for AttributeValue<'a> {
     fn from(text: &'a String) -> Self {
@@ -660,6 +725,18 @@ impl<T: Into<Scalar>> From<Vec<T>> for Attribute {
     }
 }
 
+impl<T: Clone + Into<Scalar>> From<&[T]> for Attribute {
+    fn from(values: &[T]) -> Attribute {
+        values.to_vec().into()
+    }
+}
+
+impl<T: Clone + Into<Scalar>> From<&Vec<T>> for Attribute {
+    fn from(values: &Vec<T>) -> Attribute {
+        values.clone().into()
+    }
+}
+
 impl<T: Into<Scalar>, const N: usize> From<[T; N]> for Attribute {
     fn from(values: [T; N]) -> Attribute {
         Attribute::Many(values.into_iter().map(Into::into).collect())
@@ -673,6 +750,31 @@ mod tests {
 
     fn read(attributes: serde_json::Value) -> Result<Subject, Vec<Fault>> {
         Subject::from_json("u", attributes.as_object().unwrap())
+    }
+
+    #[test]
+    fn none_removes_an_attribute() {
+        let subject = Subject::new("ada")
+            .with("plan", Some("pro"))
+            .with("seats", 3_u16);
+        assert_eq!(subject.attribute("plan"), Some(&"pro".into()));
+        assert_eq!(
+            subject.with("plan", None::<&str>),
+            Subject::new("ada").with("seats", 3)
+        );
+    }
+
+    #[test]
+    fn wide_integers_keep_their_digits() {
+        assert_eq!(Attribute::from(-7_i128), Attribute::from(-7));
+        assert_eq!(
+            Attribute::from(u128::from(u64::MAX)),
+            Attribute::from(u64::MAX)
+        );
+        assert_eq!(
+            Attribute::from(u128::MAX),
+            Attribute::from(u128::MAX.to_string())
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Event counters of a session.
 
 /// How often things happened since the client started.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
 #[non_exhaustive]
 pub struct Counters {
     /// Connections begun.

@@ -19,7 +19,8 @@ use crate::platform::process::Process;
 const AGE_UNKNOWN: Duration = Duration::MAX;
 
 /// Where a state was read from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Source {
     /// A node.
