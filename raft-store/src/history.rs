@@ -293,6 +293,12 @@ pub trait History: Send + Sync + 'static {
     /// or a reopen.
     fn failed(&self) -> Option<String>;
 
+    /// While a write is unfinished, a number that changes whenever writing makes progress.
+    #[doc(hidden)]
+    fn unfinished_write(&self) -> Option<u64> {
+        None
+    }
+
     /// Writes what is queued, makes it durable and lets go of the files. Later calls fail.
     fn close(&self);
 }

@@ -92,6 +92,9 @@ class TestAlerts:
             for expression in queries
         }
         until(lambda: [q for q in queries if not query(self.prometheus, q)], [])
+        for path in ["/metrics", "/v1/usage/metrics"]:
+            _, page = self.cluster.request("GET", path)
+            run("promtool", "check", "metrics", input=page)
 
     def dead_voter(self):
         name = self.followers()[0]

@@ -38,6 +38,8 @@ pub enum Exit {
     Stale = 8,
     /// The write may have happened.
     OutcomeUnknown = 9,
+    /// A supervised node would fail again after a restart.
+    Permanent = 78,
     /// It took too long; nothing was changed.
     Timeout = 124,
 }
@@ -138,6 +140,12 @@ impl Failure {
         self
     }
 
+    /// Replaces the exit code.
+    #[must_use]
+    pub fn with_exit(self, exit: Exit) -> Failure {
+        Failure { exit, ..self }
+    }
+
     /// Returns the exit code.
     pub fn exit(&self) -> Exit {
         self.exit
@@ -216,6 +224,7 @@ impl Exit {
             Exit::CheckFailed => "check failed",
             Exit::Stale => "staler than asked for",
             Exit::OutcomeUnknown => "outcome unknown",
+            Exit::Permanent => "cannot start",
             Exit::Timeout => "timeout",
         }
     }

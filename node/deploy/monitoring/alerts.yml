@@ -168,6 +168,14 @@ groups:
           summary: "Free space on {{ $labels.instance }} is less than four times --min-free"
           runbook: docs/runbook.md#pennondisklow
 
+      - alert: PennonDiskHung
+        expr: pennon_disk_hung_seconds > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A write to the disk of {{ $labels.instance }} has hung for {{ $value | humanizeDuration }}"
+          runbook: docs/runbook.md#pennondiskhung
+
       - alert: PennonSlowDisk
         expr: pennon_log_slow_writes_ratio > 0.01
         for: 10m

@@ -9,13 +9,32 @@ use serde_json::{Value, json};
 use crate::cleanup::FlagFilter;
 use crate::stored::document;
 
+/// Who gets the generated code.
+pub struct Audience {
+    pub application: Option<String>,
+    pub is_browser: bool,
+}
+
 /// The selected flags that are not archived.
-pub fn of(view: &Machine, filter: &FlagFilter) -> FlagManifest {
+pub fn of(view: &Machine, filter: &FlagFilter, audience: &Audience) -> FlagManifest {
+    let is_tagged = audience
+        .application
+        .as_ref()
+        .map(|key| view.tagged_for(key));
     let flags = view
         .objects_of(Kind::Flag, None, None)
+        .filter(|(id, _)| {
+            is_tagged
+                .as_ref()
+                .is_none_or(|is_tagged| is_tagged(id.key()))
+        })
+        .filter(|(id, _)| !(audience.is_browser && view.is_server_only(id.key())))
         .filter_map(|(id, _)| {
-            let flag =
+            let mut flag =
                 document::<Flag>(view, id).filter(|flag| !flag.archived && filter.matches(flag))?;
+            if audience.is_browser {
+                flag.description = Default::default();
+            }
             Some((id.key().to_owned(), entry(&flag)))
         });
     build!(FlagManifest {

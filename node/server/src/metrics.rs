@@ -20,16 +20,14 @@ use pennon_raft_store::values::Obstacle;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
-use prometheus_client::metrics::gauge::Gauge;
+use prometheus_client::metrics::gauge::{ConstGauge, Gauge};
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 use crate::webhook_queues::queue::QueueHealth;
 
-/// What [`Metrics::text`] gives, without its parameters.
-pub(crate) const MEDIA_TYPE: &str = "application/openmetrics-text";
-/// The same with them.
-pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+/// Prometheus's text format, which both metrics pages use.
+pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// Bounds of the times that are counted apart, in seconds: from a sync of a good disk to a request that
 /// waits for a leader.
@@ -66,6 +64,8 @@ pub(crate) struct Sample {
     pub(crate) ready: Vec<(&'static str, bool)>,
     /// `None` until the node belongs to a cluster.
     pub(crate) member: Option<MemberSample>,
+    pub(crate) connections: usize,
+    pub(crate) connections_max: usize,
     pub(crate) is_relay: bool,
     pub(crate) relay: Option<RelaySample>,
 }
@@ -87,6 +87,7 @@ pub(crate) struct MemberSample {
     /// The ids of those that serve an old state.
     pub(crate) stale: Vec<u64>,
     pub(crate) stalls: Stalls,
+    pub(crate) disk_hung: Option<Duration>,
     pub(crate) failure_tolerance: i64,
     pub(crate) voter_target: Option<u32>,
     pub(crate) streams: u64,
@@ -114,8 +115,6 @@ pub struct Metrics {
     request_times: Family<OperationLabel, Histogram, fn() -> Histogram>,
     log_writes: Histogram,
     pub(crate) propagation: Histogram,
-    pub(crate) connections: Gauge,
-    pub(crate) connections_max: Gauge,
     /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
     slow_writes: Value,
     /// By what they are for.
@@ -129,8 +128,6 @@ impl Default for Metrics {
             request_times: Family::new_with_constructor(times),
             log_writes: times(),
             propagation: times(),
-            connections: Gauge::default(),
-            connections_max: Gauge::default(),
             slow_writes: Value::default(),
             certificates: Family::default(),
         }
@@ -200,18 +197,18 @@ impl Metrics {
         );
         page.0.register(
             "pennon_certificate_expiry_timestamp_seconds",
-            "Expiry time of this node's certificate, in Unix seconds",
+            "Earliest expiry time in this node's certificate chain, in Unix seconds",
             self.certificates.clone(),
         );
         page.0.register(
             "pennon_connections",
-            "Open connections to the API",
-            self.connections.clone(),
+            "Open connections to the API, and further concurrent HTTP/2 requests",
+            ConstGauge::new(sample.connections as i64),
         );
         page.0.register(
             "pennon_connections_limit",
             "Maximum open connections to the API",
-            self.connections_max.clone(),
+            ConstGauge::new(sample.connections_max as i64),
         );
         let release = env!("CARGO_PKG_VERSION").to_owned();
         let mut about = vec![("node", sample.name), ("release", release)];
@@ -248,8 +245,25 @@ impl Metrics {
         page.process();
         let mut text = String::new();
         encode(&mut text, &page.0)?;
-        Ok(text)
+        Ok(with_counter_suffixes(&text))
     }
+}
+
+/// The encoder writes OpenMetrics, which describes the counter `x_total` as `x`. Prometheus's format uses the full name.
+fn with_counter_suffixes(text: &str) -> String {
+    let mut page = text.to_owned();
+    let counters = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.strip_suffix(" counter"));
+    for name in counters {
+        for comment in ["# HELP", "# TYPE"] {
+            page = page.replace(
+                &format!("{comment} {name} "),
+                &format!("{comment} {name}_total "),
+            );
+        }
+    }
+    page
 }
 
 fn truth(holds: bool) -> f64 {
@@ -553,6 +567,11 @@ impl Page {
                 "pennon_log_uncommitted_seconds",
                 "Time for which the leader has had entries and committed none",
                 whole(member.stalls.uncommitted_ms) / 1e3,
+            ),
+            (
+                "pennon_disk_hung_seconds",
+                "Time for which a write to the log or the history has hung; 0 below 5 seconds",
+                member.disk_hung.unwrap_or_default().as_secs_f64(),
             ),
             (
                 "pennon_events_refused_seconds",

@@ -159,7 +159,26 @@ fn pieces_stalls_and_successions_are_frozen() {
         cluster: cluster(),
         replaced: vec![(ClusterId::new(7), 51)],
     });
-    frozen("succession", &((), SuccessionCall { caller }));
+    frozen(
+        "succession",
+        &(
+            (),
+            SuccessionCall {
+                caller,
+                tail: Default::default(),
+            },
+        ),
+    );
+    let lost = vec![build!(pennon_raft_store::values::LostKillSwitch {
+        environment: "production".into(),
+        flag: "pay".into(),
+        record: "disabled by ada".into()
+    })];
+    let report = LostKillSwitchesCall {
+        cluster: ClusterId::new(7),
+        lost,
+    };
+    frozen("lost-kill-switches", &(cluster(), report));
 }
 
 /// Their parts are also stored.

@@ -230,3 +230,18 @@ async fn the_cli_of_release_0_3_gets_a_backup_that_it_can_load() {
     assert_eq!(body_of(&backup), expected);
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_cli_of_release_0_4_gets_a_whole_backup_that_it_can_load() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    api.send("POST", "/v1/environments/prod/flags/a:disable", &[], None)
+        .await
+        .ok();
+    let agent = [("user-agent", "pennon-client/0.4.0")];
+    let backup = backup_of(&api.send("GET", "/v1/backup", &agent, None).await.ok().bytes);
+    assert_eq!(backup.machine().level(), 12);
+    let current = backup_of(&api.get("/v1/backup").await.ok().bytes);
+    assert_eq!(body_of(&backup), body_of(&current));
+    node.shutdown().await;
+}

@@ -284,3 +284,26 @@ async fn an_off_variant_of_null_stays_disabled_for_the_go_provider() {
     assert_eq!(all.json["flags"][0].get("value"), None);
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_large_bulk_response_is_compressed_on_request() {
+    let (node, api) = crate::support::furnished().await;
+    let wide =
+        json!({"type": "string", "variants": {"off": "x".repeat(9_000)}, "off_variant": "off"});
+    api.create("/v1/flags/wide", wide).await;
+    let path = "/v1/environments/prod/ofrep/v1/evaluate/flags";
+    let plain = api.post(path, json!({})).await.ok();
+    let packed = api
+        .send(
+            "POST",
+            path,
+            &[("accept-encoding", "gzip")],
+            Some(json!({})),
+        )
+        .await
+        .ok();
+    let unpacked = miniz_oxide::inflate::decompress_to_vec(&packed.bytes[10..]).unwrap();
+    assert_eq!(unpacked, plain.bytes);
+    assert!(packed.bytes.len() < 1_000);
+    node.shutdown().await;
+}

@@ -286,3 +286,28 @@ async fn visibility_names_only_the_flags_that_the_client_receives() {
     );
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_manifest_has_only_what_its_audience_gets() {
+    let (node, api) = furnished().await;
+    let (admin, _) = holders(&api).await;
+    let mut banner = definition(false);
+    banner["description"] = "for the merger".into();
+    admin.create("/v1/flags/banner", banner).await;
+    admin
+        .create("/v1/applications/web", json!({"tags": ["shop"]}))
+        .await;
+    for (query, keys, has_description) in [
+        ("app=web", &["banner", "secret"][..], true),
+        ("app=web&browser=true", &["banner"], false),
+    ] {
+        let manifest = admin.get(&format!("/v1/manifest?{query}")).await.ok().json;
+        assert_eq!(
+            Vec::from_iter(manifest["flags"].as_object().unwrap().keys()),
+            keys
+        );
+        assert_eq!(manifest.to_string().contains("merger"), has_description);
+    }
+    assert_eq!(admin.get("/v1/manifest?app=typo").await.status, 404);
+    node.shutdown().await;
+}

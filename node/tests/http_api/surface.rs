@@ -760,7 +760,7 @@ async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
         &format!("pennon_version {version}.0"),
         "# TYPE pennon_log_slow_writes_ratio gauge",
         "# TYPE pennon_node_info gauge",
-        "# TYPE process_cpu_seconds counter",
+        "# TYPE process_cpu_seconds_total counter",
         "# EOF",
     ] {
         assert!(text.lines().any(|said| said == line), "{line}: {text}");
@@ -768,7 +768,7 @@ async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
     // Every line names something that is explained.
     for line in text.lines().filter(|line| !line.starts_with('#')) {
         let name = line.split(['{', ' ']).next().unwrap();
-        let family = ["_total", "_bucket", "_count", "_sum"];
+        let family = ["_bucket", "_count", "_sum"];
         let family = family.iter().find_map(|end| name.strip_suffix(end));
         let help = format!("# HELP {} ", family.unwrap_or(name));
         assert!(text.contains(&help), "{line}");

@@ -35,6 +35,7 @@ mod returning;
 mod roster;
 mod schedules;
 mod slow_disk;
+mod slow_relay;
 mod stalled;
 mod succession;
 mod to_all;

@@ -43,3 +43,24 @@ async fn a_cluster_forms_with_syncs_of_400_ms() {
     version_of(&written.unwrap());
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_voter_whose_log_write_hangs_is_a_shortfall_until_it_finishes() {
+    let (cluster, leader, core) = Cluster::upgraded().await;
+    let hung = (leader + 1) % 3;
+    cluster.disks[hung].set_sync_time(Duration::from_secs(20));
+    version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    pause(8).await;
+    for at in 0..3 {
+        let status = cluster.core(at).await.cluster_view(WITHIN).await;
+        assert_eq!(status.failure_tolerance, 0, "{}", status.verdict);
+        assert!(
+            status.verdict.contains(&format!("n{hung} has waited")),
+            "{}",
+            status.verdict
+        );
+    }
+    cluster.disks[hung].set_sync_time(Duration::ZERO);
+    pause(20).await;
+    assert_eq!(core.cluster_view(WITHIN).await.verdict, "healthy");
+}

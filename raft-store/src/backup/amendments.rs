@@ -40,6 +40,7 @@ impl Remains<'_> {
                 version: self.committed.get(),
                 replaced: true,
                 peers: peers.take(Predecessor::PEERS_MAX).collect(),
+                lost_kill_switches: Vec::new(),
             };
             let value = serde_json::json!(old).to_string();
             writes.push(write(self.machine.cluster(), Operation::Put(value.into())));

@@ -399,6 +399,15 @@ impl Raft {
         Changes::new(self.shared.history.clone(), self.views())
     }
 
+    /// For the log and the history: while a write is unfinished, a number that changes with any progress.
+    #[doc(hidden)]
+    pub fn unfinished_writes(&self) -> [Option<u64>; 2] {
+        [
+            self.log.unfinished_write(),
+            self.shared.history.unfinished_write(),
+        ]
+    }
+
     /// Why the history is no longer kept, if so.
     pub fn history_failed(&self) -> Option<String> {
         self.shared.history.failed()

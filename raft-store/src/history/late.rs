@@ -268,6 +268,10 @@ impl History for LateHistory {
         self.opened()?.replace_all(applied, records)
     }
 
+    fn unfinished_write(&self) -> Option<u64> {
+        self.shared.open.get()?.unfinished_write()
+    }
+
     fn failed(&self) -> Option<String> {
         match self.shared.open.get() {
             Some(history) => history.failed(),

@@ -103,6 +103,7 @@ impl SledHistory {
         let shared = Arc::new(Shared {
             applied: AtomicU64::new(writer.totals.applied),
             store: RwLock::new(Some(Arc::clone(&writer.store))),
+            batches: writer.batches.clone(),
             dir: writer.dir.clone(),
             options: writer.options.clone(),
             queue: Mutex::new(Queue {
@@ -270,6 +271,13 @@ impl History for SledHistory {
         }
     }
 
+    fn unfinished_write(&self) -> Option<u64> {
+        let queue = lock(&self.shared.queue);
+        // Waiting for space is no hang, and neither is a compaction that goes on writing batches.
+        let is_writing = queue.done < queue.put && queue.shortage.is_none();
+        is_writing.then(|| queue.done + self.shared.batches.load(Ordering::Relaxed))
+    }
+
     fn failed(&self) -> Option<String> {
         lock(&self.shared.queue).failed.clone()
     }
@@ -311,6 +319,7 @@ struct Shared {
     dir: PathBuf,
     options: HistoryOptions,
     applied: AtomicU64,
+    batches: Arc<AtomicU64>,
     store: RwLock<Option<Arc<Store>>>,
     writer: Mutex<Option<Writer>>,
     queue: Mutex<Queue>,
@@ -670,4 +679,25 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn write<T>(lock: &RwLock<T>) -> std::sync::RwLockWriteGuard<'_, T> {
     lock.write().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_unfinished_while_the_writer_is_blocked() {
+        let directory = tempfile::tempdir().unwrap();
+        let Ok(Opened::Ready(history)) =
+            SledHistory::open(directory.path(), HistoryOptions::default())
+        else {
+            panic!("the history did not open");
+        };
+        let blocked = lock(&history.shared.writer);
+        history.record(1, Vec::new());
+        assert_eq!(history.unfinished_write(), Some(0));
+        drop(blocked);
+        history.drain().unwrap();
+        assert_eq!(history.unfinished_write(), None);
+    }
 }

@@ -8,6 +8,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
@@ -24,11 +25,6 @@ use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes};
 /// Records refilled at a time.
 const CHUNK_LEN_MAX: usize = 512;
 const CHUNK_BYTES_MAX: usize = 1 << 20;
-/// Written since the last flush. It bounds sled's memory.
-const FLUSH_BYTES: usize = 256 << 10;
-/// Each batch seals a buffer. With seven waiting for the disk, sled can deadlock: each of its seven threads waits for a
-/// lock whose holder waits for an eighth job.
-const FLUSH_BATCHES: usize = 4;
 /// Written between two measurements of the directory.
 const MEASURE_BYTES: usize = 4 << 20;
 /// What the keys of a record and its object's count take, about.
@@ -58,10 +54,8 @@ pub(super) struct Writer {
     span: Option<(u64, u64)>,
     /// Files of large values that were synced before.
     synced_blobs: BTreeSet<PathBuf>,
-    /// Bytes written since sled was last flushed.
-    unflushed: usize,
-    /// Batches written since then.
-    unflushed_batches: usize,
+    /// Counts the written batches of all generations.
+    pub(super) batches: Arc<AtomicU64>,
     /// Bytes flushed since the directory was last measured.
     unmeasured: usize,
     /// What it takes of the disk is only looked at beyond this. Doubled with each look, which reads
@@ -105,8 +99,7 @@ impl Writer {
             is_owned,
             span,
             synced_blobs: BTreeSet::new(),
-            unflushed: 0,
-            unflushed_batches: 0,
+            batches: Arc::default(),
             unmeasured: 0,
             disk_min: options.rebuild_min_bytes,
             outgrown: false,
@@ -291,15 +284,11 @@ impl Writer {
             .for_each(|(id, size)| index.add(&id.1, id.0, *size));
         removed.iter().for_each(|id| index.remove(&id.1, id.0));
         drop(index);
-        self.unflushed += bytes;
-        self.unflushed_batches += 1;
-        if self.unflushed >= FLUSH_BYTES || self.unflushed_batches >= FLUSH_BATCHES {
-            // sled takes batches faster than it writes them, and keeps the rest in memory without
-            // bound. Waiting here is what fills the queue and slows the caller.
-            self.store.db()?.flush().map_err(trouble)?;
-            self.unflushed_batches = 0;
-            self.unmeasured += std::mem::take(&mut self.unflushed);
-        }
+        // Unflushed batches take memory without bound, and a few of them can deadlock sled: each of its seven threads
+        // then waits for a lock whose holder waits for an eighth job.
+        self.store.db()?.flush().map_err(trouble)?;
+        self.batches.fetch_add(1, Ordering::Relaxed);
+        self.unmeasured += bytes;
         if self.unmeasured >= MEASURE_BYTES {
             self.unmeasured = 0;
             self.measure()?;
@@ -387,6 +376,7 @@ impl Writer {
             .map_or(1, |newest| newest + 1);
         let filled = Self::open(&self.dir, generation, &self.options).and_then(|mut fresh| {
             fresh.keep = keep;
+            fresh.batches = self.batches.clone();
             fresh.fill(applied, records)?;
             Ok(fresh)
         });

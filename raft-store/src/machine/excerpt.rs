@@ -7,16 +7,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    EncodedState, EnvironmentKey, Setting, StateKey, StateKind, Token, TokenKind, Version,
+    EncodedState, EnvironmentKey, Patch, Setting, StateKey, StateKind, Token, TokenKind, Version,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use xxhash_rust::xxh3::Xxh3;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
 use crate::model::level::{LIVE_REVIEWS, SERVICES};
+use crate::storage::codec;
+
+/// Begins a patch and the hash of its result, in place of a state. No state has this format.
+const PATCH_FORMAT: u8 = 0xff;
 
 /// What a relay has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +69,44 @@ impl Excerpt {
             }
         }
         self
+    }
+
+    /// Replaces large states with their edits since version `have`, where `source` knows those.
+    #[doc(hidden)]
+    pub fn pack(&mut self, source: &Machine, have: Version) {
+        for change in self
+            .states
+            .iter_mut()
+            .filter(|one| !self.whole.contains(&one.environment))
+        {
+            if let Some(state) = &mut change.state
+                && let Some(here) = source.compiled(&change.environment)
+                && let Some(patch) = here.patch_since(&change.key, have)
+                && let Ok(packed) = codec::encode(PATCH_FORMAT, &(patch, xxh3_128(state)))
+            {
+                *state = packed;
+            }
+        }
+    }
+
+    /// Undoes [`Self::pack`] with what the relay had at that version. `None` if a patch does not fit.
+    #[doc(hidden)]
+    pub fn unpacked(mut self, base: &Machine) -> Option<Self> {
+        for change in &mut self.states {
+            if let Some(state) = change
+                .state
+                .as_mut()
+                .filter(|bytes| bytes.first() == Some(&PATCH_FORMAT))
+            {
+                let (patch, hash): (Patch, u128) = codec::decode(PATCH_FORMAT, state).ok()?;
+                let old = base.compiled(&change.environment)?.state(&change.key)?;
+                *state = patch
+                    .apply(old.encoded.bytes())
+                    .filter(|new| xxh3_128(new) == hash)?
+                    .into(); // I4
+            }
+        }
+        Some(self)
     }
 
     /// The states that a relay at version `have` lacks, by when they changed. A client can bring a version that the relay

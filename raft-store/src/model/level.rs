@@ -135,6 +135,14 @@ pub const MOVED_SCHEDULES: u32 = 13;
 #[doc(hidden)]
 pub const RESTORED_KILL_SWITCHES: u32 = 13;
 
+/// A predecessor lists the kill switches that its returning members report.
+#[doc(hidden)]
+pub const LOST_KILL_SWITCHES: u32 = 13;
+
+/// A relay reads patches of large states.
+#[doc(hidden)]
+pub const RELAY_PATCHES: u32 = 13;
+
 /// The level from which a flag's schema can have the keywords and formats of generators. An older leader would refuse
 /// every edit of such a flag.
 pub(crate) const GENERATED_SCHEMAS: u32 = 13;

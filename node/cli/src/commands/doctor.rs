@@ -14,6 +14,7 @@ mod judge;
 mod look;
 mod member;
 mod policies;
+mod recovery;
 mod relay;
 mod releases;
 mod seen;
@@ -41,11 +42,12 @@ pub struct DoctorCommand {
 /// `pennon doctor`.
 pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let (seen, policies, events, releases, webhooks) = tokio::join!(
+    let (seen, policies, events, releases, recovery, webhooks) = tokio::join!(
         look::look(&asking, environment),
         policies::check(&asking, environment),
         events::check(&asking, environment),
         releases::check(&asking, environment),
+        recovery::check(&asking, environment),
         webhooks::check(&asking)
     );
     let seen = seen?;
@@ -54,6 +56,7 @@ pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> 
         found.extend(policies);
         found.extend(events);
         found.extend(releases);
+        found.extend(recovery);
         found.extend(webhooks);
     }
     let overall = found.iter().map(|one| one.state).max();

@@ -69,11 +69,19 @@ Example:
 pub struct ManifestCommand {
     #[command(flatten)]
     filter: FilterArgs,
+    /// Only the flags of this application
+    #[arg(long, value_name = "KEY")]
+    app: Option<String>,
+    /// Leave out what a browser may not see: server-only flags and all descriptions
+    #[arg(long)]
+    browser: bool,
 }
 
 impl ManifestCommand {
     pub(crate) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
         let get = ops::GetManifest::new()
+            .app(self.app.as_deref())
+            .browser(self.browser.then_some(true))
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         asking.terminal.value(&asking.call(get).await?.json())

@@ -68,6 +68,10 @@ pub struct ConnectionArgs {
         value_parser = parse_duration)]
     timeout: Duration,
 
+    /// Wait until --timeout for a node that is still starting
+    #[arg(long, global = true)]
+    wait_for_node: bool,
+
     /// Output format: table, json or yaml
     #[arg(
         short,
@@ -125,6 +129,16 @@ impl Asking {
         let user = user.filter(|name| !name.is_empty() && !Caller::is_taken(name));
         let named = user.and_then(|name| admin.clone().with_actor(&name).ok());
         Ok(named.unwrap_or(admin))
+    }
+
+    /// A client for one URL and another token, which makes one attempt.
+    pub fn admin_for(&self, url: &str, token: Option<&str>) -> Result<Admin, pennon_client::Error> {
+        let admin = Admin::new([url], token, Arc::new(TcpConnector))?;
+        let admin = admin.with_timeout(self.timeout).with_attempts_max(1);
+        match &self.authority {
+            Some(pem) => admin.with_root_certificate(pem),
+            None => Ok(admin),
+        }
     }
 
     pub async fn call<O: Operation>(&self, operation: O) -> Result<Response<O::Response>, Failure> {
@@ -243,9 +257,30 @@ impl ConnectionArgs {
         })
     }
 
+    /// With `--wait-for-node`, waits until one of the nodes is ready.
+    pub async fn wait_for_node(&self) -> Result<(), Failure> {
+        if self.wait_for_node {
+            let admin = self.asking()?.admin.with_wait_for_node();
+            admin.call(ops::CheckReady::new()).await?;
+        }
+        Ok(())
+    }
+
+    pub fn ca_file(&self) -> Option<PathBuf> {
+        self.ca_file
+            .clone()
+            .or_else(|| of_environment(CA_FILE).map(PathBuf::from))
+    }
+
+    /// The file that the token comes from, unless it is given as text.
+    pub fn token_file(&self) -> Option<PathBuf> {
+        let has_text = self.token.is_some() || of_environment(TOKEN).is_some();
+        let variable = of_environment(TOKEN_FILE).filter(|_| !has_text);
+        self.token_file.clone().or(variable.map(PathBuf::from))
+    }
+
     fn authority(&self) -> Result<Option<Vec<u8>>, Failure> {
-        let file = self.ca_file.clone();
-        let Some(file) = file.or_else(|| of_environment(CA_FILE).map(PathBuf::from)) else {
+        let Some(file) = self.ca_file() else {
             return Ok(None);
         };
         let text = std::fs::read(&file);
@@ -259,18 +294,11 @@ impl ConnectionArgs {
         if let Some(token) = &self.token {
             return Ok(Some(token.clone()));
         }
-        if let Some(file) = &self.token_file {
-            return read_token(file).map(Some);
+        if let Some(file) = self.token_file() {
+            return read_token(&file).map(Some);
         }
-        if let Some(token) = of_environment(TOKEN) {
-            let token = token.into_string();
-            return token
-                .map(Some)
-                .map_err(|_| Failure::usage(format!("{TOKEN} is not valid UTF-8")));
-        }
-        of_environment(TOKEN_FILE)
-            .map(|file| read_token(Path::new(&file)))
-            .transpose()
+        let token = of_environment(TOKEN).map(OsString::into_string).transpose();
+        token.map_err(|_| Failure::usage(format!("{TOKEN} is not valid UTF-8")))
     }
 }
 
@@ -279,7 +307,7 @@ fn of_environment(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
 
-fn read_token(file: &Path) -> Result<String, Failure> {
+pub fn read_token(file: &Path) -> Result<String, Failure> {
     let text = pennon_client::read_text(file).map_err(|why| {
         Failure::usage(format!(
             "the token file {} cannot be read: {why}",

@@ -2,7 +2,7 @@
 //! probes that look at the members once a second.
 
 use std::fmt;
-use std::sync::{PoisonError, Weak};
+use std::sync::{Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -37,11 +37,30 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const STALE_MAX_MS: u64 = 10_000;
 /// A member that was fresh this recently follows a leader now.
 const FRESH_MAX_MS: u64 = 3_000;
+/// A write to the disk that makes no progress for this long has hung.
+const DISK_WRITE_MAX: Duration = Duration::from_secs(5);
+
+/// Measures for how long some work has stood at one position.
+#[derive(Default)]
+pub struct StallTimer(Mutex<Option<(u64, Instant)>>);
+
+impl StallTimer {
+    /// The time since this position was first seen. `None` means that nothing waits.
+    fn observe(&self, position: Option<u64>) -> Duration {
+        let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if seen.map(|(position, _)| position) != position {
+            *seen = position.map(|position| (position, Instant::now()));
+        }
+        seen.map_or(Duration::ZERO, |(_, since)| since.elapsed())
+    }
+}
 
 /// What a member lacks to survive the loss of another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortfall {
     Unreachable,
+    /// A write to its log or history has made no progress for this long.
+    DiskHung(Duration),
     /// By so many versions.
     Behind(u64),
     /// It has not been fresh for so many seconds, or since it started.
@@ -55,6 +74,7 @@ impl fmt::Display for Shortfall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreachable => write!(f, "is unreachable"),
+            Self::DiskHung(time) => write!(f, "has waited {} s for its disk", time.as_secs()),
             Self::Behind(1) => write!(f, "is 1 version behind"),
             Self::Behind(versions) => write!(f, "is {versions} versions behind"),
             Self::Stale(Some(seconds)) => write!(f, "has been stale for {seconds} s"),
@@ -82,17 +102,21 @@ impl Shortfall {
     /// Judges a member by what it said. `version` is one that the cluster had before it was asked.
     pub(super) fn of(
         said: Option<&PeerStatus>,
-        copy: Option<EventCopy>,
+        vitals: Option<Vitals>,
         version: Version,
     ) -> Option<Self> {
         let Some(said) = said else {
             return Some(Self::Unreachable);
         };
+        if let Some(time) = vitals.and_then(|vitals| vitals.disk_hung) {
+            return Some(Self::DiskHung(time));
+        }
         if said.version < version && said.staleness_ms.is_none_or(|ms| ms > STALE_MAX_MS) {
             return Some(Self::Behind(version.get() - said.version.get()));
         }
         // An older release cannot say.
-        let events = Self::of_events(copy).filter(|_| said.feature_level >= GUARDS);
+        let events = Self::of_events(vitals.map(|vitals| vitals.events))
+            .filter(|_| said.feature_level >= GUARDS);
         match said.staleness_ms {
             Some(ms) if ms > STALE_MAX_MS => Some(Self::Stale(Some(ms / 1_000))),
             Some(_) => events,
@@ -150,7 +174,10 @@ impl Probe {
                 has_health_error: false,
                 is_diverged: false,
                 state: None,
-                shortfall: Shortfall::of_events(Some(here.events.copied())),
+                shortfall: here
+                    .disk_hung()
+                    .map(Shortfall::DiskHung)
+                    .or(Shortfall::of_events(Some(here.events.copied()))),
             };
         }
         let (said, vitals) = tokio::join!(
@@ -162,7 +189,7 @@ impl Probe {
             lag: said
                 .as_ref()
                 .map(|said| version.get().saturating_sub(said.version.get())),
-            shortfall: Shortfall::of(said.as_ref(), vitals.map(|vitals| vitals.events), version),
+            shortfall: Shortfall::of(said.as_ref(), vitals, version),
             is_diverged: said
                 .as_ref()
                 .is_some_and(|said| said.version == version && said.digest != view.digest().get()),
@@ -184,26 +211,39 @@ impl Membership {
         deadline: Instant,
     ) -> Option<Vitals> {
         match member.id == self.node {
-            true => Some(self.events.vitals().await),
+            true => Some(self.own_vitals().await),
             false => self.peers.vitals(member, deadline).await,
         }
     }
 
-    /// Notes since when the leader has had entries and applied none.
-    fn note_log(&self) {
+    pub async fn own_vitals(&self) -> Vitals {
+        Vitals {
+            disk_hung: self.disk_hung(),
+            ..self.events.vitals().await
+        }
+    }
+
+    /// For how long a write to this node's log or history has hung, if one has.
+    pub fn disk_hung(&self) -> Option<Duration> {
+        let writes = self.disk_writes.iter().zip(self.raft.unfinished_writes());
+        let longest = writes
+            .map(|(timer, position)| timer.observe(position))
+            .max();
+        longest.filter(|time| *time >= DISK_WRITE_MAX)
+    }
+
+    /// For how long the leader has had entries and applied none.
+    fn uncommitted(&self) -> Duration {
         let status = self.raft.status();
         let is_waiting = status.role == Role::Leader && status.last_log > status.applied;
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let same = waiting.filter(|(applied, _)| *applied == status.applied);
-        *waiting = is_waiting.then(|| same.unwrap_or((status.applied, Instant::now())));
+        self.commits
+            .observe(is_waiting.then(|| status.applied.unwrap_or(0)))
     }
 
     /// What makes no progress on this node.
     pub fn stalls(&self) -> Stalls {
-        let waiting = *self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        let waiting = waiting.filter(|(applied, _)| *applied == self.raft.status().applied);
         Stalls {
-            uncommitted_ms: waiting.map_or(0, |(_, since)| since.elapsed().as_millis() as u64),
+            uncommitted_ms: self.uncommitted().as_millis() as u64,
             refused: self.events.refusals(),
         }
     }
@@ -239,7 +279,8 @@ pub async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Vec<Probe
             probe.is_diverged |= agreement.on_probe(probe.member.id, probe.state);
         }
         rounds.send_replace(round);
-        here.note_log();
+        // Starts the timer.
+        here.uncommitted();
         drop(probes);
         drop(here);
         sleep_until(deadline).await;

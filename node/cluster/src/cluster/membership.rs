@@ -19,6 +19,7 @@ use pennon_raft_store::raft::{
 use tokio::time::{Instant, timeout_at};
 
 use super::autopilot;
+use super::health::StallTimer;
 use super::health::{EventHealth, Probe};
 use crate::clock::Clock;
 use crate::clock::agreed::AgreedClock;
@@ -61,8 +62,10 @@ pub struct Membership {
     pub is_learner: bool,
     /// By voter: when another node last asked to join under its name.
     pub successors: Mutex<BTreeMap<u64, Instant>>,
-    /// The applied index behind which entries wait on the leader, and since when.
-    pub waiting: Mutex<Option<(Option<u64>, Instant)>>,
+    /// Watches the entries that wait on the leader.
+    pub commits: StallTimer,
+    /// Watches the writes of the log and of the history.
+    pub disk_writes: [StallTimer; 2],
 }
 
 impl Membership {

@@ -98,7 +98,7 @@ pub async fn cluster_view(
         let condition = Condition {
             // A member that does not answer is reported as that.
             stalls: stalls.unwrap_or_default(),
-            shortfall: Shortfall::of(said.as_ref(), vitals.map(|vitals| vitals.events), version),
+            shortfall: Shortfall::of(said.as_ref(), vitals, version),
             skew_ms: vitals.map_or(0, |vitals| vitals.skew_ms),
         };
         let role = match (
@@ -175,8 +175,11 @@ fn defects(members: &[MemberView], conditions: &[Condition], target: Option<u32>
         let name = &member.name;
         // The events that a learner lacks matter once it is needed as a voter.
         let is_needed = member.vote.counts() || missed.is_some();
-        let matters =
-            |one: &Shortfall| one.is_stale() || is_needed && *one != Shortfall::Unreachable;
+        let matters = |one: &Shortfall| {
+            one.is_stale()
+                || matches!(one, Shortfall::DiskHung(_))
+                || is_needed && *one != Shortfall::Unreachable
+        };
         found.extend(shortfall.filter(matters).map(|one| format!("{name} {one}")));
         if stalls.uncommitted_ms > STALL_MAX_MS {
             let seconds = stalls.uncommitted_ms / 1_000;

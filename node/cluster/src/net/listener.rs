@@ -10,10 +10,10 @@ use hyper::server::conn::http1::UpgradeableConnection;
 use hyper::service::HttpService;
 use hyper::upgrade::OnUpgrade;
 use rustix::process::{Resource, getrlimit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::places::{Place, Places};
 use super::{BoxedIo, Listen};
 
 /// The target that released log filters name.
@@ -21,40 +21,6 @@ pub(crate) const LOG_TARGET: &str = "pennon_server::http::serve";
 
 /// Between two warnings about the limit.
 const WARNING_PAUSE: Duration = Duration::from_secs(60);
-
-/// Whether a connection is within the limit.
-pub enum Place {
-    /// With the listener's places, of which HTTP/2 needs one for each further request.
-    Regular(Arc<Places>),
-    Reserved {
-        /// Whether another connection waits for a place.
-        is_wanted: watch::Receiver<bool>,
-    },
-}
-
-/// The places of one listener.
-pub struct Places {
-    pub regular: Arc<Semaphore>,
-    pub reserved: Arc<Semaphore>,
-    is_wanted: watch::Sender<bool>,
-}
-
-impl Places {
-    pub async fn take(self: &Arc<Self>) -> io::Result<(Place, OwnedSemaphorePermit)> {
-        if self.regular.available_permits() + self.reserved.available_permits() == 0 {
-            self.is_wanted.send_replace(true);
-        }
-        let (place, permit) = tokio::select! {
-            biased;
-            permit = self.regular.clone().acquire_owned() => (Place::Regular(self.clone()), permit),
-            permit = self.reserved.clone().acquire_owned() => {
-                (Place::Reserved { is_wanted: self.is_wanted.subscribe() }, permit)
-            }
-        };
-        self.is_wanted.send_if_modified(std::mem::take);
-        Ok((place, permit.map_err(io::Error::other)?))
-    }
-}
 
 pub struct Share {
     pub most: usize,
@@ -98,17 +64,12 @@ impl Upgrade {
 
 pub async fn accept<F>(
     mut listener: Box<dyn Listen>,
-    [regular, reserved]: [usize; 2],
+    places: Arc<Places>,
     stop: CancellationToken,
-    serve: impl Fn(BoxedIo, Place, CancellationToken) -> F,
+    serve: impl Fn(BoxedIo, Arc<Place>, CancellationToken) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let places = Arc::new(Places {
-        regular: Arc::new(Semaphore::new(regular)),
-        reserved: Arc::new(Semaphore::new(reserved)),
-        is_wanted: watch::Sender::new(false),
-    });
     let (tasks, mut warned) = (TaskTracker::new(), None::<tokio::time::Instant>);
     for count in 1_u64.. {
         let accepted = tokio::select! {
@@ -116,20 +77,18 @@ pub async fn accept<F>(
             accepted = accept_one(&mut listener, &places) => accepted,
         };
         match accepted {
-            Ok((io, place, permit)) => {
-                if matches!(place, Place::Reserved { .. })
-                    && warned.is_none_or(|at| at.elapsed() > WARNING_PAUSE)
-                {
+            Ok((io, place)) => {
+                if !place.is_regular() && warned.is_none_or(|at| at.elapsed() > WARNING_PAUSE) {
                     warned = Some(tokio::time::Instant::now());
                     tracing::warn!(target: LOG_TARGET,
-                        limit = regular,
-                        "the connection limit is reached; new streams are refused. Raise --max-connections and the open-file limit, or add relays"
+                        limit = places.limit,
+                        "the connection limit is reached; new streams displace those of pages, or are refused. Raise --max-connections and the open-file limit, or add relays"
                     );
                 }
-                let connection = serve(io, place, stop.clone());
+                let connection = serve(io, place.clone(), stop.clone());
                 tasks.spawn(async move {
                     connection.await;
-                    drop(permit);
+                    drop(place);
                 });
             }
             Err(why) => {
@@ -149,10 +108,10 @@ pub async fn accept<F>(
 async fn accept_one(
     listener: &mut Box<dyn Listen>,
     places: &Arc<Places>,
-) -> io::Result<(BoxedIo, Place, OwnedSemaphorePermit)> {
+) -> io::Result<(BoxedIo, Arc<Place>)> {
     let (io, _from) = listener.accept().await?;
-    let (place, permit) = places.take().await?;
-    Ok((io, place, permit))
+    let place = places.take().await?;
+    Ok((io, place))
 }
 
 /// Runs a connection; on `stop` it finishes the request it is at and closes.

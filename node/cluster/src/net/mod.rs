@@ -6,6 +6,8 @@
 
 #[doc(hidden)]
 pub mod listener;
+#[doc(hidden)]
+pub mod places;
 pub mod tls;
 
 use std::collections::BTreeMap;

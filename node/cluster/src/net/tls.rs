@@ -330,9 +330,12 @@ fn verify(
     verified.map(drop)
 }
 
-/// When the first of a chain, that of this node, ends, since 1970; `None` when it cannot be read.
+/// The earliest expiry in a chain, since 1970; `None` when none can be read.
 fn end_of(chain: &[CertificateDer<'static>]) -> Option<Duration> {
-    let certificate = chain.first()?;
+    chain.iter().filter_map(expiry).min()
+}
+
+fn expiry(certificate: &CertificateDer<'static>) -> Option<Duration> {
     // At the end of time each is over. That is looked at before who signed it, so anybody will do for an authority.
     let mut roots = RootCertStore::empty();
     roots.add(certificate.clone()).ok()?;
@@ -872,6 +875,23 @@ mod tests {
             assert!(left <= all && left + DAY >= all, "{left:?}");
         }
         assert_eq!(end_of(&[]), None);
+    }
+
+    #[test]
+    fn an_intermediate_that_expires_first_ends_the_chain() {
+        let dir = TempDir::new().unwrap();
+        let identity = Identity::read(made(&dir, "a", 100), None).unwrap();
+        let mut intermediate = CertificateParams::default();
+        intermediate.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        intermediate.not_after = rcgen::date_time_ymd(2_000, 1, 1);
+        let intermediate = intermediate
+            .self_signed(&KeyPair::generate().unwrap())
+            .unwrap();
+        let chain = [
+            identity.current().chain[0].clone(),
+            intermediate.der().clone(),
+        ];
+        assert_eq!(end_of(&chain), Some(Duration::from_secs(946_684_800)));
     }
 
     #[test]

@@ -4,12 +4,15 @@
 //! Any request or response may end with a [`Tail`], which is sent only from feature level 11.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use pennon_raft_store::codec::{self, Unreadable};
+use pennon_raft_store::command::ClusterId;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
-use pennon_raft_store::tail::Tail;
+use pennon_raft_store::tail::{Field, Tail};
+use pennon_raft_store::values::LostKillSwitch;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -17,6 +20,10 @@ use super::messages::{
     FORMAT, Hello, Invitation, Judgement, MembershipError, PeerStatus, PieceReply, Reign,
     SpaceReport, Stalls, Succession, Vitals, WriteReply,
 };
+
+const DISK_HUNG: Field<u64> = Field::new("disk_hung_seconds");
+/// The peer address of the caller of a [`SuccessionCall`].
+pub const CALLER_ADDRESS: Field<String> = Field::new("address");
 
 /// How a call travels.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,7 +106,9 @@ calls! {
     /// A member of a cluster has this peer address.
     "cluster-exists", Http: ClusterExistsCall { address: String } -> ();
     /// Each side says which clusters its own has replaced.
-    "succession", Http: SuccessionCall { caller: Option<Succession> } -> Option<Succession>;
+    "succession", Http: SuccessionCall { caller: Option<Succession>, #[serde(skip)] tail: Tail } -> Option<Succession> where {
+        fn tail(&mut self) -> Option<&mut Tail> { Some(&mut self.tail) }
+    };
     /// `bytes` from `offset` of a request of `length` bytes to `path`. It asks for `wanted` bytes of the response after those
     /// `received`. The first piece has no `transfer`; the reply is `None` if the peer does not know it.
     "piece", Multiplexed: PieceCall {
@@ -118,7 +127,22 @@ calls! {
 // Membership and health.
 calls! {
     "status", Http: StatusCall -> PeerStatus;
-    "vitals", Http: VitalsCall { node: u64 } -> Option<Vitals>;
+    "vitals", Http: VitalsCall { node: u64 } -> Option<Vitals> where {
+        fn encode_response(vitals: Self::Response) -> Result<Bytes, Unreadable> {
+            let mut tail = Tail::default();
+            if let Some(time) = vitals.and_then(|vitals| vitals.disk_hung) {
+                tail.set(&DISK_HUNG, &time.as_secs());
+            }
+            codec::encode_with_tail(FORMAT, &vitals, &tail)
+        }
+        fn decode_response(bytes: &[u8]) -> Result<Self::Response, Unreadable> {
+            let (vitals, tail): (Self::Response, _) = codec::decode_with_tail(FORMAT, bytes)?;
+            let disk_hung = tail.get(&DISK_HUNG).map(Duration::from_secs);
+            Ok(vitals.map(|vitals| Vitals { disk_hung, ..vitals }))
+        }
+    };
+    /// From a member of a replaced cluster to its successor, which says whether it has stored them.
+    "lost-kill-switches", Http: LostKillSwitchesCall { cluster: ClusterId, lost: Vec<LostKillSwitch> } -> bool;
     "stalls", Http: StallsCall -> Stalls;
     "clock", Http: ClockCall -> u64;
     "space", Http: SpaceCall -> SpaceReport;

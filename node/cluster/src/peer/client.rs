@@ -435,17 +435,28 @@ impl Greeter {
     pub async fn succession(
         &self,
         address: &str,
-        caller: Option<Succession>,
+        request: SuccessionCall,
         within: Duration,
     ) -> Result<Option<Succession>, PeerError> {
-        call(
+        call(&self.http, address, (), request, Instant::now() + within).await
+    }
+
+    /// Returns whether the cluster that has replaced the caller's has stored the report.
+    pub async fn report_lost(
+        &self,
+        address: &str,
+        successor: ClusterId,
+        report: super::calls::LostKillSwitchesCall,
+        within: Duration,
+    ) -> bool {
+        let stored = call(
             &self.http,
             address,
-            (),
-            SuccessionCall { caller },
+            successor,
+            report,
             Instant::now() + within,
-        )
-        .await
+        );
+        stored.await.unwrap_or(false)
     }
 
     /// Invites a node; Ok means that it stored the cluster id and runs its Raft.

@@ -163,7 +163,7 @@ mod tests {
     impl Answering for Alone {
         fn cluster_exists(&self, _: String) {}
 
-        fn succession(&self, _: Option<Succession>) -> Option<Succession> {
+        fn succession(&self, _: crate::peer::calls::SuccessionCall) -> Option<Succession> {
             None
         }
 

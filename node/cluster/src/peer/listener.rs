@@ -15,6 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio_util::sync::CancellationToken;
 
 use crate::net::listener::{LOG_TARGET, STALL_MAX, Share, Upgrade, accept, graceful};
+use crate::net::places::Places;
 use crate::net::{BoxedIo, Listen, Stalling};
 use crate::peer::{self, Answering, BODY_LEN_MAX, line};
 
@@ -32,7 +33,7 @@ pub async fn serve_peers(
 ) {
     accept(
         listener,
-        [PEER_CONNECTIONS_MAX.now(), 0],
+        Places::new(PEER_CONNECTIONS_MAX.now(), 0),
         stop,
         move |io, _, stop| serve_peer(Stalling::new(io, STALL_MAX), node.clone(), stop),
     )

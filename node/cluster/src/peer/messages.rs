@@ -83,6 +83,9 @@ pub struct Vitals {
     pub has_own_events: bool,
     /// How far its clock is ahead of the voters' median.
     pub skew_ms: i64,
+    /// For how long a write to its disk has hung. It travels in the tail.
+    #[serde(skip)]
+    pub disk_hung: Option<std::time::Duration>,
 }
 
 /// For how long a node's work has made no progress.

@@ -34,7 +34,7 @@ pub trait Answering: Send + Sync + 'static {
     /// A member of a cluster has this peer address.
     fn cluster_exists(&self, address: String);
     /// Learns what the caller's cluster has replaced, and says what this one has.
-    fn succession(&self, caller: Option<Succession>) -> Option<Succession>;
+    fn succession(&self, call: SuccessionCall) -> Option<Succession>;
     fn join(&self, invitation: Invitation) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -54,8 +54,7 @@ pub async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Reply {
         }
         SuccessionCall::PATH => {
             let ((), call) = SuccessionCall::decode(body).map_err(bad_request)?;
-            return SuccessionCall::encode_response(node.succession(call.caller))
-                .map_err(bad_request);
+            return SuccessionCall::encode_response(node.succession(call)).map_err(bad_request);
         }
         _ => {}
     }

@@ -1,6 +1,8 @@
 //! A relay's requests to the cluster. They go to one node until that fails.
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +17,9 @@ const AGENT: &str = concat!("pennon-relay/", env!("CARGO_PKG_VERSION"));
 pub struct Upstream {
     /// One for each URL.
     nodes: Vec<Admin>,
-    authorization: Option<HeaderValue>,
+    authorization: Mutex<Option<HeaderValue>>,
+    /// Read again when a node rejects the token.
+    token_file: Option<PathBuf>,
     /// Counts the changes of node.
     turn: AtomicUsize,
 }
@@ -24,31 +28,40 @@ pub struct Upstream {
 #[error("{text}")]
 pub struct UpstreamError {
     text: String,
+    is_denied: bool,
     /// Whether a node may have acted on the request.
     pub may_have_arrived: bool,
 }
 
 impl Upstream {
-    pub fn new(nodes: Vec<Admin>, token: Option<&str>) -> Result<Self, String> {
-        let authorization = token.map(|token| HeaderValue::try_from(format!("Bearer {token}")));
-        let mut authorization = authorization
-            .transpose()
-            .map_err(|_| "the token has invalid characters")?;
-        authorization
-            .iter_mut()
-            .for_each(|value| value.set_sensitive(true));
+    pub fn new(
+        nodes: Vec<Admin>,
+        token: Option<&str>,
+        token_file: Option<PathBuf>,
+    ) -> Result<Self, String> {
+        let authorization = Mutex::new(token.map(bearer).transpose()?);
         match nodes.is_empty() {
             true => Err("at least one URL is required".into()),
             false => Ok(Self {
                 nodes,
                 authorization,
+                token_file,
                 turn: AtomicUsize::new(0),
             }),
         }
     }
 
-    pub fn node_count(&self) -> usize {
-        self.nodes.len()
+    fn reread_token(&self) -> Result<(), String> {
+        let Some(file) = &self.token_file else {
+            return Ok(());
+        };
+        let text = pennon_client::read_text(file).map_err(|why| why.to_string())?;
+        let token = text.split_whitespace().next().ok_or("it is empty")?;
+        *self
+            .authorization
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = Some(bearer(token)?);
+        Ok(())
     }
 
     pub fn turn(&self) -> usize {
@@ -92,6 +105,7 @@ impl Upstream {
                 true => "a node did not respond in time, or closed the connection".into(),
                 false => why.to_string(),
             },
+            is_denied: why.is_denied(),
             may_have_arrived: why.outcome_unknown(),
         })
     }
@@ -105,17 +119,30 @@ impl Upstream {
     ) -> Result<Bytes, UpstreamError> {
         let refused = |text| UpstreamError {
             text,
+            is_denied: false,
             may_have_arrived: false,
         };
         let body = serde_json::to_vec(request).map_err(|why| refused(why.to_string()))?;
         let mut headers = HeaderMap::from_iter(
             self.authorization
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
                 .clone()
                 .map(|value| (AUTHORIZATION, value)),
         );
         headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let turn = self.turn();
-        let (status, _, body) = self.forward(path, headers, body.into(), within).await?;
+        let sent = self.forward(path, headers, body.into(), within).await;
+        let (status, _, body) = sent.map_err(|mut error| {
+            if error.is_denied
+                && let Err(why) = self.reread_token()
+            {
+                error
+                    .text
+                    .push_str(&format!("; the token file is unusable: {why}"));
+            }
+            error
+        })?;
         if status.is_success() {
             return Ok(body);
         }
@@ -134,4 +161,11 @@ impl Upstream {
             ),
         }))
     }
+}
+
+fn bearer(token: &str) -> Result<HeaderValue, &'static str> {
+    let mut value = HeaderValue::try_from(format!("Bearer {token}"))
+        .map_err(|_| "the token has invalid characters")?;
+    value.set_sensitive(true);
+    Ok(value)
 }

@@ -466,6 +466,7 @@ impl EventHealth for Sharing {
                 events: self.copied(),
                 has_own_events: self.store().is_ok_and(|store| !store.lacks_events()),
                 skew_ms: self.clock.skew_ms(),
+                disk_hung: None,
             }
         })
     }

@@ -39,6 +39,7 @@ use crate::hub::{Hub, Streaming, Subscription};
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
+mod lost_kill_switches;
 mod peer_handler;
 pub(crate) mod results;
 
@@ -178,7 +179,13 @@ impl Core {
         let needs = self.view().features().required_by(&request);
         if needs > self.view().level() {
             let confirmed = self.confirmed(within).await;
-            let view = confirmed.map_err(|_| WriteError::NoQuorum)?; // I1
+            confirmed.map_err(|_| WriteError::NoQuorum)?; // I1
+            // A new cluster raises its level just after its first election.
+            let mut views = self.views();
+            let raised =
+                views.wait_for(|view| view.level() > pennon_raft_store::level::FIRST_LEVEL);
+            drop(tokio::time::timeout(within / 4, raised).await);
+            let view = self.view();
             let (version, level) = (view.version(), view.level());
             if needs > level {
                 let refusal = Refusal::NotEnabled { needs, level };

@@ -41,6 +41,7 @@ impl Handler for Core {
             StatusCall => status,
             VitalsCall => vitals,
             StallsCall => stalls,
+            LostKillSwitchesCall => lost_kill_switches,
             ClockCall => clock,
             SpaceCall => space,
             StandingCall => standing,
@@ -134,7 +135,14 @@ async fn status(core: &Core, _: StatusCall) -> Served<StatusCall> {
 }
 
 async fn vitals(core: &Core, call: VitalsCall) -> Served<VitalsCall> {
-    Ok(Some(core.membership.events.vitals().await).filter(|_| call.node == core.node()))
+    Ok(Some(core.membership.own_vitals().await).filter(|_| call.node == core.node()))
+}
+
+async fn lost_kill_switches(
+    core: &Core,
+    call: LostKillSwitchesCall,
+) -> Served<LostKillSwitchesCall> {
+    Ok(super::lost_kill_switches::store(core, call).await.is_some())
 }
 
 async fn stalls(core: &Core, _: StallsCall) -> Served<StallsCall> {

@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::net::places::Places;
 use pennon_cluster::peer::upstream::Upstream;
 use tokio_util::sync::CancellationToken;
 
@@ -36,6 +37,7 @@ pub struct App {
     /// Set on a relay, which never has a core.
     pub(crate) upstream: Option<Arc<Upstream>>,
     pub(crate) connections_max: Option<usize>,
+    pub(crate) places: OnceLock<Arc<Places>>,
     waiting: Mutex<String>,
     draining: CancellationToken,
     /// Cancelled when the node is about to drain.
@@ -60,6 +62,7 @@ impl App {
             plane: OnceLock::new(),
             upstream: None,
             connections_max: None,
+            places: OnceLock::new(),
             waiting: Mutex::new("this node is starting".into()),
             draining: CancellationToken::new(),
             leaving: CancellationToken::new(),
@@ -95,6 +98,12 @@ impl App {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+
+    /// Why `/readyz?for=PURPOSE` would fail.
+    #[doc(hidden)]
+    pub fn obstacles(&self, purpose: &str) -> Vec<String> {
+        health::look(self, purpose).reasons
     }
 
     /// What the node counts.

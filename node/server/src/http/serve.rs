@@ -11,21 +11,21 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Request;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use pennon_cluster::net::listener::{Place, Places, STALL_MAX, Share, Upgrade, accept, graceful};
+use pennon_cluster::net::listener::{STALL_MAX, Share, Upgrade, accept, graceful};
+use pennon_cluster::net::places::{Place, Places};
 use pennon_cluster::net::{BoxedIo, Listen, Stalling};
 use pennon_fleet::streams::hub::Streaming;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
 use crate::http::App;
 use crate::http::framework::bare::{self, Switch};
-use crate::http::framework::dispatch::AtConnectionLimit;
 
 /// Open connections to the API at most; a few more get one request each. Of the files that this process may open they take
 /// three quarters at most: without any left, no log and no snapshot can be written.
@@ -36,13 +36,14 @@ const API_CONNECTIONS_MAX: Share = Share {
 
 /// Beyond its limit, a listener takes one connection for so many, so that probes and kill switches get through.
 const RESERVE_DIVISOR: usize = 32;
-/// How long such a connection lasts, and how long it may take for its request head.
+/// How long such a connection lasts.
 const RESERVED_MAX: Duration = Duration::from_secs(15);
-const RESERVED_HEAD_MAX: Duration = Duration::from_secs(2);
 /// The largest body with which it keeps its place.
 const RESERVED_BODY_MAX: u64 = 64 << 10;
 /// How long it may take for its request while another connection waits for a place.
 const CONTENDED_HEAD_MAX: Duration = Duration::from_millis(100);
+/// The longest head of a request, which is hyper's default for HTTP/1.1.
+const HEAD_LEN_MAX: u32 = 408 << 10;
 /// Longest wait for a request's head.
 const HEAD_MAX: Duration = Duration::from_secs(10);
 
@@ -54,22 +55,12 @@ pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: Ca
         ..API_CONNECTIONS_MAX
     }
     .now();
-    let open = app.metrics().connections.clone();
-    app.metrics().connections_max.set(limit as i64);
+    let places = Places::new(limit, (limit / RESERVE_DIVISOR).max(1));
+    app.places.get_or_init(|| places.clone());
     let router = super::routes::router(app);
-    accept(
-        listener,
-        [limit, limit / RESERVE_DIVISOR],
-        stop,
-        move |io, place, stop| {
-            let (router, open) = (router.clone(), open.clone());
-            async move {
-                open.inc();
-                serve_client(Stalling::new(io, STALL_MAX), router, place, stop).await;
-                open.dec();
-            }
-        },
-    )
+    accept(listener, places, stop, move |io, place, stop| {
+        serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+    })
     .await;
 }
 
@@ -77,18 +68,20 @@ pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: Ca
 async fn serve_client(
     io: Stalling<BoxedIo>,
     router: axum::Router,
-    place: Place,
+    place: Arc<Place>,
     stop: CancellationToken,
 ) {
-    // In a place of its own, which is given back before a stream goes on for hours.
-    let switched = match place {
-        Place::Regular(places) => {
-            Box::pin(serve_requests(io, router, Admission::Regular(places), stop)).await
+    // In an allocation of its own, which is freed before a stream goes on for hours.
+    let switched = Box::pin(async move {
+        let has_request = CancellationToken::new();
+        let closing = stop.child_token();
+        tokio::select! {
+            biased;
+            served = serve_requests(io, router, place.clone(), has_request.clone(), closing.clone()) => served,
+            () = evict(&place, &has_request, &closing) => Ok(None),
         }
-        Place::Reserved { is_wanted } => {
-            Box::pin(serve_reserved(io, router, is_wanted, stop)).await
-        }
-    };
+    })
+    .await;
     let ended = match switched {
         Ok(Some((upgrade, streaming))) => bare::serve(upgrade, streaming).await,
         Ok(None) => Ok(()),
@@ -99,79 +92,76 @@ async fn serve_client(
     }
 }
 
-/// Serves one request beyond the limit. A connection that sends none, or only a part, makes way for the next one.
-async fn serve_reserved(
-    io: Stalling<BoxedIo>,
-    router: axum::Router,
-    mut is_wanted: watch::Receiver<bool>,
-    stop: CancellationToken,
-) -> io::Result<Option<(OnUpgrade, Streaming)>> {
-    let has_request = CancellationToken::new();
-    let displaced = has_request.run_until_cancelled(async {
+/// Asks a connection without a regular place to close, and returns when it must be cut.
+async fn evict(place: &Place, has_request: &CancellationToken, closing: &CancellationToken) {
+    let reserved = tokio::time::timeout(RESERVED_MAX, async {
         tokio::time::sleep(CONTENDED_HEAD_MAX).await;
-        is_wanted.wait_for(|is_wanted| *is_wanted).await.is_ok()
+        place.places.contended().await;
+        // One that has sent no request, or only a part, makes way at once.
+        if has_request.is_cancelled() {
+            closing.cancel();
+            std::future::pending::<()>().await;
+        }
     });
-    tokio::select! {
-        biased;
-        served = serve_requests(io, router, Admission::Reserved(has_request.clone()), stop) => served,
-        Some(true) = displaced => Ok(None),
-        () = tokio::time::sleep(RESERVED_MAX) => Ok(None),
+    if place.admitted.run_until_cancelled(reserved).await.is_none() {
+        place.displaced.cancelled().await;
+        closing.cancel();
+        tokio::time::sleep(RESERVED_MAX).await;
     }
 }
 
-/// On what terms the requests of a connection are served.
-enum Admission {
-    Regular(Arc<Places>),
-    /// Beyond the limit. The token is cancelled when a whole request has arrived.
-    Reserved(CancellationToken),
-}
-
+/// Beyond the limit, `has_request` is cancelled when a whole request has arrived.
 async fn serve_requests(
     mut io: Stalling<BoxedIo>,
     router: axum::Router,
-    admission: Admission,
+    place: Arc<Place>,
+    has_request: CancellationToken,
     stop: CancellationToken,
 ) -> io::Result<Option<(OnUpgrade, Streaming)>> {
-    let (places, reserved, head_max) = match admission {
-        Admission::Regular(places) => (Some(places), None, HEAD_MAX),
-        Admission::Reserved(has_request) => (None, Some(has_request), RESERVED_HEAD_MAX),
+    let is_http2 = tokio::select! {
+        biased;
+        is_http2 = tokio::time::timeout(HEAD_MAX, io.begins_with(http2::PREFACE_START)) => is_http2??,
+        () = stop.cancelled() => return Ok(None),
     };
     let (switch, upgrade) = (Switch::default(), Upgrade::default());
     let (to, asked) = (switch.clone(), upgrade.clone());
     let breakage = io.breakage.clone();
-    let respond = move |mut request: Request<Incoming>| {
+    let respond = move |mut request: Request<Incoming>, place: Arc<Place>| {
         request.extensions_mut().insert(breakage.clone());
-        if reserved.is_some() {
-            request.extensions_mut().insert(AtConnectionLimit);
-        } else if bare::is_asked_for(&request) {
+        request.extensions_mut().insert(place.clone());
+        if bare::is_asked_for(&request) {
             asked.of(&mut request);
             request.extensions_mut().insert(to.clone());
         }
-        let (router, reserved) = (router.clone(), reserved.clone());
+        let router = router.clone();
+        let has_request = (!place.is_regular()).then(|| has_request.clone());
         async move {
-            let request = match reserved {
+            let request = match has_request {
                 Some(has_request) => received(request, &has_request).await?,
                 None => request.map(axum::body::Body::new),
             };
-            let Ok(response) = router.oneshot(request).await;
+            let Ok(mut response) = router.oneshot(request).await;
+            if !is_http2 && !place.is_regular() {
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
+            }
             Ok::<_, hyper::Error>(response)
         }
     };
-    let is_http2 = tokio::select! {
-        biased;
-        is_http2 = tokio::time::timeout(head_max, io.begins_with(http2::PREFACE_START)) => is_http2??,
-        () = stop.cancelled() => return Ok(None),
-    };
     if is_http2 {
-        return Box::pin(http2::serve(io, respond, places, stop))
+        return Box::pin(http2::serve(io, respond, place, stop))
             .await
             .map(|()| None);
     }
     let connection = hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(head_max)
-        .keep_alive(places.is_some())
-        .serve_connection(TokioIo::new(io), service_fn(respond))
+        .header_read_timeout(HEAD_MAX)
+        .max_buf_size(HEAD_LEN_MAX as usize)
+        .serve_connection(
+            TokioIo::new(io),
+            service_fn(move |request| respond(request, place.clone())),
+        )
         .with_upgrades();
     graceful(connection, stop).await?;
     Ok(upgrade.take().zip(switch.take()))
@@ -201,6 +191,7 @@ mod tests {
     use pennon_cluster::net::{Connect, MemoryNetwork};
     use pennon_cluster::peer::listener::PEER_CONNECTIONS_MAX;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::sync::watch;
 
     use super::*;
 
@@ -215,7 +206,12 @@ mod tests {
         let serve = move |io, place, stop| {
             serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
         };
-        tokio::spawn(accept(listener, [1, 2], CancellationToken::new(), serve));
+        tokio::spawn(accept(
+            listener,
+            Places::new(1, 2),
+            CancellationToken::new(),
+            serve,
+        ));
         let mut idle = Vec::new();
         for _ in 0..count {
             idle.push(network.connect("node:1").await.unwrap());
@@ -265,7 +261,7 @@ mod tests {
     async fn a_slow_client_at_the_limit_is_served_while_nobody_waits() {
         let (network, _idle) = with_idle_connections(2).await;
         let io = network.connect("node:1").await.unwrap();
-        tokio::time::sleep(RESERVED_HEAD_MAX / 2).await;
+        tokio::time::sleep(HEAD_MAX / 2).await;
         assert!(is_served(io, "/").await);
     }
 
@@ -284,7 +280,7 @@ mod tests {
         };
         tokio::spawn(accept(
             listener,
-            [1_000, 0],
+            Places::new(1_000, 0),
             CancellationToken::new(),
             serve,
         ));

@@ -24,9 +24,8 @@ use super::reporter::Reporter;
 use crate::http::App;
 use crate::plane::DataPlane;
 
-/// How long a request may take at first. It doubles whenever every node has needed longer, as over a slow link.
-const TIMEOUT_MIN: Duration = Duration::from_secs(3);
-const TIMEOUT_MAX: Duration = Duration::from_secs(600);
+/// How long a node may send nothing. A response that keeps arriving has no limit.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
 const LOG_PAUSE: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 /// A node whose proof is older has probably lost its quorum, so the next one is tried.
@@ -46,29 +45,20 @@ pub(super) struct Follower {
 
 impl Follower {
     pub(super) async fn follow(&self) {
-        let (mut wanted, mut timeouts) = (Wanted::new(), 0);
+        let mut wanted = Wanted::new();
         let mut logged = BTreeMap::<String, Instant>::new();
         // The stored state may be of another token, with other environments.
         let mut needs_everything = true;
         loop {
-            let within = TIMEOUT_MIN
-                .saturating_mul(1 << (timeouts / self.upstream.node_count()).min(8))
-                .min(TIMEOUT_MAX);
-            let began = Instant::now();
-            match self
-                .update(&mut wanted, None, &mut needs_everything, within)
-                .await
-            {
+            match self.update(&mut wanted, None, &mut needs_everything).await {
                 Ok(()) => {
                     if !std::mem::take(&mut logged).is_empty() {
                         tracing::info!(version = %self.plane.view().version(), "reached the cluster");
                     }
                     self.app
                         .waiting_for("this relay reaches a node, which may have no quorum".into());
-                    timeouts = 0;
                 }
                 Err(why) => {
-                    timeouts += usize::from(began.elapsed() >= within * 3 / 4);
                     self.app
                         .waiting_for(format!("this relay cannot follow the cluster: {why}"));
                     // Several nodes fail in turn, each with its own text.
@@ -88,7 +78,7 @@ impl Follower {
         loop {
             let round = self.prover.begin().await;
             if self
-                .update(&mut Wanted::new(), Some(round), &mut false, TIMEOUT_MIN)
+                .update(&mut Wanted::new(), Some(round), &mut false)
                 .await
                 .is_err()
             {
@@ -102,7 +92,6 @@ impl Follower {
         wanted: &mut Wanted,
         round: Option<u64>,
         needs_everything: &mut bool,
-        within: Duration,
     ) -> Result<(), String> {
         let view = self.plane.view();
         let leases = &self.plane.hub.leases;
@@ -123,11 +112,13 @@ impl Follower {
         let (sent, turn) = (self.plane.now(), self.upstream.turn());
         let body = self
             .upstream
-            .post(FOLLOW_PATH, &request, within)
+            .post(FOLLOW_PATH, &request, SILENCE_MAX)
             .await
             .map_err(|why| why.to_string())?;
         let (update, tail) = self.plane.compute(move || decode(&body)).await??;
-        let applied = self.apply(update.excerpt, request.base.is_none()).await;
+        let applied = self
+            .apply(update.excerpt, view, request.base.is_none())
+            .await;
         *needs_everything = applied.is_err();
         applied.inspect_err(|_| self.upstream.leave(turn))?;
         // The node got the request after it was sent, so this is no later than the node's proof. (I5)
@@ -157,7 +148,7 @@ impl Follower {
     }
 
     /// Stores the excerpt and then serves it, so that no version falls in a restart. (I6)
-    async fn apply(&self, excerpt: Excerpt, is_whole: bool) -> Result<(), String> {
+    async fn apply(&self, excerpt: Excerpt, base: View, is_whole: bool) -> Result<(), String> {
         let mut journal = self.journal.clone().lock_owned().await;
         let (view, result) = (self.plane.view(), excerpt.result);
         if result.cluster != view.cluster() && result.version <= view.version() {
@@ -178,6 +169,7 @@ impl Follower {
             return Ok(());
         }
         let stored = self.plane.compute(move || {
+            let excerpt = excerpt.unpacked(&base)?;
             let next = view.with_excerpt(&excerpt)?;
             // A kill switch matters more than the copy on disk, but an older copy must not come back.
             if let Err(why) = journal.store(&excerpt, &next) {

@@ -6,8 +6,11 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
+use pennon_cluster::peer::calls::{CALLER_ADDRESS, LostKillSwitchesCall, SuccessionCall};
 use pennon_cluster::peer::messages::Succession;
-use pennon_raft_store::command::ClusterId;
+use pennon_raft_store::command::{ClusterId, Kind};
+use pennon_raft_store::tail::Tail;
+use pennon_raft_store::values::LostKillSwitch;
 
 use super::{FORMATION_MAX, INTRODUCTION_PAUSE, Shared};
 use crate::core::Core;
@@ -15,13 +18,17 @@ use crate::core::Core;
 const FILE: &str = "REPLACED";
 /// The most writes that a report names.
 const REPORTED_MAX: usize = 50;
+/// A successor that has just started needs a few seconds before it can store a report.
+const REPORT_ATTEMPTS: usize = 10;
 
 /// The cluster that has replaced this node's.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Successor {
     cluster: ClusterId,
     /// The version up to which it has this cluster's writes.
     version: u64,
+    /// The peer address of one of its members. A caller of release 0.4.0 gives none.
+    address: Option<String>,
 }
 
 impl Shared {
@@ -35,7 +42,7 @@ impl Shared {
         })
     }
 
-    pub(super) fn note_succession(&self, other: Option<Succession>) {
+    pub(super) fn note_succession(&self, other: Option<Succession>, address: Option<String>) {
         let (Some(other), Some(own)) = (other, self.identity().cluster.map(ClusterId::new)) else {
             return;
         };
@@ -44,17 +51,23 @@ impl Shared {
             self.successor.send_replace(Some(Successor {
                 cluster: other.cluster,
                 version,
+                address,
             }));
         }
     }
 
     async fn exchange_successions(&self, address: &str) {
+        let mut call = SuccessionCall {
+            caller: self.own_succession(),
+            tail: Tail::default(),
+        };
+        call.tail.set(&CALLER_ADDRESS, &self.member.peer);
         match self
             .greeter
-            .succession(address, self.own_succession(), FORMATION_MAX / 2)
+            .succession(address, call, FORMATION_MAX / 2)
             .await
         {
-            Ok(other) => self.note_succession(other),
+            Ok(other) => self.note_succession(other, Some(address.into())),
             Err(why) => self.note_stranger(&why),
         }
     }
@@ -111,7 +124,7 @@ impl Shared {
                 _ = successor.wait_for(Option::is_some) => {}
                 () = round => {}
             }
-            if let Some(found) = *self.successor.borrow() {
+            if let Some(found) = self.successor.borrow().clone() {
                 return found;
             }
         }
@@ -130,7 +143,46 @@ impl Shared {
             text = format!("{text} {}", missing_writes(&core, successor.version).await);
         }
         self.write_marker(FILE, &text).await;
+        if let Some(core) = self.app.core() {
+            self.report_kill_switches(&core, &successor).await;
+        }
         text
+    }
+
+    /// Tells the successor of the kill switches that it may lack.
+    async fn report_kill_switches(&self, core: &Core, successor: &Successor) {
+        let view = core.view();
+        let policies = view
+            .all_objects()
+            .filter(|(id, _)| id.stored_kind() == Kind::Policy);
+        let lost = Vec::from_iter(policies.filter_map(|(policy, _)| {
+            let record = view
+                .kill_switch(policy)
+                .filter(|record| record.version > successor.version)?;
+            Some(build!(LostKillSwitch {
+                environment: policy.environment()?.to_string(),
+                flag: policy.key().into(),
+                record: record.to_string()
+            }))
+        }));
+        let Some(address) = successor.address.as_ref().filter(|_| !lost.is_empty()) else {
+            return;
+        };
+        let report = LostKillSwitchesCall {
+            cluster: view.cluster(),
+            lost,
+        };
+        for _ in 0..REPORT_ATTEMPTS {
+            if self
+                .greeter
+                .report_lost(address, successor.cluster, report.clone(), FORMATION_MAX)
+                .await
+            {
+                return;
+            }
+            tokio::time::sleep(INTRODUCTION_PAUSE).await;
+        }
+        tracing::error!(lost = ?report.lost, "cannot report these kill switches to the new cluster; repeat them there");
     }
 
     /// Refuses the data directory of a cluster that was replaced.

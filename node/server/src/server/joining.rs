@@ -13,6 +13,7 @@ use std::time::Duration;
 use pennon_cluster::auth::AdminTokens;
 use pennon_cluster::cluster::bootstrap::{Decision, Hello, Invitation, decide};
 use pennon_cluster::net::BoxFuture;
+use pennon_cluster::peer::calls::{CALLER_ADDRESS, SuccessionCall};
 use pennon_cluster::peer::messages::Succession;
 use pennon_cluster::peer::{Answering, Handler, PeerError};
 use pennon_raft_store::command::ClusterId;
@@ -58,6 +59,7 @@ impl Shared {
                 .filter(|theirs| *theirs != ours && hello.formed)
                 && !self.is_succession(address, theirs).await
             {
+                self.bar();
                 return Err(format!(
                     "this data directory belongs to cluster {ours}, but {} at {address} belongs to \
                      cluster {theirs}: start this node with its data directory from that cluster, \
@@ -314,8 +316,8 @@ impl Answering for Shared {
         }
     }
 
-    fn succession(&self, caller: Option<Succession>) -> Option<Succession> {
-        self.note_succession(caller);
+    fn succession(&self, call: SuccessionCall) -> Option<Succession> {
+        self.note_succession(call.caller, call.tail.get(&CALLER_ADDRESS));
         self.own_succession()
     }
 

@@ -1,6 +1,7 @@
 //! Files that keep a node from starting again, each with its reason.
 
 use std::io;
+use std::sync::atomic::Ordering;
 
 use pennon_raft_store::disk::{Disk, Open};
 
@@ -9,7 +10,13 @@ use super::Shared;
 const TEXT_LEN_MAX: usize = 32 << 10;
 
 impl Shared {
+    /// Notes that the node would stop again after a restart.
+    pub(super) fn bar(&self) {
+        self.is_barred.store(true, Ordering::Relaxed);
+    }
+
     pub(super) async fn write_marker(&self, name: &'static str, text: &str) {
+        self.bar();
         let (disk, text) = (self.store.disk.clone(), text.to_owned());
         let stored = self.store.blocking.run(move || store(&*disk, name, &text));
         if let Err(why) = stored.await.flatten() {
@@ -21,7 +28,10 @@ impl Shared {
         let disk = self.store.disk.clone();
         let loaded = self.store.blocking.run(move || load(&*disk, name));
         match loaded.await.flatten() {
-            Ok(text) => Ok(Some(text)),
+            Ok(text) => {
+                self.bar();
+                Ok(Some(text))
+            }
             Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(why) => Err(format!("cannot read the file {name}: {why}")),
         }

@@ -8,6 +8,7 @@
 //! stops, loudly; it never lingers half-dead.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -210,6 +211,7 @@ impl Node {
             stop: stop.clone(),
             stop_serving: CancellationToken::new(),
             failed: failed_tx,
+            is_barred: AtomicBool::new(false),
             unusable: watch::channel(None).0,
         });
         let serving = vec![
@@ -258,6 +260,12 @@ impl Node {
             Ok(why) => why.clone().unwrap_or_default(),
             Err(_) => "the node has stopped".into(),
         }
+    }
+
+    /// Whether it has failed because it is fenced, has diverged or is no member, which no restart changes.
+    #[doc(hidden)]
+    pub fn is_barred(&self) -> bool {
+        self.shared.is_barred.load(Ordering::Relaxed)
     }
 
     /// Stops: another voter leads, readiness red, goodbye to streams, open requests finish within the grace, then
@@ -339,6 +347,7 @@ struct Shared {
     stop: CancellationToken,
     stop_serving: CancellationToken,
     failed: watch::Sender<Option<String>>,
+    is_barred: AtomicBool,
     /// Why the history, which is opened in the background, cannot be.
     unusable: watch::Sender<Option<String>>,
 }
@@ -481,6 +490,7 @@ impl Shared {
             }
             if core.membership.is_removed().await {
                 if !self.autopilot {
+                    self.bar();
                     return format!(
                         "{} was removed from the cluster; this node must rejoin as a new member, with an empty data directory",
                         self.options.name
@@ -671,7 +681,8 @@ impl Shared {
                 autopilot: self.autopilot,
                 is_learner: self.options.learner,
                 successors: Mutex::default(),
-                waiting: Mutex::default(),
+                commits: Default::default(),
+                disk_writes: Default::default(),
             }),
             probes: watch::Sender::default(),
             transfers: Transfers::new(self.seed),

@@ -7,16 +7,18 @@ use pennon_cluster::cluster::health::{Shortfall, failure_tolerance};
 use pennon_cluster::peer::messages::EventCopy;
 
 use crate::http::App;
-use crate::http::health::{self, PURPOSES};
+use crate::http::health::PURPOSES;
 use crate::metrics::fleet::FleetSample;
 use crate::metrics::{MemberSample, RelaySample, Sample, Source};
 
 impl Source for Arc<App> {
     fn sample(&self) -> Sample {
-        let ready = |purpose| (purpose, health::look(self, purpose).reasons.is_empty());
+        let ready = |purpose| (purpose, self.obstacles(purpose).is_empty());
         Sample {
             name: self.name().to_owned(),
             ready: PURPOSES.map(ready).into(),
+            connections: self.places.get().map_or(0, |places| places.in_use()),
+            connections_max: self.places.get().map_or(0, |places| places.limit),
             is_relay: self.upstream.is_some(),
             relay: self
                 .plane()
@@ -41,6 +43,7 @@ impl Source for Arc<App> {
                     .map(|probe| probe.member.id)
                     .collect(),
                 stalls: core.membership.stalls(),
+                disk_hung: core.membership.disk_hung(),
                 failure_tolerance: failure_tolerance(
                     core.probes
                         .borrow()

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use pennon_cli::failure::Failure;
-use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::connection::ConnectionArgs;
 use pennon_cli::signals::Signals;
 use pennon_client::TcpConnector;
 use pennon_client::admin::Admin;
@@ -90,7 +90,8 @@ pub(crate) struct RelayCommand {
 }
 
 /// Runs a relay until a signal ends it.
-pub(crate) async fn run(command: RelayCommand, asking: Asking) -> Result<(), Failure> {
+pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> Result<(), Failure> {
+    let asking = connection.asking()?;
     let host = || {
         rustix::system::uname()
             .nodename()
@@ -106,7 +107,7 @@ pub(crate) async fn run(command: RelayCommand, asking: Asking) -> Result<(), Fai
     for url in &asking.urls {
         let node = Admin::new([url], None, Arc::new(TcpConnector))?;
         nodes.push(match &asking.authority {
-            Some(pem) => node.with_root_certificate(pem)?,
+            Some(pem) => node.with_root_certificate_from(pem, connection.ca_file().as_deref())?,
             None => node,
         });
     }
@@ -135,6 +136,8 @@ pub(crate) async fn run(command: RelayCommand, asking: Asking) -> Result<(), Fai
         name: name.clone(),
         nodes,
         token: asking.token.clone(),
+        // A pipe can be read only once.
+        token_file: connection.token_file().filter(|file| file.is_file()),
         storage: Storage::Directory(command.data.clone()),
         clock: Arc::new(SystemClock),
         seed: random.random(),

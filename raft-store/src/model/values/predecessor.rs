@@ -31,6 +31,23 @@ pub struct Predecessor {
     /// The peer addresses at which its members are told so.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peers: Vec<String>,
+    /// Its kill switches after that version, as its returning members have reported them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub lost_kill_switches: Vec<LostKillSwitch>,
+}
+
+/// A kill switch of a replaced cluster that the recovery did not have.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[non_exhaustive]
+pub struct LostKillSwitch {
+    /// The environment.
+    pub environment: String,
+    /// The flag.
+    pub flag: String,
+    /// Who disabled it, when and why.
+    pub record: String,
+    /// This cluster's version at the first report.
+    pub reported_at: u64,
 }
 
 impl Predecessor {

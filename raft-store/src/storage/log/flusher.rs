@@ -60,6 +60,8 @@ pub(crate) struct Core {
     queue: VecDeque<Call>,
     /// Payload bytes queued or in the round being made.
     waiting_bytes: usize,
+    /// Counts the starts and the ends of rounds, so it is odd during one.
+    round_marks: u64,
     poison: Option<(io::ErrorKind, String)>,
     closing: bool,
     flushing: bool,
@@ -85,6 +87,10 @@ impl Core {
 
     pub(crate) fn poisoned(&self) -> Option<String> {
         self.poison.as_ref().map(|(_, why)| why.clone())
+    }
+
+    pub(crate) fn unfinished_write(&self) -> Option<u64> {
+        (self.round_marks % 2 == 1 || !self.queue.is_empty()).then_some(self.round_marks)
     }
 
     pub(crate) fn waiting_bytes(&self) -> usize {
@@ -120,6 +126,7 @@ impl Shared {
             vote,
             queue: VecDeque::new(),
             waiting_bytes: 0,
+            round_marks: 0,
             poison: None,
             closing: false,
             flushing: false,
@@ -289,6 +296,7 @@ impl Shared {
     fn round(&self, writer: &mut Writer) {
         let mut core = self.lock();
         let queue = std::mem::take(&mut core.queue);
+        core.round_marks += 1;
         let bytes = core.waiting_bytes;
         let committed = core.committed;
         drop(core);
@@ -314,6 +322,7 @@ impl Shared {
         drop(round);
         let mut core = self.lock();
         core.waiting_bytes = core.waiting_bytes.saturating_sub(bytes);
+        core.round_marks += 1;
         let poisoned = core.poison.is_some();
         drop(core);
         self.rounds.notify_all();

@@ -142,6 +142,12 @@ pub trait LogStore: Send + Sync + 'static {
     /// Returns why the log stopped, if it did. Nothing is retried: the process opens the log anew.
     fn poisoned(&self) -> Option<String>;
 
+    /// While a write is unfinished, a number that changes whenever writing makes progress.
+    #[doc(hidden)]
+    fn unfinished_write(&self) -> Option<u64> {
+        None
+    }
+
     /// Makes everything queued durable, seals, and stops the log's threads; later calls are answered
     /// with an error. Idempotent; dropping the log does the same.
     fn close(&self);

@@ -304,6 +304,10 @@ impl LogStore for SegmentLog {
         self.desk.is_starved()
     }
 
+    fn unfinished_write(&self) -> Option<u64> {
+        self.shared.lock().unfinished_write()
+    }
+
     fn poisoned(&self) -> Option<String> {
         self.shared.lock().poisoned()
     }

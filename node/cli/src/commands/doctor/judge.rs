@@ -29,6 +29,7 @@ pub(super) fn judge(seen: &Seen) -> Vec<Finding> {
         return found;
     };
     found.extend(seen.given.iter().filter_map(super::relay::relay));
+    found.extend(seen.given.iter().filter_map(super::relay::connections));
     if seen.is_at_relay() {
         found.extend(super::environments::at_relay(seen));
         return found;

@@ -185,7 +185,9 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
         lag(member),
         disk(numbers),
         writes(numbers),
+        hung_disk(numbers),
         files(numbers),
+        connections(numbers),
         certificate(numbers, now),
         complaint(node),
     ];
@@ -265,6 +267,29 @@ fn writes(numbers: &Numbers) -> Option<Finding> {
     );
     let found = Finding::new(State::Warning, "log", text);
     Some(found.todo("Disk latency delays writes. Use a faster or dedicated disk."))
+}
+
+fn hung_disk(numbers: &Numbers) -> Option<Finding> {
+    let seconds = numbers
+        .get("pennon_disk_hung_seconds")
+        .filter(|seconds| *seconds > 0.0)?;
+    let text = format!("a write to its disk has hung for {seconds:.0} s");
+    Some(
+        Finding::new(State::Bad, "disk", text)
+            .todo("Stop no other node. Check this disk, then restart or replace this node."),
+    )
+}
+
+pub(super) fn connections(numbers: &Numbers) -> Option<Finding> {
+    let limit = numbers.get("pennon_connections_limit")?;
+    let open = numbers
+        .get("pennon_connections")
+        .filter(|open| *open > limit * FILES_PART_MAX)?;
+    let text = format!("{open} of {limit} connections are in use; at the limit, pages poll");
+    Some(
+        Finding::new(State::Warning, "connections", text)
+            .todo("Raise --max-connections and the open-file limit, or add relays."),
+    )
 }
 
 fn files(numbers: &Numbers) -> Option<Finding> {

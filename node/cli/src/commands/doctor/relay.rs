@@ -31,3 +31,8 @@ pub(super) fn relay(given: &Given) -> Option<Finding> {
         ),
     })
 }
+
+pub(super) fn connections(given: &Given) -> Option<Finding> {
+    let numbers = &given.place.node.as_ref().ok()?.numbers;
+    Some(super::member::connections(numbers)?.of(numbers.relay_name()?))
+}

@@ -50,6 +50,7 @@ pub(crate) struct Call {
     /// How to make the connection a stream, if that was asked for.
     pub(crate) switch: Option<Switch>,
     pub(crate) breakage: Option<pennon_cluster::net::Breakage>,
+    pub(crate) place: Option<Arc<pennon_cluster::net::places::Place>>,
     started: Duration,
 }
 
@@ -93,6 +94,7 @@ impl Call {
             caller: Caller::Anybody,
             switch: None,
             breakage: None,
+            place: None,
             started,
         })
     }

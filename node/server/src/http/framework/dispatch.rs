@@ -17,8 +17,9 @@ use axum::response::Response;
 use axum::routing::any;
 use bytes::Bytes;
 use futures_util::FutureExt;
-use http::header::{ALLOW, CONTENT_LENGTH, HeaderValue};
+use http::header::{ALLOW, CONTENT_LENGTH, HeaderValue, ORIGIN};
 use http::{HeaderMap, Method, StatusCode};
+use pennon_cluster::net::places::Place;
 use pennon_cluster::offload;
 use pennon_evaluator::wire::MEDIA_TYPE_EVENTS;
 
@@ -36,10 +37,6 @@ use crate::http::handlers::clients;
 
 /// The handler of a body of this length leaves the async workers to other requests.
 const LARGE_BODY_LEN_MIN: usize = 128 << 10;
-
-/// Marks a request on a connection that is closed after it.
-#[derive(Clone, Copy)]
-pub(crate) struct AtConnectionLimit;
 
 /// The rows of one path.
 type Rows = Arc<[&'static Route]>;
@@ -179,13 +176,6 @@ async fn answer(
         ));
     };
     asked.get_or_init(|| route.operation);
-    let is_stream = matches!(route.gives, Gives::Stream | Gives::Bytes(MEDIA_TYPE_EVENTS));
-    if is_stream && parts.extensions.get::<AtConnectionLimit>().is_some() {
-        return Err(Problem::not_ready(
-            "stream",
-            vec!["this node is at its connection limit".into()],
-        ));
-    }
     check_site(route, &parts.headers, &app.cors_origins)?;
     // The console reads its own query: the identity provider's response.
     let query = parts
@@ -195,6 +185,7 @@ async fn answer(
         .unwrap_or_default();
     let mut call = Call::read(app.clone(), route, &segments, query, parts.headers)?;
     call.breakage = breakage;
+    call.place = parts.extensions.remove();
     call.switch = switch.filter(|_| parts.method == Method::GET);
     call.caller = match access::admit(&call).await {
         Ok(caller) => caller, // I12
@@ -210,6 +201,9 @@ async fn answer(
             return Err(refused);
         }
     };
+    if let Some(place) = &call.place {
+        check_place(&call, place)?;
+    }
     let (mut _bytes, mut _values) = (None, None);
     if route.method != Verb::Get {
         (call.body, _bytes) = read_body(&call, &app.body_budgets, body).await?;
@@ -227,6 +221,27 @@ async fn answer(
         true => Err(access::fallen(&caller)), // I12
         false => answered,
     }
+}
+
+/// At the connection limit, a page makes way for any other caller, and a stream without a regular place is refused.
+fn check_place(call: &Call, place: &Arc<Place>) -> Result<(), Problem> {
+    let route = call.route;
+    let is_stream = matches!(route.gives, Gives::Stream | Gives::Bytes(MEDIA_TYPE_EVENTS));
+    // Without authentication, only the request shows that it is a page's.
+    let is_page = !call.caller.may_see_rules()
+        || is_for_browsers(route) && (is_stream || call.headers().contains_key(ORIGIN));
+    if is_page {
+        place.offer();
+    } else if route.permission != Permission::Public {
+        place.claim();
+    }
+    if is_stream && !place.is_regular() {
+        return Err(Problem::not_ready(
+            "stream",
+            vec!["this node is at its connection limit".into()],
+        ));
+    }
+    Ok(())
 }
 
 /// Whether the handler may read megabytes of pending changes, however small the request is.

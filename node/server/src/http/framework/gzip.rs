@@ -1,10 +1,10 @@
-//! The gzip content coding, for snapshots.
+//! The gzip content coding, for snapshots and bulk evaluations.
 
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
 
 /// Shorter bodies are not worth compressing.
-const LEN_MIN: usize = 4 << 10;
+pub(crate) const LEN_MIN: usize = 4 << 10;
 
 pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
     let values = headers

@@ -1,7 +1,7 @@
 //! Responses for the CLIs of earlier releases.
 
 use http::header::USER_AGENT;
-use pennon_raft_store::level::PROJECTS;
+use pennon_raft_store::level::{KILL_SWITCHES, PROJECTS};
 use pennon_raft_store::machine::{Machine, Object};
 use serde_json::Value;
 
@@ -21,9 +21,13 @@ pub(super) fn is_release_0_2(call: &Call) -> bool {
     )
 }
 
-/// The feature level of a backup, if not the cluster's. The CLI of release 0.3.0 keeps only a file that it can load.
+/// The feature level of a backup, if not the cluster's. An earlier CLI keeps only a file that it can load.
 pub(super) fn backup_level(call: &Call, view: &Machine) -> Option<u32> {
     let agent = call.header(USER_AGENT.as_str()).ok()??;
+    if agent == "pennon-client/0.4.0" {
+        // Later levels have no further kinds, so it lacks no object.
+        return Some(KILL_SWITCHES);
+    }
     if agent != "pennon-client/0.3.0" || view.level() <= PROJECTS {
         return None;
     }

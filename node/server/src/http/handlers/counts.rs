@@ -26,7 +26,6 @@ use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency};
 use crate::metrics::fleet::FleetSample;
 
-const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const PERIOD_DEFAULT: Duration = Duration::from_millis(Step::Minute.retention_ms());
 pub(crate) const PERIOD_MAX: Duration = Duration::from_millis(Step::Hour.retention_ms());
 const RECENT_MINUTES: usize = 30;
@@ -323,7 +322,11 @@ pub(crate) async fn prometheus(call: Call) -> Result<Answer, Problem> {
         text
     });
     let text = text.await.map_err(|why| Problem::internal(&why))?;
-    Ok(Answer::text(StatusCode::OK, PROMETHEUS_TEXT, text))
+    Ok(Answer::text(
+        StatusCode::OK,
+        crate::metrics::CONTENT_TYPE,
+        text,
+    ))
 }
 
 fn label(text: &str) -> String {

@@ -11,6 +11,7 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::cleanup::FlagFilter;
 use pennon_editing::kinds::KindSpec;
+use pennon_editing::manifest::{self, Audience};
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
@@ -132,9 +133,21 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn manifest(call: Call) -> Result<Answer, Problem> {
     let read = read::global(&call, Consistency::Linearizable).await?;
     let (view, filter) = (read.view, flag_filter(&call));
+    let audience = Audience {
+        application: call.param("app").map(Into::into),
+        is_browser: call.param("browser") == Some("true"),
+    };
+    if let Some(key) = &audience.application
+        && view.object(&ObjectId::application(key.as_str())).is_none()
+    {
+        return Err(Problem::new(
+            Slug::NotFound,
+            format!("application {key:?} does not exist"),
+        ));
+    }
     let text = call
         .core()?
-        .compute(move || json::text(&pennon_editing::manifest::of(&view, &filter)));
+        .compute(move || json::text(&manifest::of(&view, &filter, &audience)));
     Ok(Answer::json(
         read.decided,
         text.await.map_err(|why| Problem::internal(&why))?,

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use pennon_client::api;
@@ -69,6 +70,8 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     let events = futures_util::stream::unfold(notifier, |mut notifier| async move {
         Some((Ok::<_, Infallible>(notifier.next().await?), notifier))
     });
+    let displaced = call.place.map(|place| place.displaced.clone());
+    let events = events.take_until(displaced.unwrap_or_default().cancelled_owned());
     let answer = Answer::new(StatusCode::OK, MEDIA_TYPE_EVENTS, Body::from_stream(events));
     Ok(answer
         .decided(read.decided)

@@ -21,13 +21,13 @@ use pennon_evaluator::{
 use serde_json::{Map, Value};
 
 use super::evaluate::{self, Asked};
-use super::ofrep_stream;
+use super::{ofrep_stream, snapshots};
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
-use crate::http::framework::json;
 use crate::http::framework::ofrep::coded;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::Consistency;
+use crate::http::framework::{gzip, json};
 use crate::settings::DisabledReason;
 
 /// OpenFeature's providers for Go and Ruby return the default in the code for the reason `DISABLED`, which undoes a
@@ -115,10 +115,15 @@ pub(crate) async fn all(call: Call) -> Result<Answer, Problem> {
     let mut known = known.split(',').map(str::trim);
     let answer = match known.any(|one| one.strip_prefix("W/").unwrap_or(one) == tag) {
         true => Answer::empty(StatusCode::NOT_MODIFIED).decided(decided),
+        false if gzip::is_accepted(call.headers()) && text.len() >= gzip::LEN_MIN => {
+            snapshots::rendered(&call, decided, || Ok(text)).await?
+        }
         false => Answer::json(decided, text),
     };
     let tag = HeaderValue::try_from(tag).map_err(|why| Problem::internal(&why.to_string()))?;
-    Ok(answer.header(ETAG, tag).named(VARY.as_str(), USER_AGENT))
+    Ok(answer
+        .header(ETAG, tag)
+        .named(VARY.as_str(), "user-agent, accept-encoding"))
 }
 
 /// Whether this caller gets the reason `STATIC` for a disabled flag.

@@ -1,12 +1,14 @@
 //! What a node does for relays.
 
 use std::collections::BTreeSet;
-use std::io::Write;
+use std::io::{self, Cursor, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use bytes::Bytes;
 use flate2::Compression;
-use flate2::write::GzEncoder;
+use flate2::read::GzEncoder;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::{EnvironmentKey, Version};
@@ -17,7 +19,7 @@ use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
 use pennon_fleet::usage::{ReadOrigin, shortened};
 use pennon_raft_store::codec;
-use pennon_raft_store::level::{LIVE_REVIEWS, RELAYS};
+use pennon_raft_store::level::{LIVE_REVIEWS, RELAY_PATCHES, RELAYS};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::tail::Tail;
 use serde::de::DeserializeOwned;
@@ -34,6 +36,7 @@ use crate::http::framework::json;
 use crate::http::framework::problem::Problem;
 
 pub(crate) const MEDIA_TYPE: &str = "application/octet-stream";
+const PIECE_LEN: u64 = 128 << 10;
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 fn request<T: DeserializeOwned>(call: &Call) -> Result<T, Problem> {
@@ -156,24 +159,46 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
         if level >= LIVE_REVIEWS && !offers.is_empty() {
             tail.set(&OFFERS, &offers);
         }
+        let mut excerpt = view.excerpt(token.as_ref(), base).for_level(level);
+        if level >= RELAY_PATCHES {
+            excerpt.pack(&view, have);
+        }
         let update = Update {
-            excerpt: view.excerpt(token.as_ref(), base).for_level(level),
+            excerpt,
             fresh_ms,
             wanted,
             canaries,
         };
-        let mut gzip = GzEncoder::new(Vec::new(), Compression::fast());
-        gzip.write_all(
-            &codec::encode_with_tail(UPDATE_FORMAT, &update, &tail)
-                .map_err(std::io::Error::other)?,
-        )?;
-        gzip.finish()
+        codec::encode_with_tail(UPDATE_FORMAT, &update, &tail)
     });
     let body = body
         .await
         .map_err(|why| Problem::internal(&why))?
         .map_err(|why| Problem::internal(&why.to_string()))?;
-    Ok(Answer::new(StatusCode::OK, MEDIA_TYPE, Body::from(body)))
+    Ok(Answer::new(
+        StatusCode::OK,
+        MEDIA_TYPE,
+        compressed(core.clone(), body),
+    ))
+}
+
+/// Compresses while it sends, because a relay gives up on a node that is silent.
+fn compressed(core: Arc<Core>, bytes: Bytes) -> Body {
+    let gzip = GzEncoder::new(Cursor::new(bytes), Compression::fast());
+    let pieces = futures_util::stream::try_unfold(Some((core, gzip)), |rest| async move {
+        let Some((core, mut gzip)) = rest else {
+            return io::Result::Ok(None);
+        };
+        let read = core.compute(move || {
+            let mut piece = Vec::new();
+            gzip.by_ref().take(PIECE_LEN).read_to_end(&mut piece)?;
+            io::Result::Ok((piece, gzip))
+        });
+        let (piece, gzip) = read.await.map_err(io::Error::other)??;
+        let has_more = piece.len() as u64 == PIECE_LEN;
+        Ok(Some((piece, has_more.then_some((core, gzip)))))
+    });
+    Body::from_stream(pieces)
 }
 
 /// Takes the receipts, sessions and counts of a relay's clients.

@@ -115,7 +115,7 @@ fn negotiated(answer: Answer, encodings: JsonEncodings) -> Answer {
 }
 
 /// Renders a body on a blocking thread, and compresses it if the caller accepts gzip.
-async fn rendered(
+pub(super) async fn rendered(
     call: &Call,
     decided: Decided,
     render: impl FnOnce() -> Result<String, String> + Send + 'static,

@@ -109,7 +109,7 @@ pub(super) const ROUTES: &[Route] = &[
         )
     },
     Route {
-        query: &[READ, FLAG_FILTER],
+        query: &[READ, FLAG_FILTER, super::params::AUDIENCE],
         conditions: Conditions::Nothing,
         tag: "flags",
         ..derived(

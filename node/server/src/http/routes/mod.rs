@@ -30,7 +30,6 @@ use crate::http::handlers::{
     receipts, settings, snapshots, states, stream,
 };
 use crate::http::openapi;
-use crate::metrics;
 
 /// Every path and method.
 pub(crate) static ROUTES: LazyLock<Vec<Route>> = LazyLock::new(|| {
@@ -341,7 +340,7 @@ static OTHER_ROUTES: &[Route] = &[
         Box::pin(health::live(call))
     }),
     Route {
-        gives: Gives::Bytes(metrics::MEDIA_TYPE),
+        gives: Gives::Text,
         ..node(
             untyped_get("/metrics", "metrics"),
             "Get this node's Prometheus metrics.",

@@ -200,6 +200,19 @@ pub(super) const DRY_RUN: &[Param] = &[param(
     "Check the request and respond with status 203 and a Preview, without changing anything.",
 )];
 
+pub(super) const AUDIENCE: &[Param] = &[
+    param(
+        "app",
+        ParamKind::Text { max: 256 },
+        "Only the flags with this application's tags.",
+    ),
+    param(
+        "browser",
+        ParamKind::Word(&["true", "false"]),
+        "Leave out server-only flags and all descriptions, which a browser never gets.",
+    ),
+];
+
 pub(super) const LIVE: &[Param] = &[
     param(
         "live",

@@ -20,60 +20,57 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{HEAD_MAX, Place, Places, STALL_MAX};
-use crate::http::framework::dispatch::AtConnectionLimit;
+use super::{HEAD_LEN_MAX, HEAD_MAX, Place, STALL_MAX};
 
 /// How a connection of HTTP/2 begins. No method of HTTP/1.1 does.
 pub(super) const PREFACE_START: &[u8; 3] = b"PRI";
 
-/// Concurrent requests on one connection.
-const REQUESTS_MAX: u32 = 100;
 /// A body is handed over in pieces of this size, so that a slow reader can be told from one that has stopped.
 const PIECE_LEN_MAX: usize = 16 << 10;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// `places` is none for a connection beyond the limit, which gets one request at a time.
 pub(super) async fn serve<F>(
     io: Stalling<BoxedIo>,
-    respond: impl Fn(Request<Incoming>) -> F + Clone + Send + 'static,
-    places: Option<Arc<Places>>,
+    respond: impl Fn(Request<Incoming>, Arc<Place>) -> F + Clone + Send + 'static,
+    place: Arc<Place>,
     stop: CancellationToken,
 ) -> io::Result<()>
 where
     F: Future<Output = hyper::Result<Response<Body>>> + Send + 'static,
 {
-    let requests_max = if places.is_some() { REQUESTS_MAX } else { 1 };
+    // Java's client has one connection to a host, and fails the requests beyond this number.
+    let requests_max = u32::try_from(place.places.waiting_max()).unwrap_or(u32::MAX);
     let activity = Arc::new(Mutex::new(Activity {
         open: Vec::new(),
         busy_at: Instant::now(),
     }));
-    let own_place = Arc::new(Semaphore::new(1));
+    let own_turn = Arc::new(Semaphore::new(1));
     let watched = activity.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         let unread_since = watched
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .begin();
-        let (respond, own_place, places) = (respond.clone(), own_place.clone(), places.clone());
+        let respond = respond.clone();
+        let taken = take_place(place.clone(), own_turn.clone());
         async move {
-            let (permit, is_beyond_limit) = take_place(own_place, places).await?;
-            if is_beyond_limit {
-                request.extensions_mut().insert(AtConnectionLimit);
-            }
+            let (place, turn) = taken.await?;
             copy_authority(&mut request);
-            let responding = respond(request);
+            let responding = respond(request, place.clone());
             let response = responding.await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(response.map(|body| Watched {
                 body,
                 rest: Bytes::new(),
                 unread_since,
-                _permit: permit,
+                _place: place,
+                _turn: turn,
             }))
         }
     });
     let mut connection = pin!(
         hyper::server::conn::http2::Builder::new(TokioExecutor::new())
             .max_concurrent_streams(requests_max)
+            .max_header_list_size(HEAD_LEN_MAX)
             .serve_connection(TokioIo::new(io), service)
     );
     let mut is_closing = false;
@@ -98,21 +95,15 @@ where
     }
 }
 
-/// The connection's own place if it is free, or else another one. Also says whether that is beyond the limit.
+/// The connection's own place if it is free, or else another one.
 async fn take_place(
-    own: Arc<Semaphore>,
-    places: Option<Arc<Places>>,
-) -> io::Result<(OwnedSemaphorePermit, bool)> {
-    let other = async {
-        match &places {
-            Some(places) => places.take().await,
-            None => std::future::pending().await,
-        }
-    };
+    own: Arc<Place>,
+    own_turn: Arc<Semaphore>,
+) -> io::Result<(Arc<Place>, Option<OwnedSemaphorePermit>)> {
     tokio::select! {
         biased;
-        permit = own.acquire_owned() => Ok((permit.map_err(io::Error::other)?, false)),
-        taken = other => taken.map(|(place, permit)| (permit, matches!(place, Place::Reserved { .. }))),
+        turn = own_turn.acquire_owned() => Ok((own.clone(), Some(turn.map_err(io::Error::other)?))),
+        other = own.places.take_for_request() => Ok((other?, None)),
     }
 }
 
@@ -137,7 +128,6 @@ impl Activity {
     /// The request is open for as long as the result is kept.
     fn begin(&mut self) -> Arc<UnreadSince> {
         let request = Arc::default();
-        self.open.retain(|one| one.strong_count() > 0);
         self.open.push(Arc::downgrade(&request));
         self.busy_at = Instant::now();
         request
@@ -145,6 +135,7 @@ impl Activity {
 
     /// For how long no request was open. Fails if a response has stalled.
     fn idle_time(&mut self) -> io::Result<Duration> {
+        self.open.retain(|one| one.strong_count() > 0);
         for request in self.open.iter().filter_map(Weak::upgrade) {
             let since = *request.lock().unwrap_or_else(PoisonError::into_inner);
             if since.is_some_and(|since| since.elapsed() > STALL_MAX) {
@@ -165,7 +156,8 @@ struct Watched {
     /// What is left of the body's last frame.
     rest: Bytes,
     unread_since: Arc<UnreadSince>,
-    _permit: OwnedSemaphorePermit,
+    _place: Arc<Place>,
+    _turn: Option<OwnedSemaphorePermit>,
 }
 
 impl http_body::Body for Watched {
@@ -214,7 +206,7 @@ mod tests {
     use pennon_cluster::net::{Connect, MemoryNetwork};
     use tokio::task::JoinHandle;
 
-    use super::super::{accept, serve_client};
+    use super::super::{Places, accept, serve_client};
     use super::*;
 
     /// Connects to a server with two regular places and one in reserve. The task ends with the connection.
@@ -222,7 +214,11 @@ mod tests {
         let network = MemoryNetwork::new();
         let listener = Box::new(network.listen("node:1"));
         let stream = async |request: Request<Body>| {
-            let is_limited = request.extensions().get::<AtConnectionLimit>().is_some();
+            let is_limited = !request
+                .extensions()
+                .get::<Arc<Place>>()
+                .unwrap()
+                .is_regular();
             let never = futures_util::stream::pending::<io::Result<Bytes>>();
             (
                 [("limited", is_limited.to_string())],
@@ -237,7 +233,12 @@ mod tests {
         let serve = move |io, place, stop| {
             serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
         };
-        tokio::spawn(accept(listener, [2, 1], CancellationToken::new(), serve));
+        tokio::spawn(accept(
+            listener,
+            Places::new(2, 1),
+            CancellationToken::new(),
+            serve,
+        ));
         let io = network.connect("node:1").await.unwrap();
         let (client, connection) = h2::client::handshake(io).await.unwrap();
         let connection = tokio::spawn(async move { drop((connection.await, network)) });
@@ -257,6 +258,27 @@ mod tests {
         let (client, _connection) = connect().await;
         let host = fetch(&client, "/host").await.into_body().data().await;
         assert_eq!(host.unwrap().unwrap(), "flags.example:1");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_beyond_the_limit_waits_and_is_served() {
+        let (client, _connection) = connect().await;
+        let burst = futures_util::future::join_all((0..500).map(|_| fetch(&client, "/host"))).await;
+        assert!(burst.iter().all(|response| response.status() == 200));
+        assert_eq!(client.current_max_send_streams(), 1_024);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_cookie_is_accepted() {
+        let (client, _connection) = connect().await;
+        let request =
+            Request::get("https://flags.example/host").header("cookie", "a".repeat(300_000));
+        let sent = client
+            .ready()
+            .await
+            .unwrap()
+            .send_request(request.body(()).unwrap(), true);
+        assert_eq!(sent.unwrap().0.await.unwrap().status(), 200);
     }
 
     #[tokio::test(start_paused = true)]
