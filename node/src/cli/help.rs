@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Settings", "app webhook setting retention autopilot"),
     (
         "Running a cluster",
-        "dev serve relay cluster doctor backup restore recover predecessor tls",
+        "dev init serve relay cluster doctor backup restore recover predecessor tls",
     ),
 ];
 

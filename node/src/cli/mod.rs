@@ -28,7 +28,7 @@ use pennon_cli::remote::connection::ConnectionArgs;
 use pennon_cli::remote::hints;
 use pennon_raft_store::level::FEATURE_LEVEL;
 
-use crate::cli::commands::{backup, completions, dev, recover, relay, schema, serve, tls};
+use crate::cli::commands::{backup, completions, dev, init, recover, relay, schema, serve, tls};
 
 /// How long threads that still work may take once everything else has ended.
 const THREADS_GRACE: Duration = Duration::from_secs(2);
@@ -74,6 +74,8 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Write the files of a secured cluster, in a folder for each machine
+    Init(init::InitCommand),
     /// Run one node of a cluster
     Serve(Box<serve::ServeCommand>),
     /// Serve the clients of a region or a host from a copy of the flags
@@ -172,6 +174,7 @@ fn command() -> clap::Command {
         .mut_subcommand("recover", |command| {
             but(&["output", "url", "ca_file"], command)
         })
+        .mut_subcommand("init", but_output)
         .mut_subcommand("schema", but_output)
         .mut_subcommand("tls", |command| {
             command.mut_subcommand("create", but_output)
@@ -205,6 +208,9 @@ pub fn main() -> ExitCode {
         Err(error) => {
             // Nobody is left to tell when this cannot be printed.
             let _ = error.print();
+            if error.use_stderr() && std::env::args_os().any(|word| word == "--supervised") {
+                return ExitCode::from(Exit::Permanent as u8);
+            }
             return ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(Exit::Usage as u8));
         }
     };
@@ -255,6 +261,7 @@ fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
         Command::Serve(_)
             | Command::Relay(_)
             | Command::Dev(_)
+            | Command::Init(_)
             | Command::Tls(_)
             | Command::Recover(_)
             | Command::Schema(_)
@@ -268,6 +275,9 @@ fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
     let asking = waits.then(|| cli.connection.asking().ok()).flatten();
     let connection = cli.connection.clone();
     let result = runtime.block_on(async {
+        if !is_node {
+            connection.wait_for_node().await?;
+        }
         // With `-o json`, stderr is for the problem document.
         if let Some(asking) = asking.as_ref().filter(|one| one.terminal.is_table()) {
             for project in projects {
@@ -302,9 +312,10 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
     let asking = || connection.asking();
     match cli.command {
         Command::Serve(command) => serve::run(*command).await,
-        Command::Relay(command) => relay::run(*command, asking()?).await,
+        Command::Relay(command) => relay::run(*command, connection).await,
         Command::Dev(command) => dev::run(command, connection.terminal()).await,
         Command::Object(command) => objects::run(command, asking()?).await,
+        Command::Init(command) => command.run(connection.terminal()),
         Command::Tls(command) => tls::run(command, connection.terminal()),
         Command::Change(command) => write::change(command, asking()?).await,
         Command::Export(command) => repository::export(command, asking()?).await,

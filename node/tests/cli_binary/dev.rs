@@ -208,3 +208,18 @@ fn it_starts_again_after_authentication_was_turned_on() {
     dev.process.says("Authentication is on");
     dev.run("flag list").exits(6);
 }
+
+#[test]
+fn listening_beyond_loopback_needs_insecure() {
+    let mut dev = Dev::spawn("--listen 0.0.0.0");
+    dev.process.says("Add --insecure");
+    assert_eq!(dev.process.ended(), Some(2));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn listen_moves_the_api_and_not_the_peers() {
+    let dev = Dev::start("--listen 127.0.0.2");
+    assert!(TcpStream::connect(("127.0.0.2", dev.first_port)).is_ok());
+    assert!(TcpStream::connect(("127.0.0.2", dev.first_port + 3)).is_err());
+}

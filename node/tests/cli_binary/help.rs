@@ -141,6 +141,7 @@ const NOT_WRITING: &[&str] = &[
     "backup verify",
     "recover",
     "tls create",
+    "init",
     "serve",
     "relay",
     "dev",

@@ -15,6 +15,7 @@
 
 mod backups;
 mod commands;
+mod connections;
 mod deleted_policies;
 mod dev;
 mod doctor;
@@ -32,6 +33,7 @@ mod incidents;
 mod input;
 mod large;
 mod live_reviews;
+mod machines;
 mod managed;
 mod manual;
 mod members;
@@ -40,6 +42,7 @@ mod outputs;
 mod projects;
 mod readme;
 mod recovery;
+mod relays;
 mod releases;
 mod replay;
 mod support;

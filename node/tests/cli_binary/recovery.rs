@@ -3,7 +3,7 @@
 use pennon_client::{Client, Subject};
 
 use crate::nodes::Three;
-use crate::support::{Said, Signal, Single, eventually, run};
+use crate::support::{Folder, Said, Signal, Single, eventually, free_address, run};
 
 fn pennon(line: &str, url: &str) -> Said {
     run(
@@ -52,15 +52,18 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
     assert!(is_on());
     let cluster = client.status().cluster_id.clone().unwrap();
 
-    let [disable, stop, recover, serve] = &runbook()[..] else {
-        panic!("a failed disable and three commands: {:?}", runbook());
+    let [disable, stop, recover, rename, start] = &runbook()[..] else {
+        panic!("a failed disable and four commands: {:?}", runbook());
     };
-    assert!(stop.contains("stop") && serve.starts_with("pennon serve"));
+    assert!(
+        stop.contains("stop") && rename.contains("mv recovered data") && start.contains("start")
+    );
     let (old, new) = (three.data(2), three.data(2).with_extension("new"));
-    let recover = recover.strip_prefix("pennon ").unwrap();
+    let recover = recover.strip_prefix("sudo pennon ").unwrap();
     let recover = recover
         .replace("/var/lib/pennon/recovered", new.to_str().unwrap())
         .replace("/var/lib/pennon/data", old.to_str().unwrap())
+        .replace("--ca-file /etc/pennon/ca.pem", "")
         .replace("71166ab9d8975a295c560e2b867966f2", &cluster);
 
     // The others still have a quorum.
@@ -174,4 +177,70 @@ fn a_restore_from_another_cluster_raises_the_version_once() {
     assert_eq!(version(&new), raised);
     restore(&old, "--yes");
     assert!(version(&old) < 100);
+}
+
+#[test]
+fn doctor_names_the_kill_switch_of_a_returning_member_until_it_is_repeated() {
+    let folder = Folder::new();
+    let [old_api, old_peer, new_api, new_peer] = [(); 4].map(|()| free_address());
+    let serve_old =
+        format!("serve --supervised --data old --listen {old_api} --peer-listen {old_peer}");
+    let at = |address, line: &str| folder.run(&format!("{line} --url http://{address}"));
+    let mut old = folder.start(&serve_old, &[]);
+    old.says("is ready");
+    for line in [
+        "env create prod",
+        "flag create pay",
+        "flag enable pay -e prod",
+    ] {
+        at(old_api, line).exits(0);
+    }
+    let backup = at(old_api, "backup b -o json").json();
+    assert_eq!(backup["older_form"], false);
+    at(old_api, "flag disable pay -e prod --reason INC-7").exits(0);
+    old.signal(Signal::TERM);
+    old.ended();
+    let cluster = backup["cluster_id"].as_str().unwrap();
+    at(
+        old_api,
+        &format!("recover --backup b --data new --replace {cluster}"),
+    )
+    .exits(0);
+    let mut new = folder.start(
+        &format!("serve --data new --listen {new_api} --peer-listen {new_peer}"),
+        &[],
+    );
+    new.says("is ready");
+
+    folder.run(&serve_old).exits(78);
+    at(new_api, "doctor")
+        .prints("pay is on in prod")
+        .prints("INC-7");
+    for line in ["flag disable pay -e prod", "flag enable pay -e prod"] {
+        at(new_api, line).exits(0);
+        assert!(!at(new_api, "doctor").out.contains("INC-7"));
+    }
+}
+
+#[test]
+fn verify_says_what_a_backup_of_the_older_form_lacks() {
+    use std::io::{Read, Write};
+    let node = Single::with_flag();
+    let mut stream = std::net::TcpStream::connect(&node.url["http://".len()..]).unwrap();
+    stream
+        .write_all(b"GET /v1/backup HTTP/1.0\r\nuser-agent: pennon-client/0.3.0\r\n\r\n")
+        .unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).unwrap();
+    let head_len = response
+        .windows(4)
+        .position(|part| part == b"\r\n\r\n")
+        .unwrap()
+        + 4;
+    let folder = Folder::new();
+    std::fs::write(folder.path("b"), &response[head_len..]).unwrap();
+    folder
+        .run("backup verify b")
+        .exits(0)
+        .complains("lacks kill switch records, holds, pauses and erasures");
 }

@@ -269,3 +269,33 @@ pub(crate) fn free_ports(count: u16) -> u16 {
 pub(crate) fn free_address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], free_ports(1)))
 }
+
+/// A working directory for commands, whose words are separated by spaces.
+pub(crate) struct Folder(TempDir);
+
+impl Folder {
+    pub(crate) fn new() -> Self {
+        Self(TempDir::new().unwrap())
+    }
+
+    pub(crate) fn path(&self, name: &str) -> std::path::PathBuf {
+        self.0.path().join(name)
+    }
+
+    pub(crate) fn start(&self, line: &str, variables: &[(&str, &str)]) -> Process {
+        Process::start_in(
+            self.0.path(),
+            &Vec::from_iter(line.split_whitespace()),
+            variables,
+        )
+    }
+
+    pub(crate) fn run(&self, line: &str) -> Said {
+        let mut process = self.start(line, &[]);
+        Said {
+            code: process.ended(),
+            out: process.out(),
+            err: process.err(),
+        }
+    }
+}

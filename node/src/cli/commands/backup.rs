@@ -34,7 +34,7 @@ use pennon_evaluator::Code;
 use pennon_raft_store::backup::{Backup, MAGIC};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::disk::RealDisk;
-use pennon_raft_store::level::KILL_SWITCHES;
+use pennon_raft_store::level::{KILL_SWITCHES, PROJECTS};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
 use pennon_server::clock::{Clock, SystemClock};
@@ -194,6 +194,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
             "digest": machine.digest(),
             "objects": Value::Object(counts.into_iter().collect()),
             "history": history,
+            "older_form": has_older_form(machine),
             "changed_at_ms": machine.time_ms(),
         }));
     }
@@ -209,7 +210,22 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
         content(machine, &Kind::ALL).unwrap_or("no flags".into()),
         counted(history, "change")
     ))?;
+    note_older_form(terminal, machine);
     terminal.line(format!("its newest change is {}", age_of(machine)))
+}
+
+/// Whether it is what the CLI of 0.3.0 gets, also from a later cluster. The file does not say which release that ran.
+fn has_older_form(backup: &Machine) -> bool {
+    backup.level() == PROJECTS
+}
+
+pub(super) fn note_older_form(terminal: &Terminal, backup: &Machine) {
+    if has_older_form(backup) {
+        terminal.note(
+            "warning: this backup has the form of release 0.3.0. If its cluster ran a later release, \
+             it lacks kill switch records, holds, pauses and erasures; take backups with that release's CLI",
+        );
+    }
 }
 
 fn age_of(backup: &Machine) -> String {

@@ -12,6 +12,7 @@ mod demo;
 mod screen;
 mod simulated;
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -72,6 +73,12 @@ pub(crate) struct DevCommand {
     #[arg(long, value_name = "PORT")]
     peer_port: Option<u16>,
 
+    /// IP address of the API ports, such as 0.0.0.0 in a container. Peers stay on loopback
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1")]
+    listen: IpAddr,
+    /// Allow a --listen address other than loopback. Anyone who can reach it has full access
+    #[arg(long)]
+    insecure: bool,
     #[command(flatten)]
     additional: Additional,
 
@@ -182,11 +189,11 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
     serve::start_logging(&command.log, log_format)?;
     serve::take_files();
     let mut signals = Signals::take()?;
-    let listeners = listen(made).await?;
+    let listeners = listen(&command, made).await?;
     made.write(&command.data)?;
     let urls: Vec<String> = listeners
         .iter()
-        .map(|(api, _)| format!("http://{}", serve::address(api)))
+        .map(|(api, _)| format!("http://{}", api_address(api)))
         .collect();
     let nodes = start(&command, listeners, extensions).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
@@ -253,16 +260,44 @@ fn configure(
 }
 
 /// Opens all ports, or none.
-async fn listen(made: Made) -> Result<Vec<(TcpListener, TcpListener)>, Failure> {
+async fn listen(
+    command: &DevCommand,
+    made: Made,
+) -> Result<Vec<(TcpListener, TcpListener)>, Failure> {
+    if !command.listen.is_loopback() && !command.insecure {
+        let text = format!(
+            "--listen {} lets other machines read and change every flag",
+            command.listen
+        );
+        return Err(
+            Failure::usage(text).hint("Add --insecure in a container or on a trusted network.")
+        );
+    }
     let mut listeners = Vec::new();
     for n in 0..made.nodes {
-        let on = async |option, first: u16| {
-            serve::listen(option, &format!("127.0.0.1:{}", first + n), false).await
+        let on = async |option, ip: IpAddr, first: u16| {
+            serve::listen(
+                option,
+                &std::net::SocketAddr::new(ip, first + n).to_string(),
+                command.insecure,
+            )
+            .await
         };
-        let api = on("--port", made.port).await?;
-        listeners.push((api, on("--peer-port", made.peer_port).await?));
+        let api = on("--port", command.listen, made.port).await?;
+        listeners.push((
+            api,
+            on("--peer-port", Ipv4Addr::LOCALHOST.into(), made.peer_port).await?,
+        ));
     }
     Ok(listeners)
+}
+
+/// Where this machine reaches a listener, which may be on all interfaces.
+fn api_address(listener: &TcpListener) -> String {
+    match listener.local_addr() {
+        Ok(address) if address.ip().is_unspecified() => format!("127.0.0.1:{}", address.port()),
+        _ => serve::address(listener),
+    }
 }
 
 async fn start(
@@ -279,6 +314,7 @@ async fn start(
         let name = format!("n{}", n + 1);
         let expect = u32::try_from(join.len()).unwrap_or(u32::MAX);
         let options = NodeOptions {
+            advertise_api: Some(api_address(&api)),
             join: join.clone(),
             expect,
             ..NodeOptions::single(&name)
@@ -402,6 +438,8 @@ mod tests {
 
     fn command(nodes: Option<u16>, port: Option<u16>) -> DevCommand {
         DevCommand {
+            listen: Ipv4Addr::LOCALHOST.into(),
+            insecure: false,
             nodes,
             data: "d".into(),
             port,

@@ -3,6 +3,7 @@
 pub(crate) mod backup;
 pub(crate) mod completions;
 pub(crate) mod dev;
+pub(crate) mod init;
 pub(crate) mod recover;
 pub(crate) mod relay;
 pub(crate) mod schema;

@@ -1,6 +1,10 @@
 //! `pennon recover`: a new cluster from what is left of one that has lost its quorum. It changes neither the backup nor
 //! the old directory.
 
+mod owner;
+mod relays;
+
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +13,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::{Terminal, shown};
-use pennon_cli::remote::connection::{Asking, ConnectionArgs, URL_DEFAULT};
+use pennon_cli::remote::connection::{Asking, ConnectionArgs, URL_DEFAULT, read_token};
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_raft_store::backup::{Amendments, FirstNode, Recovered, Remains, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId, Origin};
@@ -23,7 +27,7 @@ use pennon_server::settings::{LISTEN_DEFAULT, PEER_LISTEN_DEFAULT};
 use rand::RngExt;
 use serde_json::json;
 
-use super::backup::{open, unreadable};
+use super::backup::{note_older_form, open, unreadable};
 
 /// How long a member gets to say whether it has a quorum.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -41,6 +45,7 @@ Use this only when no node reaches a quorum; otherwise use pennon cluster replac
 Choose the most up-to-date node, because writes it did not receive are lost. The new cluster has a
 new ID and higher versions than the old one, so clients switch to it and never switch back.
 Only the new directory is written. A survivor's events are kept; a backup has none.
+A flag stays off if a relay in --url knows that it was turned off later.
 --replace asks the old members and those in --url for a quorum; with TLS, give --ca-file.")]
 pub(crate) struct RecoverCommand {
     /// Data directory of the new node; must be empty or not exist
@@ -63,6 +68,9 @@ pub(crate) struct RecoverCommand {
     #[arg(long, value_name = "ENV/FLAG")]
     disable: Vec<String>,
 
+    /// Token for the relays in --url: a relay's own, or a server token that it serves; repeatable
+    #[arg(long, value_name = "FILE")]
+    relay_token_file: Vec<PathBuf>,
     /// Stop the members of this cluster for good if they return; refused if one of them has a quorum
     #[arg(long, value_name = "CLUSTER_ID")]
     replace: Option<String>,
@@ -86,10 +94,14 @@ impl RecoverCommand {
             }
         };
         let remains = Remains::read(&source).map_err(|why| failed(&why))?;
-        let amendments = self.amendments(remains.machine())?;
+        let mut amendments = self.amendments(remains.machine())?;
         if amendments.replace {
             check_no_quorum(&connection.asking()?, &remains).await?;
         }
+        let kept_off = self.ask_relays(connection, remains.machine()).await?;
+        amendments.disable.extend(kept_off.keys().cloned());
+        amendments.disable.sort();
+        amendments.disable.dedup();
         std::fs::create_dir_all(&self.data).map_err(|why| Failure::unwritable(&self.data, &why))?;
         let _lock = DirectoryLock::acquire(&self.data).map_err(|why| failed(&why))?;
         let disk =
@@ -100,13 +112,21 @@ impl RecoverCommand {
             Some(_) => backup_warning(remains.machine().time_ms(), first.unix_ms),
             None => format!(
                 "warning: this survivor's newest change is {}. Later writes and events are lost: \
-                 flags that were disabled since are on again unless --disable names them.",
+                 flags that were disabled since are on again unless a relay or --disable names them.",
                 age(remains.machine().time_ms(), first.unix_ms)
             ),
         };
         let (recovered, damage) = remains
             .recover(&disk, &first, &amendments)
             .map_err(|why| failed(&why))?;
+        owner::hand_over(&self.data, self.survivor.as_deref()).unwrap_or_else(|why| {
+            terminal.note(format!(
+                "warning: cannot change the owner of the new directory: {why}"
+            ));
+        });
+        if let Some(backup) = &backup {
+            note_older_form(terminal, backup.machine());
+        }
         if let Some(damage) = damage {
             terminal.note(format!(
                 "warning: this survivor's events are damaged, and some are lost: {damage}. \
@@ -114,7 +134,33 @@ impl RecoverCommand {
             ));
         }
         terminal.note(warning);
-        self.report(terminal, &first, recovered)
+        self.report(terminal, &first, recovered, &kept_off)
+    }
+
+    async fn ask_relays(
+        &self,
+        connection: &ConnectionArgs,
+        old: &Machine,
+    ) -> Result<BTreeMap<ObjectId, String>, Failure> {
+        let tokens = self
+            .relay_token_file
+            .iter()
+            .map(|file| read_token(file).map(Some));
+        let mut tokens: Vec<_> = tokens.collect::<Result<_, _>>()?;
+        let asking = match connection.asking() {
+            // A recovery needs no connection.
+            Err(why) if tokens.is_empty() => {
+                connection
+                    .terminal()
+                    .note(format!("no relay was asked, after this {}", why.text()));
+                return Ok(BTreeMap::new());
+            }
+            asking => asking?,
+        };
+        if tokens.is_empty() {
+            tokens.push(asking.token.clone());
+        }
+        relays::later_disables(&asking, &tokens, old).await
     }
 
     fn amendments(&self, old: &Machine) -> Result<Amendments, Failure> {
@@ -133,8 +179,6 @@ impl RecoverCommand {
         for name in &self.disable {
             disable.extend(policies(old, name)?);
         }
-        disable.sort();
-        disable.dedup();
         let actor =
             std::env::var("USER").map_or("recover".into(), |user| format!("recover ({user})"));
         Ok(Amendments {
@@ -149,7 +193,11 @@ impl RecoverCommand {
         terminal: &Terminal,
         first: &FirstNode,
         recovered: Recovered,
+        kept_off: &BTreeMap<ObjectId, String>,
     ) -> Result<(), Failure> {
+        let kept_off = BTreeMap::from_iter(kept_off.iter().filter_map(|(policy, url)| {
+            Some((format!("{}/{}", policy.environment()?, policy.key()), url))
+        }));
         if !terminal.is_table() {
             return terminal.value(&json!({
                 "cluster_id": first.cluster.to_string(),
@@ -157,6 +205,7 @@ impl RecoverCommand {
                 "old_cluster_id": recovered.old_cluster.to_string(),
                 "old_version": recovered.old_version,
                 "disabled": self.disable,
+                "kept_off": kept_off,
                 "replaced": self.replace.is_some(),
             }));
         }
@@ -166,6 +215,9 @@ impl RecoverCommand {
         ))?;
         for name in &self.disable {
             terminal.line(format!("{} is disabled", shown(name)))?;
+        }
+        for (name, url) in kept_off {
+            terminal.line(shown(&format!("{name} stays off, as at the relay {url}")))?;
         }
         let old_nodes = match self.replace {
             Some(_) => {
@@ -235,7 +287,7 @@ fn backup_warning(last_change_ms: u64, now_ms: u64) -> String {
     let age = age(last_change_ms, now_ms);
     format!(
         "warning: the backup's newest change is {age}. Everything later is undone: \
-         flags that were disabled since are on again unless --disable names them, revoked tokens work again, \
+         flags that were disabled since are on again unless a relay or --disable names them, revoked tokens work again, \
          and scheduled changes run again. A backup has no events, so running experiments lose their subjects so far. \
          Webhooks are sent the retained history again, under new ids."
     )
@@ -261,14 +313,7 @@ async fn check_no_quorum(asking: &Asking, remains: &Remains<'_>) -> Result<(), F
 }
 
 async fn check_member(asking: &Asking, url: &str, cluster: &str) -> Result<(), Failure> {
-    let mut admin = Asking::admin(&[url.into()], None, ANSWER_MAX)?.with_attempts_max(1);
-    if let Some(authority) = asking
-        .authority
-        .as_ref()
-        .filter(|_| url.starts_with("https:"))
-    {
-        admin = admin.with_root_certificate(authority)?;
-    }
+    let admin = asking.admin_for(url, None)?.with_timeout(ANSWER_MAX);
     let ready = admin.request(
         http::Method::GET,
         "/readyz?for=stream",

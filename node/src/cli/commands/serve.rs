@@ -4,6 +4,8 @@
 //! the node; then one line when it serves, and until then a line about what it waits for. A signal
 //! drains; a node that fails by itself says why and the process exits 1.
 
+mod systemd;
+
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -11,9 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_cli::failure::Failure;
+use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::may_colour;
 use pennon_cli::signals::Signals;
+use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::raft::RaftOptions;
 use pennon_server::auth::AdminTokens;
 use pennon_server::broken::{Broken, VARIABLE};
@@ -31,6 +34,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 use crate::cli::log_targets;
@@ -54,6 +58,10 @@ pub(crate) struct ServeCommand {
     /// TOML settings file; keys are the names of these options
     #[arg(long, env = "PENNON_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
+    /// For a service manager: ignore SIGHUP, and exit with 78 if a restart cannot help, as with invalid
+    /// settings or a fenced or diverged node
+    #[arg(long)]
+    supervised: bool,
 
     #[command(flatten)]
     given: Given,
@@ -64,6 +72,23 @@ pub(crate) struct ServeCommand {
 
 /// Runs a node until a signal ends it.
 pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
+    let is_supervised = command.supervised;
+    if is_supervised {
+        // The handler stays installed when its stream is dropped.
+        let hangups = signal(SignalKind::hangup());
+        drop(hangups.map_err(|why| Failure::other(format!("cannot ignore SIGHUP: {why}")))?);
+    }
+    serve(command).await.map_err(|failure| {
+        systemd::set_status(&failure.text());
+        match (failure.exit(), is_supervised) {
+            (Exit::Usage, true) => failure.with_exit(Exit::Permanent),
+            (Exit::Permanent, false) => failure.with_exit(Exit::Failure),
+            _ => failure,
+        }
+    })
+}
+
+async fn serve(command: ServeCommand) -> Result<(), Failure> {
     let file = command
         .config
         .as_deref()
@@ -96,8 +121,14 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
     };
     // Whoever is given tokens asks for them. (I12)
     let beyond = settings.insecure || admin_tokens.are_given();
-    let api = listen("--listen", &settings.listen, beyond).await?;
-    let peer = listen("--peer-listen", &settings.peer_listen, beyond).await?;
+    let open = async |option, address| match resolve(option, address).await {
+        Ok(resolved) => bind(option, address, &resolved, beyond),
+        // DNS may work after a restart.
+        Err(failure) if command.supervised => Err(failure.with_exit(Exit::Failure)),
+        Err(failure) => Err(failure),
+    };
+    let api = open("--listen", &settings.listen).await?;
+    let peer = open("--peer-listen", &settings.peer_listen).await?;
     let scheme = if settings.tls.is_some() {
         "https"
     } else {
@@ -119,23 +150,36 @@ pub(crate) async fn run(command: ServeCommand) -> Result<(), Failure> {
         ..NodeOptions::single(&settings.name)
     };
     let wires = wires(&settings, api, peer)?;
-    let node = start(options, settings.data.clone(), wires, extensions).await?;
+    // Starting reports a directory that cannot be read.
+    let stored = pennon_raft_store::identity::Identity::load(&RealDisk::read_only(&settings.data))
+        .unwrap_or(None);
+    let has_cluster = stored
+        .as_ref()
+        .is_some_and(|stored| stored.cluster.is_some());
+    let is_misnamed = stored.is_some_and(|stored| stored.name != settings.name);
+    let node = match start(options, settings.data.clone(), wires, extensions).await {
+        Err(failure) if is_misnamed => return Err(failure.with_exit(Exit::Permanent)),
+        started => started?,
+    };
     tracing::info!(
         "{} is listening: {urls}; data in {}",
         settings.name,
         settings.data.display()
     );
     tokio::select! {
+        never = systemd::report(node.app(), has_cluster) => match never {},
         name = signals.next() => {
+            systemd::set_status(&format!("stopped by {name}"));
             tracing::info!("{name}: finishing open requests; signal again to stop immediately");
             signals.unless_impatient(node.shutdown()).await?;
             tracing::info!("{} stopped", settings.name);
             Ok(())
         }
         why = lead(&node, &settings, &urls) => {
+            let exit = if node.is_barred() { Exit::Permanent } else { Exit::Failure };
             // A second signal may cut the end short; the reason stays the same.
             let _ = signals.unless_impatient(node.shutdown()).await;
-            Err(Failure::other(format!("node {} stopped: {why}", settings.name)))
+            Err(Failure::new(exit, format!("node {} stopped: {why}", settings.name)))
         }
     }
 }
@@ -357,10 +401,22 @@ pub(crate) async fn listen(
     address: &str,
     beyond: bool,
 ) -> Result<TcpListener, Failure> {
-    let resolved: Vec<SocketAddr> = match tokio::net::lookup_host(address).await {
-        Ok(resolved) => resolved.collect(),
-        Err(why) => return Err(Failure::usage(format!("{option} {address}: {why}"))),
-    };
+    bind(option, address, &resolve(option, address).await?, beyond)
+}
+
+async fn resolve(option: &str, address: &str) -> Result<Vec<SocketAddr>, Failure> {
+    match tokio::net::lookup_host(address).await {
+        Ok(resolved) => Ok(resolved.collect()),
+        Err(why) => Err(Failure::usage(format!("{option} {address}: {why}"))),
+    }
+}
+
+fn bind(
+    option: &str,
+    address: &str,
+    resolved: &[SocketAddr],
+    beyond: bool,
+) -> Result<TcpListener, Failure> {
     if !beyond
         && let Some(open) = resolved
             .iter()
@@ -377,7 +433,7 @@ pub(crate) async fn listen(
         )
         .hint("Alternatively, listen on 127.0.0.1, or pass --insecure on a trusted network."));
     }
-    net::listen(&resolved).map_err(|why| cannot_listen(option, address, &why))
+    net::listen(resolved).map_err(|why| cannot_listen(option, address, &why))
 }
 
 fn cannot_listen(option: &str, address: &str, why: &io::Error) -> Failure {

@@ -26,6 +26,7 @@ const AUTHORITY: &str = "Pennon cluster authority";
 
 /// How long an authority lasts, in years.
 const AUTHORITY_YEARS: i64 = 20;
+pub(super) const DAYS_DEFAULT: u16 = 730;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -50,7 +51,7 @@ pub(crate) struct CreateCommand {
     dir: PathBuf,
 
     /// Validity period of the certificate
-    #[arg(long, value_name = "DAYS", default_value_t = 730, value_parser = clap::value_parser!(u16).range(1..=7300))]
+    #[arg(long, value_name = "DAYS", default_value_t = DAYS_DEFAULT, value_parser = clap::value_parser!(u16).range(1..=7300))]
     days: u16,
 }
 
@@ -71,11 +72,21 @@ pub(crate) struct Made {
 
 /// Makes a certificate for these hosts in a directory, by the authority that is there or a new one.
 pub(crate) fn make(dir: &Path, hosts: &[String], days: u16) -> Result<Made, Failure> {
+    issue(dir, dir, hosts, days)
+}
+
+/// The same with the authority in another directory.
+pub(super) fn issue(
+    ca_dir: &Path,
+    dir: &Path,
+    hosts: &[String],
+    days: u16,
+) -> Result<Made, Failure> {
     for host in hosts {
         check_host(host)?;
     }
     let file = |name: &str| dir.join(name);
-    let (ca, ca_key) = (file("ca.pem"), file("ca.key"));
+    let (ca, ca_key) = (ca_dir.join("ca.pem"), ca_dir.join("ca.key"));
     std::fs::create_dir_all(dir).map_err(|why| Failure::unwritable(dir, &why))?;
     let is_new = !ca.exists() && !ca_key.exists();
     let key = match is_new {
@@ -149,7 +160,7 @@ fn create(command: &CreateCommand, terminal: Terminal) -> Result<(), Failure> {
     Ok(())
 }
 
-fn check_host(host: &str) -> Result<(), Failure> {
+pub(super) fn check_host(host: &str) -> Result<(), Failure> {
     let name = host.strip_prefix("*.").unwrap_or(host);
     let is_one = rustls::pki_types::ServerName::try_from(name).is_ok();
     match is_one {
@@ -285,7 +296,7 @@ fn failed(why: impl std::fmt::Display) -> Failure {
 }
 
 /// A host as it stands in a URL.
-fn url_host(host: &str) -> String {
+pub(super) fn url_host(host: &str) -> String {
     match host.contains(':') {
         true => format!("[{host}]"),
         false => shown(host),

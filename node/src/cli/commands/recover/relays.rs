@@ -1,0 +1,134 @@
+//! Asks the relays in `--url` which flags were turned off after the state that is recovered.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use http::{HeaderMap, Method};
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::shown;
+use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
+use pennon_client::admin::EnvironmentSnapshot;
+use pennon_evaluator::state::FlagState;
+use pennon_evaluator::wire::HEADER_CLUSTER;
+use pennon_evaluator::{EncodedState, EvaluationState, StateKind};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+
+use super::ANSWER_MAX;
+
+/// The policies to keep off, each with the URL of the relay that says so. Each relay is tried with each token.
+pub(super) async fn later_disables(
+    asking: &Asking,
+    tokens: &[Option<String>],
+    old: &Machine,
+) -> Result<BTreeMap<ObjectId, String>, Failure> {
+    let reads = asking
+        .urls
+        .iter()
+        .map(|url| read_relay(asking, url, tokens, old));
+    let mut snapshots = Vec::new();
+    for (url, read) in asking.urls.iter().zip(join_all(reads).await) {
+        match read {
+            Ok(found) => snapshots.extend(found.into_iter().map(|snapshot| (snapshot, url))),
+            Err(_) if url == URL_DEFAULT => {}
+            Err(why) => asking
+                .terminal
+                .note(shown(&format!("cannot ask {url}: {why}"))),
+        }
+    }
+    warn_of_unasked(asking, &snapshots, old);
+    snapshots.retain(|(snapshot, _)| snapshot.version() > old.version());
+    // The relay with the highest version decides.
+    snapshots.sort_by_key(|(snapshot, _)| snapshot.version());
+    let mut disables = BTreeMap::new();
+    for (snapshot, url) in snapshots {
+        let environment = snapshot.config().environment();
+        for state in snapshot.config().states() {
+            let known = old
+                .compiled(environment)
+                .and_then(|here| here.state(state.state_key()));
+            let Some(known) = known.filter(|_| state.kind() == StateKind::Flag) else {
+                continue;
+            };
+            let before = flag_state(&known.encoded)?;
+            let after = flag_state(state)?;
+            let policy = ObjectId::policy(environment.clone(), state.key());
+            // A flag that is off in both states may have a scheduled launch, which ran and was then killed.
+            if !after.enabled && (before.enabled || after.policy_at > old.version()) {
+                disables.insert(policy, url.clone());
+            } else {
+                disables.remove(&policy);
+            }
+        }
+    }
+    Ok(disables)
+}
+
+fn flag_state(state: &EncodedState) -> Result<FlagState, Failure> {
+    match state.decode_extended().map(|state| state.base) {
+        Ok(EvaluationState::Flag(flag)) => Ok(flag),
+        _ => Err(Failure::other(format!(
+            "cannot read the state of {}",
+            state.key()
+        ))),
+    }
+}
+
+/// The environments that a relay of the old cluster shows to these tokens. Any other server has none.
+async fn read_relay(
+    asking: &Asking,
+    url: &str,
+    tokens: &[Option<String>],
+    old: &Machine,
+) -> Result<Vec<EnvironmentSnapshot>, pennon_client::Error> {
+    let probe = asking.admin_for(url, None)?.with_timeout(ANSWER_MAX);
+    let get = |path| probe.request(Method::GET, path, HeaderMap::new(), None);
+    let metrics = get("/metrics").await?;
+    let is_relay = metrics
+        .body()
+        .as_str()
+        .is_some_and(|page| page.contains("\npennon_relay_info{"));
+    if !is_relay || get("/readyz").await?.header(HEADER_CLUSTER) != Some(&old.cluster().to_string())
+    {
+        return Ok(Vec::new());
+    }
+    let mut reads = Vec::new();
+    for token in tokens {
+        for environment in old.environments() {
+            let admin = asking.admin_for(url, token.as_deref())?.with_stale_reads();
+            reads.push(async move { admin.snapshot(environment.as_str(), None).await });
+        }
+    }
+    let mut results = join_all(reads).await;
+    // A relay and a token each have only some environments.
+    if results.iter().any(Result::is_ok) {
+        results.retain(Result::is_ok);
+    }
+    let snapshots: Vec<_> = results.into_iter().collect::<Result<_, _>>()?;
+    for snapshot in &snapshots {
+        let environment = snapshot.config().environment();
+        let version = snapshot.version();
+        asking.terminal.note(shown(&format!(
+            "the relay at {url} has {environment} at version {version}"
+        )));
+    }
+    Ok(snapshots)
+}
+
+fn warn_of_unasked(asking: &Asking, snapshots: &[(EnvironmentSnapshot, &String)], old: &Machine) {
+    for environment in old.environments() {
+        let mut tokens = old
+            .objects_of(Kind::Token, None, None)
+            .filter_map(|(id, _)| old.token(id.key()));
+        let has_relay = tokens.any(|token| token.is_relay() && token.covers(environment.as_str()));
+        let is_read = snapshots
+            .iter()
+            .any(|(one, _)| one.config().environment() == environment);
+        if has_relay && !is_read {
+            asking.terminal.note(format!(
+                "warning: no relay was asked about {environment}. To keep its later kill switches, \
+                 delete the new directory and add --url RELAY --relay-token-file FILE."
+            ));
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! A relay's credentials, and what a recovery learns from it.
+
+use std::fs;
+
+use crate::support::{Folder, Process, Said, Signal, eventually, free_address};
+
+/// A node with TLS and tokens, and its relay. The flags `pay` and `search` are on.
+struct Region {
+    folder: Folder,
+    node: Process,
+    relay: Process,
+    address: String,
+    relay_url: String,
+}
+
+fn start_node(folder: &Folder, address: &str, data: &str) -> Process {
+    let tls = "--tls-cert pennon-tls/node.pem --tls-key pennon-tls/node.key";
+    let line = format!(
+        "serve --data {data} --listen {address} --peer-listen 127.0.0.1:0 --admin-token-file operator {tls}"
+    );
+    let mut node = folder.start(&line, &[]);
+    node.says("is ready");
+    node
+}
+
+fn connection(address: &str, token: &str) -> String {
+    format!("--url https://{address} --ca-file pennon-tls/ca.pem --token-file {token}")
+}
+
+impl Region {
+    fn start() -> Self {
+        let folder = Folder::new();
+        fs::write(folder.path("operator"), "0123456789abcdef".repeat(4)).unwrap();
+        folder.run("tls create 127.0.0.1").exits(0);
+        let [address, relay_address] = [(); 2].map(|()| free_address().to_string());
+        let node = start_node(&folder, &address, "old");
+        let run = |line: &str| {
+            folder
+                .run(&format!("{line} {}", connection(&address, "operator")))
+                .exits(0)
+        };
+        run("token create --kind admin");
+        run("env create prod");
+        for flag in ["pay", "search"] {
+            run(&format!("flag create {flag}"));
+            run(&format!("flag enable {flag} -e prod"));
+        }
+        fs::write(
+            folder.path("relay.token"),
+            run("token create --kind relay -e prod").out,
+        )
+        .unwrap();
+        let relay = folder.start(
+            &format!(
+                "relay --listen {relay_address} {}",
+                connection(&address, "relay.token")
+            ),
+            &[],
+        );
+        let region = Self {
+            folder,
+            node,
+            relay,
+            address,
+            relay_url: format!("http://{relay_address}"),
+        };
+        region.relay_serves("on");
+        region
+    }
+
+    fn run(&self, line: &str) -> Said {
+        self.folder
+            .run(&format!("{line} {}", connection(&self.address, "operator")))
+            .exits(0)
+    }
+
+    fn relay_serves(&self, variant: &str) {
+        let line = format!(
+            "eval pay -e prod --subject ada -o json --token-file relay.token --url {}",
+            self.relay_url
+        );
+        eventually(variant, || {
+            let said = self.folder.run(&line);
+            (said.code == Some(0) && said.json()["variant"] == variant).then_some(())
+        });
+    }
+
+    fn stop_node(&mut self) {
+        self.node.signal(Signal::KILL);
+        self.node.ended();
+    }
+}
+
+#[test]
+fn a_relay_rereads_a_rejected_token() {
+    let mut region = Region::start();
+    let tokens = region.run("token list -o json").json();
+    let old = tokens["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|one| one["value"]["relay"] == true);
+    region.run(&format!(
+        "token revoke {}",
+        old.unwrap()["key"].as_str().unwrap()
+    ));
+    region.relay.says("401");
+    let new = region.run("token create --kind relay -e prod").out;
+    fs::write(
+        region.folder.path("relay.token"),
+        format!("\u{feff}{}\r\n", new.trim()),
+    )
+    .unwrap();
+    region.run("flag disable pay -e prod");
+    region.relay_serves("off");
+}
+
+#[test]
+fn a_relay_rereads_its_ca_file() {
+    let mut region = Region::start();
+    region.stop_node();
+    fs::remove_dir_all(region.folder.path("pennon-tls")).unwrap();
+    region.folder.run("tls create 127.0.0.1").exits(0);
+    region.node = start_node(&region.folder, &region.address, "old");
+    region.run("flag disable pay -e prod");
+    region.relay_serves("off");
+}
+
+#[test]
+fn a_recovery_keeps_off_what_a_relay_knows_to_be_off() {
+    let mut region = Region::start();
+    region.run("backup b");
+    region.run("flag disable pay -e prod");
+    region.relay_serves("off");
+    region.stop_node();
+    let recover = format!("recover --backup b --url {}", region.relay_url);
+    region
+        .folder
+        .run(&format!("{recover} --data unasked"))
+        .exits(0)
+        .complains("no relay was asked about prod");
+    let asked = region.folder.run(&format!(
+        "{recover} --data new --relay-token-file relay.token"
+    ));
+    asked.exits(0).prints("prod/pay stays off");
+    region.node = start_node(&region.folder, &region.address, "new");
+    for (flag, variant) in [("pay", "off"), ("search", "on")] {
+        assert_eq!(
+            region
+                .run(&format!("eval {flag} -e prod --subject ada -o json"))
+                .json()["variant"],
+            variant
+        );
+    }
+}
