@@ -67,7 +67,7 @@ api_types! {
         code?: String,
     }
 
-    /// What a web page read and tracked for one context.
+    /// What a web page, or another caller without rules, read and tracked for one context.
     struct PageReport {
         /// The OpenFeature context.
         context: serde_json::Map<String, serde_json::Value>,
@@ -77,13 +77,35 @@ api_types! {
         /// Reads since the last report. Flags and variants that the caller cannot see are ignored.
         #[serde(default)]
         counts: Vec<super::UsageCount>,
+        /// What this visitor read under other subject keys, such as before a login. At most 1,000.
+        #[serde(default)]
+        earlier_reads: Vec<EarlierRead>,
+    }
+
+    /// A read under another subject key. It counts for the report's key too, in experiments where both contexts have the same unit.
+    struct EarlierRead {
+        /// Up to 48 letters, digits and `_:-`. A retry has the same id.
+        id: String,
+        /// How long before this request it happened.
+        ago_ms: u64,
+        /// The OpenFeature context of the read.
+        context: serde_json::Map<String, serde_json::Value>,
+        /// The flag that was read.
+        flag: String,
+        /// The variant that it gave.
+        variant: String,
+        /// The `experiment` in the result's metadata.
+        experiment?: String,
+        /// The `Pennon-Version` header of the evaluation.
+        version: u64 as "schema::Version",
     }
 
     /// The first read of a flag's variant, or an outcome.
     struct PageEvent {
         /// Up to 48 letters, digits and `_:-`. A retry has the same id.
         id: String,
-        /// How long before this request it happened.
+        /// How long before this request it happened. The default is 0.
+        #[serde(default)]
         ago_ms: u64,
         /// The flag that was read.
         flag?: String,

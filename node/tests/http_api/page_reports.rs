@@ -11,6 +11,10 @@ const PROD: &str = "/v1/environments/prod";
 
 /// An admin and a browser. The flag `page` needs the server-only flag `secret`, and each has an experiment that serves `on`.
 async fn holders(api: &Api) -> (Holder<'_>, Holder<'_>) {
+    holders_by(api, "subject_key").await
+}
+
+async fn holders_by<'a>(api: &'a Api, bucket_by: &str) -> (Holder<'a>, Holder<'a>) {
     let admin = admin(api).await;
     admin
         .create("/v1/metrics/purchase", json!({"kind": "conversion"}))
@@ -23,6 +27,7 @@ async fn holders(api: &Api) -> (Holder<'_>, Holder<'_>) {
         definition["server_only"] = (key == "secret").into();
         admin.create(&format!("/v1/flags/{key}"), definition).await;
         let mut split = rollout(&[("on", 1), ("off", 0)]);
+        split["rollout"]["bucket_by"] = bucket_by.into();
         split["rollout"]["experiment"] =
             json!({"key": format!("{key}-test"), "breakdowns": ["country"]});
         let mut policy = serving("off");
@@ -84,6 +89,56 @@ async fn a_read_records_its_exposures_once_and_at_its_time() {
     };
     assert_eq!(ms(purchase) - ms(page), 30_000);
     node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_event_needs_no_age() {
+    let (node, api) = furnished().await;
+    let (_, browser) = holders(&api).await;
+    let events = json!([{"id": "p", "metric": "purchase"}]);
+    let result = report(&browser, events, json!([])).await;
+    assert_eq!(result, json!({"rejected": []}));
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_read_counts_for_a_new_key_only_in_a_unit_that_saw_the_experiment() {
+    let cases = [
+        ("device", json!({}), vec!["page-test", "secret-test"]),
+        ("subject_key", json!({}), vec![]),
+        ("device", json!({"context": {"device": "other"}}), vec![]),
+        ("device", json!({"variant": "off"}), vec![]),
+        ("device", json!({"flag": "secret"}), vec![]),
+        ("device", json!({"version": 1}), vec![]),
+        (
+            "device",
+            json!({"version": 1, "experiment": "page-test"}),
+            vec!["page-test"],
+        ),
+    ];
+    for (bucket_by, differences, expected) in cases {
+        let (node, api) = furnished().await;
+        let (admin, browser) = holders_by(&api, bucket_by).await;
+        let mut earlier = read("r", "page", "on");
+        earlier["context"] = json!({"targetingKey": "anonymous", "device": "d"});
+        earlier["version"] = admin.get("/v1/flags").await.json["version"].clone();
+        for (name, value) in differences.as_object().unwrap() {
+            earlier[name] = value.clone();
+        }
+        let body =
+            json!({"context": {"targetingKey": "u", "device": "d"}, "earlier_reads": [earlier]});
+        let result = browser.post(&format!("{PROD}/page-reports"), body).await;
+        assert_eq!(result.ok().json, json!({"rejected": []}));
+        let stored = admin.get(&format!("{PROD}/events")).await.json;
+        let mut experiments = Vec::new();
+        for event in stored["items"].as_array().unwrap() {
+            assert_eq!([&event["subject_key"], &event["unit"]], ["u", "d"]);
+            assert_eq!(event["version"], earlier["version"]);
+            experiments.push(event["experiment"].as_str().unwrap());
+        }
+        assert_eq!(experiments, expected, "{bucket_by} {differences}");
+        node.shutdown().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

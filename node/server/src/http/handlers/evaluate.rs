@@ -204,8 +204,12 @@ pub(super) struct Asked<'a> {
 impl<'a> Asked<'a> {
     /// Decides a flag. One that is hidden from the caller is not found, like the empty key (I12).
     pub(super) fn decide(&self, flag: &str) -> Decision {
+        self.decide_for(flag, self.subject)
+    }
+
+    pub(super) fn decide_for(&self, flag: &str, subject: &Subject) -> Decision {
         let flag = if (self.is_visible)(flag) { flag } else { "" };
-        self.snapshot.decide(flag, self.subject)
+        self.snapshot.decide(flag, subject)
     }
 
     pub(super) fn evaluate(&self, flag: &str) -> Evaluation<'a> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
-use pennon_evaluator::{Code, EnvironmentKey, Fault};
+use pennon_evaluator::{Code, Decision, EnvironmentKey, Exposure, Fault, NOW, Snapshot, Subject};
 use pennon_events::exposures::names;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
@@ -34,14 +34,26 @@ const ID_SEPARATOR: char = '.';
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let body = openfeature::parse_body(&call)?;
     let report = api::PageReport::deserialize(&body).map_err(invalid)?;
-    if report.events.len().max(report.counts.len()) > EVENTS_MAX {
-        let why = format!("send at most {EVENTS_MAX} events and {EVENTS_MAX} counts at once");
+    let lengths = [
+        report.events.len(),
+        report.counts.len(),
+        report.earlier_reads.len(),
+    ];
+    if lengths.into_iter().any(|len| len > EVENTS_MAX) {
+        let why = format!("send at most {EVENTS_MAX} each of events, counts and earlier reads");
         return Err(Problem::faults(&[Fault::new("", why)]));
     }
     let (subject, _) = openfeature::read_context(&call, body)?;
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
     let now_ms = call.core()?.sharing.time_ms();
     let plane = call.plane()?.clone();
+    let mut earlier_reads = Vec::new();
+    for mut read in report.earlier_reads {
+        // A browser may not choose the time of an evaluation.
+        read.context.remove(NOW);
+        let (reader, _) = openfeature::read_context(&call, json!({ "context": read.context }))?;
+        earlier_reads.push((read, reader.at(plane.time_ms())));
+    }
     let service = clients::profile(&call, Reports::Counts)
         .service_name()
         .into_owned();
@@ -49,7 +61,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let translate = move |asked: Asked<'_>| {
         // Once, however often the page says that it read a flag: anybody can have a browser token.
         asked.observe(&plane, &service, false, |flag| read_flags.contains(flag));
-        translate(&asked, report.events, now_ms)
+        let (mut events, rejected) = translate(&asked, report.events, now_ms);
+        for (read, reader) in &earlier_reads {
+            events.extend(carry_over(&asked, read, reader, now_ms));
+        }
+        (events, rejected)
     };
     let (_, (events, mut rejected)) =
         evaluate::decided(&call, Consistency::LastGood, subject, translate).await?;
@@ -84,10 +100,10 @@ fn translate(
     let (mut events, mut rejected) = (Vec::new(), Vec::new());
     let (snapshot, subject) = (asked.snapshot, asked.subject);
     for event in sent {
-        let at = time(now_ms.saturating_sub(event.ago_ms));
+        let at_ms = now_ms.saturating_sub(event.ago_ms);
         let Some(flag) = event.flag else {
             events.push(json!({
-                "id": event.id, "at": at, "subject_key": subject.key(),
+                "id": event.id, "at": time(at_ms), "subject_key": subject.key(),
                 "metric": event.metric, "value": event.value,
             }));
             continue;
@@ -102,24 +118,70 @@ fn translate(
             }));
             continue;
         }
-        if subject.key().is_empty() {
-            continue;
-        }
-        let mut due = Vec::from_iter(decision.exposure_due().then_some(decision));
-        snapshot.prerequisite_exposures(decision, subject, &|| None, &mut |one| due.push(one));
-        let exposures = due
+        let exposures = due_decisions(snapshot, decision, subject)
             .into_iter()
             .filter_map(|one| snapshot.exposure(one, subject));
-        events.extend(exposures.enumerate().map(|(number, exposure)| {
-            json!({
-                "id": format!("{}{ID_SEPARATOR}{number}", event.id), "at": at,
-                "subject_key": subject.key(), "flag": exposure.flag, "variant": exposure.variant,
-                "version": snapshot.version(), "experiment": exposure.experiment,
-                "unit": exposure.unit, "attributes": exposure.attributes,
-            })
-        }));
+        let version = snapshot.version().get();
+        events.extend(exposure_events(
+            &event.id, at_ms, version, subject, exposures,
+        ));
     }
     (events, rejected)
+}
+
+/// Copies the exposures of an earlier read to the report's subject, so that its outcomes count for the unit that both share.
+///
+/// A copy keeps the time and version of the read, so a login enrolls no unit in a phase that it has not seen.
+fn carry_over(
+    asked: &Asked<'_>,
+    read: &api::EarlierRead,
+    reader: &Subject,
+    now_ms: u64,
+) -> Vec<Value> {
+    let snapshot = asked.snapshot;
+    let decision = asked.decide_for(&read.flag, reader);
+    if snapshot.variant_of(decision) != Some(read.variant.as_str()) {
+        return Vec::new();
+    }
+    let due = due_decisions(snapshot, decision, reader);
+    let exposures = due.into_iter().filter_map(|one| {
+        let exposure = snapshot.exposure(one, reader)?;
+        let unit_now = snapshot.exposure(one, asked.subject)?.unit?;
+        // The experiment may have started or grown since the read. A page is not told the experiments of prerequisites.
+        let was_enrolled = exposure.experiment == read.experiment.as_deref()
+            || snapshot.answer(one).config_version.get() <= read.version;
+        (was_enrolled && exposure.unit == Some(unit_now)).then_some(exposure)
+    });
+    let at_ms = now_ms.saturating_sub(read.ago_ms);
+    let version = read.version.min(snapshot.version().get());
+    exposure_events(&read.id, at_ms, version, asked.subject, exposures)
+}
+
+/// The decisions of a flag and of its prerequisites that have an exposure.
+fn due_decisions(snapshot: &Snapshot, decision: Decision, subject: &Subject) -> Vec<Decision> {
+    let mut due = Vec::from_iter(decision.exposure_due().then_some(decision));
+    snapshot.prerequisite_exposures(decision, subject, &|| None, &mut |one| due.push(one));
+    due
+}
+
+fn exposure_events<'a>(
+    read_id: &str,
+    at_ms: u64,
+    version: u64,
+    subject: &Subject,
+    exposures: impl Iterator<Item = Exposure<'a>>,
+) -> Vec<Value> {
+    if subject.key().is_empty() {
+        return Vec::new();
+    }
+    Vec::from_iter(exposures.enumerate().map(|(number, exposure)| {
+        json!({
+            "id": format!("{read_id}{ID_SEPARATOR}{number}"), "at": time(at_ms),
+            "subject_key": subject.key(), "flag": exposure.flag, "variant": exposure.variant,
+            "version": version, "experiment": exposure.experiment,
+            "unit": exposure.unit, "attributes": exposure.attributes,
+        })
+    }))
 }
 
 /// Anybody can have a browser token, so only existing flags and variants get a series.
