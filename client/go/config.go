@@ -3,7 +3,6 @@ package pennon
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,14 +19,12 @@ import (
 	"pennon/internal/host"
 	"pennon/internal/live"
 	"pennon/internal/session"
-	"pennon/internal/textfile"
 	"pennon/internal/transport"
 )
 
 const (
 	endpointsMax   = 64
 	clientIDLenMax = 256
-	caFileSizeMax  = 16 << 20
 )
 
 // StalePolicy says what evaluations return past the staleness bound.
@@ -85,7 +82,7 @@ type Config struct {
 	Token string
 	// TokenFile is read at the start, and again whenever a node rejects the token.
 	TokenFile string
-	// CAFile has the PEM certificates to trust instead of the system's.
+	// CAFile has the PEM certificates to trust instead of the system's. It is read again when they reject a node's certificate.
 	CAFile string
 	// TLS sets other TLS options. CAFile replaces its RootCAs.
 	TLS *tls.Config
@@ -227,6 +224,7 @@ func (c *Config) settings() (s live.Settings, err error) {
 		return s, err
 	}
 	s.CacheFile = absolute(c.CacheFile)
+	s.CAFile = absolute(c.CAFile)
 	s.TLS, err = c.tlsConfig()
 	return s, err
 }
@@ -245,12 +243,7 @@ func (c *Config) tlsConfig() (*tls.Config, error) {
 	if c.CAFile == "" {
 		return config, nil
 	}
-	pem, err := textfile.Read(c.CAFile, caFileSizeMax)
-	if err != nil {
-		return nil, fmt.Errorf("cannot read the CA file: %w", err)
-	}
-	if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("the CA file %s has no PEM certificate", c.CAFile)
-	}
-	return config, nil
+	var err error
+	config.RootCAs, err = transport.ReadCAFile(c.CAFile)
+	return config, err
 }

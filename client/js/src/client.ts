@@ -4,7 +4,6 @@ import { Connection } from './connection.js';
 import { Core, type Reply } from './core.js';
 import { crypto, os, perfHooks, timers } from './node.js';
 import { COMMON_OPTIONS, reportUnknown } from './options.js';
-import { readText } from './token.js';
 import type { Flushed, Options } from './types.js';
 
 const WAIT_MS = 10_000;
@@ -16,7 +15,7 @@ const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
-const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'proxy', 'cacheFile', 'polling', 'onDemand', 'liveReview', 'connectTimeoutMs'];
+const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'caFile', 'proxy', 'cacheFile', 'polling', 'onDemand', 'liveReview', 'connectTimeoutMs'];
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
@@ -90,11 +89,10 @@ export class Client extends BaseClient {
     const [urls, environment] = [variable('URL'), options.environment ?? variable('ENV')];
     if (!urls || !environment) throw new TypeError(`PENNON_${urls ? 'ENV' : 'URL'} is not set`);
     const token = options.token ?? (options.tokenFile === undefined ? variable('TOKEN') : undefined);
-    const caFile = variable('CA_FILE');
     return Client.connect(urls, {
       ...options, environment, token,
       tokenFile: options.tokenFile ?? (token === undefined ? variable('TOKEN_FILE') : undefined),
-      ca: options.ca ?? (caFile && readText(caFile)),
+      caFile: options.caFile ?? variable('CA_FILE'),
       fallbackUrls: options.fallbackUrls ?? variable('FALLBACK_URL'),
       proxy: options.proxy ?? variable('PROXY'),
       onDemand: options.onDemand ?? /^(1|true)$/i.test(variable('ON_DEMAND') ?? ''),

@@ -3,7 +3,8 @@
 import type { ClientRequest, RequestOptions } from 'node:http';
 import type { Socket } from 'node:net';
 import type { IoEvent, Request } from './core.js';
-import { http, net, timers, tls } from './node.js';
+import { http, net, path as paths, timers, tls } from './node.js';
+import { readText } from './token.js';
 import type { Options } from './types.js';
 
 type Opened = (error: Error | null, socket?: Socket) => void;
@@ -22,7 +23,8 @@ export class Http {
   readonly #single = new Pool();
   readonly #aborts = new Map<number, () => void>();
   readonly #proxy?: URL;
-  readonly #ca?: Buffer;
+  readonly #caFile?: string;
+  #ca?: Buffer;
 
   constructor(
     options: Options,
@@ -35,6 +37,9 @@ export class Http {
     if (options.ca !== undefined) {
       this.#ca = Buffer.from(options.ca);
       if (!this.#ca.includes('-----BEGIN')) throw new TypeError('invalid root certificate: ca must be PEM text, not a file name');
+    } else if (options.caFile !== undefined) {
+      this.#caFile = paths.resolve(options.caFile);
+      this.#ca = readCaFile(this.#caFile);
     }
   }
 
@@ -109,8 +114,28 @@ export class Http {
     }
     this.tell({ kind: 'reached', id });
     if (!secure) return socket;
-    return ready(tls.connect({ socket, host, servername: net.isIP(host) ? undefined : host, ca: this.#ca }), 'secureConnect');
+    try {
+      return await ready(tls.connect({ socket, host, servername: net.isIP(host) ? undefined : host, ca: this.#ca }), 'secureConnect');
+    } catch (error) {
+      this.#reloadCa(error as Error);
+      throw error;
+    }
   }
+
+  /** If the file is unreadable, the old certificates stay, and the handshake's error says so. */
+  #reloadCa(handshake: Error): void {
+    try {
+      if (this.#caFile) this.#ca = readCaFile(this.#caFile);
+    } catch (error) {
+      handshake.message += `; cannot reread the CA file: ${(error as Error).message}`;
+    }
+  }
+}
+
+function readCaFile(path: string): Buffer {
+  const pem = readText(path);
+  if (!/-----END [A-Z0-9 ]*CERTIFICATE-----/.test(pem)) throw new TypeError(`invalid root certificate: ${path} has no PEM certificate`);
+  return Buffer.from(pem);
 }
 
 function tunnel(socket: Socket, proxy: URL, authority: string): Promise<void> {

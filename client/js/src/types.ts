@@ -39,6 +39,8 @@ export interface Options extends CommonOptions {
   tokenFile?: string;
   /** PEM certificates to trust instead of those of Node.js. */
   ca?: string | Uint8Array;
+  /** A file with such certificates, which is read again when a TLS handshake fails. `ca` takes precedence. */
+  caFile?: string;
   /** URLs that are used only while none of the others is fresh. */
   fallbackUrls?: string | readonly string[];
   /** An HTTP proxy to tunnel through: `http://[user:password@]host[:port]`. */

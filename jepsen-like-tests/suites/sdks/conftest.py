@@ -3,7 +3,6 @@
 import json
 import re
 import subprocess
-from pathlib import Path
 
 import pennon
 import pytest
@@ -134,8 +133,6 @@ class NodeClient(DrivenClient):
     command = ("node", "--expose-gc", WORK / "sdks/driver.mjs")
 
     def __init__(self, urls, **options):
-        if path := options.pop("ca_file", None):
-            options["ca"] = Path(path).read_text()
         for name in {"connect_timeout", "staleness_max"} & options.keys():
             options[f"{name}_ms"] = options.pop(name) * 1000
         super().__init__(urls, **{camel(k): v for k, v in options.items()})

@@ -5,6 +5,7 @@ import contextlib
 import http.server
 import json
 import select
+import shutil
 import signal
 import socket
 import threading
@@ -221,6 +222,56 @@ class Tunnel(http.server.BaseHTTPRequestHandler):
                     if not (data := ready[0].recv(65536)):
                         break
                     other[ready[0]].sendall(data)
+
+
+def restart_with_certificate(cluster, folder):
+    cluster.stop("n1")
+    for name in ("node.pem", "node.key"):
+        shutil.copy(folder / name, cluster.folder)
+    cluster.tls.load_verify_locations(folder / "ca.pem")
+    cluster.start("n1")
+
+
+@pytest.mark.parametrize("ending", ["new CA", "old certificate"])
+def test_the_ca_file_is_reread_after_a_failed_handshake(tmp_path, connect, ending):
+    old, new, ca = tmp_path / "old", tmp_path / "new", tmp_path / "trusted.pem"
+    with Cluster(tmp_path, tls=True) as cluster:
+        old.mkdir()
+        for name in ("ca.pem", "node.pem", "node.key"):
+            shutil.copy(tmp_path / name, old)
+        cluster.cli("tls create --dir new 127.0.0.1")
+        shutil.copy(old / "ca.pem", ca)
+        cluster.metric("purchase")
+        client = connect(cluster.urls, ca_file=str(ca))
+        ca.write_text("-----BEGIN CERTIFICATE-----\nMIIB")
+        restart_with_certificate(cluster, new)
+        until(lambda: "certificate" in str(client.status().get("last_error")))
+        if ending == "new CA":
+            shutil.copy(new / "ca.pem", ca)
+        else:
+            restart_with_certificate(cluster, old)
+        until(lambda: cluster.flag("a"))
+        until(lambda: client.is_enabled("a", "ada"), minutes=1)
+        client.track("purchase", "ada")
+        until(lambda: len(cluster.events()), 1)
+        client.close()
+
+
+def test_a_trusted_certificate_of_another_host_is_rejected(tmp_path, connect):
+    with Cluster(tmp_path, tls=True) as cluster:
+        cluster.stop("n1")
+        cluster.apis["n1"] = cluster.apis["n1"].replace("127.0.0.1", "127.0.0.2")
+        cluster.start("n1")
+        cluster.running["n1"].wait_for(cluster.apis["n1"])
+        urls, ca = [f"https://{cluster.apis['n1']}"], str(tmp_path / "ca.pem")
+        with pytest.raises(ConnectionError, match="certificate"):
+            connect(urls, ca_file=ca, connect_timeout=2)
+
+
+@pytest.mark.parametrize("connect", ["node"], indirect=True)
+def test_ca_text_takes_precedence_over_a_file(tmp_path, connect):
+    with Cluster(tmp_path, tls=True) as cluster:
+        connect(cluster.urls, ca=(tmp_path / "ca.pem").read_text(), ca_file="absent")
 
 
 def test_tls_directly_and_through_a_proxy(tmp_path, connect):

@@ -104,6 +104,9 @@ def test_the_examples_of_the_manual_run(
     code = "".join(re.findall(r"```java\n(.*?)```", page, re.DOTALL))
     imports = "".join(re.findall(r"^import .*\n", code, re.MULTILINE))
     body = re.sub(r"^import .*\n", "", code, flags=re.MULTILINE)
+    # The later examples use the client that the first one closes.
+    first, close, later = body.partition("flags.close();")
+    body = first + later + close
     (tmp_path / "Manual.java").write_text(f"""{imports}
         class Manual {{
           public static void main(String[] arguments) throws Exception {{

@@ -33,7 +33,7 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 		TLSHandshakeStart: func() { tell(session.Reached, nil) },
 		GotConn:           func(httptrace.GotConnInfo) { tell(session.Requested, nil) },
 	})
-	response, err := t.do(ctx, t.single, t.subscription(effect, needsUpgrade))
+	response, err := t.do(ctx, &t.single, t.subscription(effect, needsUpgrade))
 	if err == nil {
 		level, _ := strconv.ParseUint(response.Header.Get(headerUsage), 10, 64) // Without the header, the node accepts no usage.
 		t.UsageLevel.Store(level)

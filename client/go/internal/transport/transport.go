@@ -43,6 +43,7 @@ type Settings struct {
 	OnDemand    bool
 	Token       *Token
 	TLS         *tls.Config
+	CAFile      string
 	Proxy       *url.URL
 
 	DisableLiveReview bool
@@ -57,8 +58,8 @@ type Transport struct {
 
 	instance string
 	// single opens a connection for each request, so that it reports each step and is never retried unnoticed.
-	single *http.Transport
-	pooled *http.Transport
+	single connections
+	pooled connections
 }
 
 // New opens no connection yet.
@@ -75,11 +76,14 @@ func New(settings Settings) *Transport {
 			DisableKeepAlives:      !isPooled,
 		}
 	}
-	return &Transport{Settings: settings, instance: strconv.FormatUint(rand.Uint64(), 10), single: newHTTP(false), pooled: newHTTP(true)}
+	t := &Transport{Settings: settings, instance: strconv.FormatUint(rand.Uint64(), 10)}
+	t.single.Store(newHTTP(false))
+	t.pooled.Store(newHTTP(true))
+	return t
 }
 
 // Close closes the idle connections.
-func (t *Transport) Close() { t.pooled.CloseIdleConnections() }
+func (t *Transport) Close() { t.pooled.Load().CloseIdleConnections() }
 
 type request struct {
 	endpoint int
@@ -90,7 +94,7 @@ type request struct {
 }
 
 // do returns a response with status 2xx or 304.
-func (t *Transport) do(ctx context.Context, via *http.Transport, r request) (*http.Response, *wire.Error) {
+func (t *Transport) do(ctx context.Context, via *connections, r request) (*http.Response, *wire.Error) {
 	path := "/v1/environments/" + url.PathEscape(t.Environment) + "/" + r.resource
 	target, method := t.Endpoints[r.endpoint]+path, http.MethodPost
 	if r.body == nil {
@@ -112,7 +116,7 @@ func (t *Transport) do(ctx context.Context, via *http.Transport, r request) (*ht
 	if token := *t.Token.value.Load(); token != "" {
 		outgoing.Header.Set("Authorization", "Bearer "+token)
 	}
-	response, err := via.RoundTrip(outgoing)
+	response, err := t.roundTrip(via, outgoing)
 	if err != nil {
 		return nil, noResponse(err)
 	}
@@ -147,7 +151,7 @@ func readBody(response *http.Response, limit int) ([]byte, *wire.Error) {
 }
 
 func (t *Transport) post(ctx context.Context, r request) ([]byte, *wire.Error) {
-	response, err := t.do(ctx, t.pooled, r)
+	response, err := t.do(ctx, &t.pooled, r)
 	if err != nil {
 		return nil, err
 	}
@@ -165,7 +169,7 @@ func (t *Transport) Probe(ctx context.Context, endpoint int) session.ProbeResult
 	if err != nil {
 		return session.ProbeFailed
 	}
-	response, err := t.single.RoundTrip(outgoing)
+	response, err := t.roundTrip(&t.single, outgoing)
 	if err != nil {
 		return session.ProbeFailed
 	}

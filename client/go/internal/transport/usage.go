@@ -45,7 +45,7 @@ func (t *Transport) ReportUsage(ctx context.Context, endpoint int, report usage.
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	// An idle connection may be dead, which would make the report uncertain.
-	response, err := t.do(ctx, t.single, request{endpoint: endpoint, resource: "usage", header: t.usageHeader(), body: encode(body)})
+	response, err := t.do(ctx, &t.single, request{endpoint: endpoint, resource: "usage", header: t.usageHeader(), body: encode(body)})
 	switch {
 	case err == nil:
 		response.Body.Close()
