@@ -1,15 +1,18 @@
-// `pennon/web`: OpenFeature providers for web pages. Nodes evaluate, so no rule reaches the page.
+// `pennon/web`: OpenFeature for web pages, workers and React Native. Nodes evaluate, so no rule reaches the page.
 
 import {
   ErrorCode, type EvaluationContext, OpenFeatureEventEmitter, type Provider, ProviderEvents, type ResolutionDetails,
   type TrackingEventDetails,
 } from '@openfeature/web-sdk';
 import { Changes, type News } from './changes.js';
+import { Logins } from './logins.js';
 import { backoffMs, Nodes, warn } from './nodes.js';
-import { Reports } from './reports.js';
-import { asStale, detailsOf, failure, type FlagResult, type InitialFlags, Resolver, type ValueType } from './values.js';
+import { type Read, Reports } from './reports.js';
+import { Store, type WebStorage } from './store.js';
+import { asStale, detailsOf, failure, type FlagResult, type InitialFlags, isForEveryone, Resolver, type ValueType } from './values.js';
 
-export type { InitialFlags };
+export { PennonRenderProvider, renderClient } from './render.js';
+export type { InitialFlags, WebStorage };
 
 export interface WebOptions {
   /** The URL of a node or load balancer, or several to try in turn. */
@@ -19,6 +22,12 @@ export interface WebOptions {
   token?: string;
   /** The parsed result of a server client's `browserFlags`. It is ignored unless it is for the context's `targetingKey`. */
   initial?: InitialFlags | null;
+  /** Keeps the last values for a start during an outage, and the last reads for a login on a later page. */
+  storage?: WebStorage;
+  /** Asks a node at this interval, and opens no stream. */
+  pollIntervalMs?: number;
+  /** With false, no exposure is sent or stored until `setConsent(true)`. */
+  consent?: boolean;
 }
 
 const TIMEOUT_MS = 4000;
@@ -29,14 +38,34 @@ const REPEAT_MS = 30_000;
 
 type State = ProviderEvents.Ready | ProviderEvents.Stale | ProviderEvents.Error;
 
+interface LastValues {
+  /** As JSON. */
+  context?: string;
+  flags?: FlagResult[];
+  version?: number;
+}
+
+const isHidden = (): boolean => Boolean(globalThis.document?.hidden);
+
 /** Follows the flags of one context, and reports what the page reads and tracks. */
 export class PennonWebProvider extends Resolver implements Provider {
   readonly events = new OpenFeatureEventEmitter();
   readonly #nodes: Nodes;
   readonly #reports: Reports;
-  #changes?: Changes;
+  readonly #logins: Logins;
+  readonly #lastValues?: Store<LastValues>;
+  readonly #changes?: Changes;
+  #isOpen = false;
+  #hasConsent: boolean;
+  /** This subject's reads that wait for consent, by flag. */
+  readonly #withheld = new Map<string, Read>();
+  /** Calls of `track` that wait for the first context. */
+  #early?: (() => void)[] = [];
+  /** The last response that had a body. */
+  #cached?: { etag: string | null; flags: FlagResult[] };
   #context: EvaluationContext = {};
   #flags = new Map<string, FlagResult>();
+  #flagsVersion = 0;
   /** Whether the flags are all those of the context. */
   #isComplete = false;
   /** Whether the flags are those of the subject's earlier context. */
@@ -61,21 +90,34 @@ export class PennonWebProvider extends Resolver implements Provider {
     if (typeof options.url !== 'string' && !options.url?.length) throw new TypeError('the option url is required');
     if (!options.environment) throw new TypeError('the option environment is required');
     if (/^pn_(?!browser_)/.test(options.token ?? '')) throw new TypeError('every visitor can read the token, so it must be a browser token');
+    const { storage, pollIntervalMs } = options;
+    if (pollIntervalMs !== undefined && !(pollIntervalMs >= 1000 && pollIntervalMs < 2 ** 31)) throw new TypeError('pollIntervalMs must be 1000 to 2147483647');
+    this.#hasConsent = options.consent ?? true;
     this.#nodes = new Nodes(options.url, options.environment, options.token);
-    this.#reports = new Reports(this.#nodes);
+    this.#reports = new Reports(this.#nodes, new Store(`${this.#nodes.name}/unsent`, storage));
+    this.#logins = new Logins(new Store(`${this.#nodes.name}/reads`, storage), this.#reports);
+    if (storage) this.#lastValues = new Store(`${this.#nodes.name}/values`, storage);
+    // React Native has no channels, and its `fetch` cannot stream.
+    if (!pollIntervalMs && 'BroadcastChannel' in globalThis) this.#changes = new Changes(this.#nodes, (news) => this.#onNews(news));
   }
 
   async initialize(context: EvaluationContext = {}): Promise<void> {
-    if (typeof document === 'undefined') throw new Error('PennonWebProvider needs a browser; on a server, use PennonRenderProvider');
+    // Pages and React Native have a `window`, and workers have `importScripts`.
+    if (!('window' in globalThis || 'importScripts' in globalThis)) throw new Error('PennonWebProvider is for one visitor; on a server, use renderClient');
+    this.#isOpen = true;
     this.#setContext(context);
+    const early = this.#early;
+    this.#early = undefined;
+    early?.forEach((track) => track());
     const { initial } = this.options;
     if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? '')) this.#accept(initial.flags, initial.version);
-    this.#changes = new Changes(this.#nodes, (news) => this.#onNews(news));
     this.#listen('addEventListener');
     this.#reports.resume();
-    if (!document.hidden) this.#changes.join();
+    this.#changes?.join(!isHidden());
     const refreshed = this.#refresh();
-    if (!this.#isComplete) await refreshed;
+    // Hydration reads flags before this promise can resolve, and the event makes the SDK ready at once.
+    if (this.#isComplete) this.events.emit(ProviderEvents.Ready);
+    else await refreshed;
     this.#settle(this.#isComplete ? ProviderEvents.Ready : ProviderEvents.Error);
     if (!this.#isComplete) throw new Error(this.#error);
   }
@@ -89,15 +131,34 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   async onClose(): Promise<void> {
-    if (!this.#changes) return;
-    this.#changes.close();
-    this.#changes = this.#told = undefined;
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    this.#changes?.close();
+    this.#told = undefined;
     clearTimeout(this.#timer);
     this.#listen('removeEventListener');
-    await this.#reports.leave(this.#failures > 0);
+    await this.flush();
   }
 
-  track(metric: string, _: EvaluationContext, details?: TrackingEventDetails): void {
+  /** Sends the waiting events. A page does so by itself when it is hidden; an app calls this when it enters the background. */
+  flush(): Promise<void> {
+    return this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
+  }
+
+  /** Starts or stops recording exposures. Consent also records the flags that the current subject has already read. */
+  setConsent(hasConsent: boolean): void {
+    this.#hasConsent = hasConsent;
+    if (!hasConsent) return;
+    this.#carryOver();
+    for (const read of this.#withheld.values()) this.#expose(read);
+    this.#withheld.clear();
+  }
+
+  /** Records an outcome for the current context. Unlike the `track` of OpenFeature's client, it works before the provider is ready. */
+  track(metric: string, _?: EvaluationContext, details?: TrackingEventDetails): void {
+    if (this.#early) return void this.#early.push(() => this.track(metric, _, details));
+    // Another tab may have read a flag under another key.
+    this.#carryOver();
     const value = details?.value;
     if (!this.#context.targetingKey && this.#isNew(' track')) warn('outcomes need a targetingKey in the context');
     if (value === undefined || Number.isFinite(value)) this.#reports.event(this.#context, { metric, value });
@@ -120,8 +181,23 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#reports.count(this.#context, isServed ? { flag, result: 'variant', name: variant } : { flag, result: 'default' });
     // A variant of null is an exposure, but the default that replaces a stale value is not.
     const isSeen = isServed || !(details.reason === 'STALE' && flagMetadata?.on_stale);
-    if (variant && isSeen && !this.#isInterim && this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)) this.#reports.event(this.#context, { flag, variant });
+    if (variant && isSeen && !this.#isInterim && this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)) {
+      const experiment = flagMetadata?.experiment as string | undefined;
+      this.#expose({ context: this.#context, flag, variant, experiment, version: this.#flagsVersion, at: Date.now() });
+    }
     return { ...details, flagMetadata: { ...flagMetadata, flagSetId: this.options.environment } };
+  }
+
+  #expose(read: Read): void {
+    const { context, flag, variant } = read;
+    if (!this.#hasConsent) return void this.#withheld.set(flag, read);
+    this.#reports.event(context, { flag, variant });
+    const result = this.#flags.get(flag);
+    if (context.targetingKey && result && !isForEveryone(result)) this.#logins.remember(read);
+  }
+
+  #carryOver(): void {
+    if (this.#hasConsent && this.#context.targetingKey) this.#logins.carryOver(this.#context);
   }
 
   #isNew(key: string): boolean {
@@ -135,26 +211,29 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#isInterim = true;
     if (!isSameSubject) this.#dropInterim();
     this.#seen.clear();
+    if (!isSameSubject) this.#withheld.clear();
+    this.#carryOver();
   }
 
   #dropInterim(): void {
     if (!this.#isInterim) return;
     // These results are the same for everyone, so a kill switch holds while the others are unknown.
-    this.#flags = new Map([...this.#flags].filter(([, { reason }]) => reason === 'DISABLED' || reason === 'STATIC'));
+    this.#flags = new Map([...this.#flags].filter(([, result]) => isForEveryone(result)));
     this.#isComplete = this.#isInterim = false;
   }
 
   #listen(method: 'addEventListener' | 'removeEventListener'): void {
     // `visibilitychange` bubbles to the window.
-    for (const name of ['visibilitychange', 'pagehide', 'pageshow', 'online']) window[method](name, this.#onPageEvent);
+    for (const name of ['visibilitychange', 'pagehide', 'pageshow', 'online']) globalThis[method]?.(name, this.#onPageEvent);
   }
 
   readonly #onPageEvent = (event: Event): void => {
-    if (event.type === 'pagehide' || (document.hidden && event.type === 'visibilitychange')) {
-      this.#changes?.leave();
-      void this.#reports.leave(this.#failures > 0 || !navigator.onLine);
+    if (event.type === 'pagehide' || (isHidden() && event.type === 'visibilitychange')) {
+      if (event.type === 'pagehide') this.#changes?.close();
+      else this.#changes?.leave();
+      void this.flush();
     } else if (event.type !== 'pageshow' || (event as PageTransitionEvent).persisted) {
-      if (!document.hidden) this.#changes?.join();
+      this.#changes?.join(!isHidden());
       void this.#refresh();
     }
   };
@@ -176,11 +255,15 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   async #fetchUntilCurrent(): Promise<void> {
-    for (let untried = this.#nodes.count; this.#isOutdated && this.#changes;) {
+    for (let untried = this.#nodes.count; this.#isOutdated && this.#isOpen;) {
       this.#isOutdated = false;
       const error = await this.#fetch().catch((why: Error) => `cannot get flags: ${why.message}`);
-      if (error && --untried > 0) this.#isOutdated = true;
-      else this.#noteResult(error);
+      if (error && --untried > 0) {
+        this.#isOutdated = true;
+        continue;
+      }
+      this.#noteResult(error);
+      if (error && !this.#isComplete) await this.#lastValues?.use((last) => this.#restore(last));
     }
     this.#refreshing = undefined;
     this.#schedule();
@@ -189,16 +272,20 @@ export class PennonWebProvider extends Resolver implements Provider {
   /** Returns why the values are not fresh, if they are not. */
   async #fetch(): Promise<string | undefined> {
     const context = this.#context;
-    const response = await this.#nodes.fetch('ofrep/v1/evaluate/flags', {
-      method: 'POST',
+    const etag = this.#cached?.etag;
+    // The limit grows, so that a slow link gets through in the end.
+    const timeoutMs = TIMEOUT_MS * Math.min(1 + this.#failures / 2, 4);
+    const { headers, body } = await this.#nodes.post<{ flags: FlagResult[] }>('ofrep/v1/evaluate/flags', timeoutMs, {
       body: JSON.stringify({ context }),
-      headers: { 'pennon-min-version': String(this.#version) },
-      // The limit grows, so that a slow link gets through in the end.
-      signal: AbortSignal.timeout(TIMEOUT_MS * Math.min(1 + this.#failures / 2, 4)),
+      headers: { 'pennon-min-version': String(this.#version), ...(etag && { 'if-none-match': etag }) },
+      // No cache answers a POST. In the default mode, Chromium would send a preflight for each conditional request.
+      cache: etag ? 'force-cache' : 'default',
     });
-    const { flags } = (await response.json()) as { flags: FlagResult[] };
+    // The tag is a hash of the body, so it holds for any context and node.
+    if (body) this.#cached = { etag: headers.get('etag'), flags: body.flags };
     if (context !== this.#context) return undefined;
-    this.#accept(flags, Number(response.headers.get('pennon-version')));
+    const { flags } = this.#cached!;
+    this.#accept(flags, Number(headers.get('pennon-version')));
     this.#fetchedAt = Date.now();
     if (!flags.some(({ reason }) => reason === 'STALE')) return undefined;
     this.#nodes.skip();
@@ -206,11 +293,26 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   #accept(flags: FlagResult[], version: number): void {
-    const before = this.#flags;
-    this.#flags = new Map(flags.map((one) => [one.key, one]));
+    const context = JSON.stringify(this.#context);
+    void this.#lastValues?.use((last) => Object.assign(last, { context, flags, version }));
     this.#version = Math.max(this.#version, version);
     this.#isComplete = true;
     this.#isInterim = false;
+    this.#serve(flags, version);
+  }
+
+  /** Of another context's values, only those for everyone apply. What this provider got from a node takes precedence. */
+  #restore({ context, flags = [], version = 0 }: LastValues): void {
+    this.#dropInterim();
+    this.#isComplete = context === JSON.stringify(this.#context);
+    this.#serve([...flags.filter((one) => this.#isComplete || isForEveryone(one)), ...this.#flags.values()], version);
+    this.#tellState();
+  }
+
+  #serve(flags: FlagResult[], version: number): void {
+    const before = this.#flags;
+    this.#flags = new Map(flags.map((one) => [one.key, one]));
+    this.#flagsVersion = version;
     const keys = new Set([...before.keys(), ...this.#flags.keys()]);
     this.#announce([...keys].filter((key) => JSON.stringify(before.get(key)) !== JSON.stringify(this.#flags.get(key))));
   }
@@ -250,21 +352,9 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   #schedule(): void {
     clearTimeout(this.#timer);
-    const ms = this.#failures > 0 && !document.hidden ? backoffMs(this.#failures) : QUIET_MS[document.visibilityState];
-    if (this.#changes) this.#timer = setTimeout(() => void this.#refresh(), ms);
-  }
-}
-
-/** For rendering on a server. It serves the flags of the current request, makes no request and records nothing. */
-export class PennonRenderProvider extends Resolver implements Provider {
-  /** `current` is called at each read, and typically asks an `AsyncLocalStorage`. */
-  constructor(private readonly current: () => InitialFlags | null | undefined) {
-    super();
-  }
-
-  protected resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
-    const flags = this.current()?.flags;
-    if (!flags) return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
-    return detailsOf(flags.find(({ key }) => key === flag), type, flag, defaultValue);
+    const { pollIntervalMs } = this.options;
+    const visibleMs = this.#failures > 0 ? backoffMs(this.#failures, pollIntervalMs) : (pollIntervalMs ?? QUIET_MS.visible);
+    const ms = isHidden() ? Math.max(visibleMs, QUIET_MS.hidden) : visibleMs;
+    if (this.#isOpen) this.#timer = setTimeout(() => void this.#refresh(), ms);
   }
 }

@@ -1,5 +1,10 @@
 // Requests to the nodes of one environment.
 
+type Init = RequestInit & { headers?: Record<string, string> };
+
+/** The reason of an abort that is no fault of the node. */
+export const LEFT = 'left';
+
 export class Nodes {
   /** Tabs with the same name share a stream and a store. */
   readonly name: string;
@@ -18,20 +23,32 @@ export class Nodes {
     return this.#bases.length;
   }
 
-  /** Rejects unless the status is 200. After a failure, the next request goes to the next node. */
-  async fetch(path: string, { headers, ...init }: RequestInit & { headers?: Record<string, string> }): Promise<Response> {
+  /** Rejects unless the status is 200 or 304. After a failure, the next request goes to the next node. */
+  async fetch(path: string, { headers, ...init }: Init): Promise<Response> {
     const node = this.#current;
     try {
       // With `cache: 'no-store'`, Chromium would send a preflight for each request, and a timeout does not cancel one.
       const response = await fetch(this.#bases[node] + path, { ...init, headers: { ...this.#headers, ...headers } });
-      if (response.ok) return response;
+      if (response.ok || response.status === 304) return response;
       const problem = (await response.json().catch(() => ({}))) as { detail?: string };
       throw new HttpError(response.status, problem.detail);
     } catch (error) {
-      if (node === this.#current && (error as Error).name !== 'AbortError') this.skip();
+      if (node === this.#current && init.signal?.reason !== LEFT) this.skip();
       // A browser hides why a request failed.
-      if (error instanceof TypeError) throw new Error(`${this.#bases[node]} is unreachable, or lacks --cors-origin ${location.origin}`, { cause: error });
+      if (error instanceof TypeError) throw new Error(`${this.#bases[node]} is unreachable, or lacks --cors-origin ${globalThis.origin ?? ''}`, { cause: error });
       throw error;
+    }
+  }
+
+  /** The body is undefined after a 304. React Native has no `AbortSignal.timeout`. */
+  async post<T>(path: string, timeoutMs: number, init: Init): Promise<{ headers: Headers; body?: T }> {
+    const request = new AbortController();
+    const timer = setTimeout(() => request.abort(new Error('timed out')), timeoutMs);
+    try {
+      const response = await this.fetch(path, { ...init, method: 'POST', signal: request.signal });
+      return { headers: response.headers, body: response.ok ? ((await response.json()) as T) : undefined };
+    } finally {
+      clearTimeout(timer);
     }
   }
 
@@ -46,9 +63,9 @@ export class HttpError extends Error {
   }
 }
 
-/** The pause after so many failures in a row: from about a quarter of a second up to five. */
-export function backoffMs(failures: number): number {
-  return Math.min(200 * 2 ** failures, 5000) * (0.5 + Math.random() / 2);
+/** The pause after so many failures in a row: from about a quarter of a second up to `maxMs`. */
+export function backoffMs(failures: number, maxMs = 5000): number {
+  return Math.min(200 * 2 ** failures, maxMs) * (0.5 + Math.random() / 2);
 }
 
 export function warn(message: string): void {

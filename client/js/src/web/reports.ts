@@ -2,6 +2,7 @@
 
 import type { EvaluationContext } from '@openfeature/web-sdk';
 import { backoffMs, HttpError, type Nodes, warn } from './nodes.js';
+import type { Store } from './store.js';
 
 const GATHER_MS = 1000;
 /** How long counts wait for an event to travel with. */
@@ -15,6 +16,9 @@ const AGE_MAX_MS = 86_400_000;
 /** The same report would be refused again. */
 const FINAL_STATUSES = [400, 413, 422];
 
+/** The unsent reports of each page, as JSON. */
+type Entries = Record<string, string | undefined>;
+
 type PageEvent = { flag: string; variant: string } | { metric: string; value?: number };
 
 interface Count {
@@ -23,10 +27,29 @@ interface Count {
   name?: string;
 }
 
+/** The first read of a flag's variant in a context. */
+export interface Read {
+  context: EvaluationContext;
+  flag: string;
+  variant: string;
+  experiment?: string;
+  version: number;
+  at: number;
+}
+
 interface Report {
   context: EvaluationContext;
   events: (PageEvent & { id: string; at: number })[];
+  earlierReads?: (Read & { id: string })[];
   counts: Record<string, Count & { count: number }>;
+}
+
+function itemCount({ events, earlierReads = [], counts }: Report): number {
+  return events.length + earlierReads.length + Object.keys(counts).length;
+}
+
+function withAge<T extends { at: number }>({ at, ...event }: T) {
+  return { ...event, ago_ms: Math.max(0, Date.now() - at) };
 }
 
 export class Reports {
@@ -34,16 +57,22 @@ export class Reports {
   #open?: Report;
   /** Reports that no node has taken, and whether each is in flight. */
   readonly #unsent = new Map<Report, boolean>();
-  readonly #id = Array.from(crypto.getRandomValues(new Uint32Array(3)), (part) => part.toString(36)).join('-');
+  /** React Native has no `crypto`. */
+  readonly #id = [Date.now(), Math.random() * 2 ** 53, Math.random() * 2 ** 53].map((part) => Math.floor(part).toString(36)).join('-');
   #events = 0;
   #failures = 0;
   #timer?: ReturnType<typeof setTimeout>;
   #dueAt = Infinity;
 
-  constructor(private readonly nodes: Nodes) {}
+  constructor(private readonly nodes: Nodes, private readonly store: Store<Entries>) {}
 
   event(context: EvaluationContext, event: PageEvent): void {
     this.#report(context).events.push({ ...event, id: `${this.#id}-${this.#events++}`, at: Date.now() });
+    this.#sendWithin(GATHER_MS);
+  }
+
+  earlierRead(context: EvaluationContext, read: Read): void {
+    (this.#report(context).earlierReads ??= []).push({ ...read, id: `${this.#id}-${this.#events++}` });
     this.#sendWithin(GATHER_MS);
   }
 
@@ -63,13 +92,13 @@ export class Reports {
     await Promise.all(waiting.map(([report]) => this.#send(report)));
   }
 
-  /** The tab may be about to close. The next page of this origin repeats outcomes, and during an outage all events. */
+  /** The tab may be about to close. The next page of this origin repeats outcomes and earlier reads, and during an outage all events. */
   async leave(isOutage: boolean): Promise<void> {
     const sent = this.flush();
-    const isKept = ({ events }: Report) => isOutage || this.#failures > 0 || events.some((event) => 'metric' in event);
+    const isKept = ({ events, earlierReads }: Report) => isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
     const reports = [...this.#unsent.keys()].filter(isKept).map((report) => ({ ...report, counts: {} }));
     if (reports.length > 0) {
-      this.#withStorage((storage) => storage.setItem(`${this.nodes.name}:${this.#id}`, JSON.stringify(reports)));
+      this.#withStorage((storage) => (storage[`${this.nodes.name}:${this.#id}`] = JSON.stringify(reports)));
     }
     await sent;
   }
@@ -78,8 +107,8 @@ export class Reports {
   resume(): void {
     this.#withStorage((storage) => {
       for (const key of Object.keys(storage).filter((one) => one.startsWith(`${this.nodes.name}:`))) {
-        const stored = storage.getItem(key);
-        storage.removeItem(key);
+        const stored = storage[key];
+        delete storage[key];
         for (const report of JSON.parse(stored ?? '[]') as Report[]) this.#queue(report);
         this.#sendWithin(GATHER_MS);
       }
@@ -88,7 +117,7 @@ export class Reports {
 
   #report(context: EvaluationContext): Report {
     const open = this.#open;
-    if (open && (open.context !== context || open.events.length + Object.keys(open.counts).length >= ITEMS_MAX)) this.#seal();
+    if (open && (open.context !== context || itemCount(open) >= ITEMS_MAX)) this.#seal();
     return (this.#open ??= { context, events: [], counts: {} });
   }
 
@@ -113,13 +142,12 @@ export class Reports {
 
   async #send(report: Report): Promise<void> {
     this.#unsent.set(report, true);
-    const events = report.events.map(({ at, ...event }) => ({ ...event, ago_ms: Math.max(0, Date.now() - at) }));
-    const body = JSON.stringify({ context: report.context, events, counts: Object.values(report.counts) });
+    const events = report.events.map(withAge);
+    const body = JSON.stringify({ context: report.context, events, earlier_reads: report.earlierReads?.map(withAge), counts: Object.values(report.counts) });
     try {
       const keepalive = body.length < KEEPALIVE_LEN_MAX;
-      const response = await this.nodes.fetch('page-reports', { method: 'POST', body, keepalive, signal: AbortSignal.timeout(TIMEOUT_MS) });
-      const { rejected } = (await response.json()) as { rejected: { id: string; detail: string }[] };
-      for (const { id, detail } of rejected) warn(`not recorded: ${JSON.stringify(events.find((event) => event.id === id))}: ${detail}`);
+      const response = await this.nodes.post<{ rejected: { id: string; detail: string }[] }>('page-reports', TIMEOUT_MS, { body, keepalive });
+      for (const { id, detail } of response.body!.rejected) warn(`not recorded: ${JSON.stringify(events.find((event) => event.id === id) ?? id)}: ${detail}`);
       this.#failures = 0;
     } catch (error) {
       const isFinal = error instanceof HttpError && FINAL_STATUSES.includes(error.status);
@@ -127,7 +155,7 @@ export class Reports {
       warn(`dropped ${events.length} events: ${(error as Error).message}`);
     }
     this.#unsent.delete(report);
-    if (this.#unsent.size === 0) this.#withStorage((storage) => storage.removeItem(`${this.nodes.name}:${this.#id}`));
+    if (this.#unsent.size === 0) this.#withStorage((storage) => delete storage[`${this.nodes.name}:${this.#id}`]);
   }
 
   #retry(report: Report, error: unknown): void {
@@ -138,9 +166,11 @@ export class Reports {
     this.#sendWithin(GATHER_MS);
   }
 
-  #withStorage(use: (storage: Storage) => void): void {
+  #withStorage(use: (storage: Entries) => void): void {
     try {
-      use(localStorage);
+      // A page that closes cannot wait for the application's storage.
+      if ('document' in globalThis) use(localStorage);
+      else void this.store.use(use);
     } catch {
       // Storage is blocked or full, so events last only as long as the page.
     }

@@ -56,6 +56,11 @@ export function detailsOf<T>(found: FlagResult | undefined, type: ValueType, fla
   return { value: (value ?? defaultValue) as T, variant: variant ?? undefined, reason, flagMetadata };
 }
 
+/** Whether every context gets this result. */
+export function isForEveryone({ reason }: FlagResult): boolean {
+  return reason === 'DISABLED' || reason === 'STATIC';
+}
+
 /** A result that no node has confirmed for too long. */
 export function asStale(found: FlagResult): FlagResult {
   return { ...found, reason: 'STALE', value: found.metadata.on_stale ? undefined : found.value };

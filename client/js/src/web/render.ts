@@ -1,0 +1,54 @@
+// Rendering on a server, where concurrent requests must share no provider.
+
+import {
+  type Client, ErrorCode, type EvaluationDetails, type FlagValue, type Provider, ProviderStatus, type ResolutionDetails,
+} from '@openfeature/web-sdk';
+import { warn } from './nodes.js';
+import { detailsOf, failure, type InitialFlags, Resolver, type ValueType } from './values.js';
+
+function read<T>(initial: InitialFlags | null | undefined, type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+  if (!initial?.flags) return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
+  return detailsOf(initial.flags.find(({ key }) => key === flag), type, flag, defaultValue);
+}
+
+/** A client with the flags of one request, for `<OpenFeatureProvider client={…}>`. It records nothing, and runs no hooks or handlers. */
+export function renderClient(initial: InitialFlags | null | undefined): Client {
+  const details = (type: ValueType) => <T extends FlagValue>(flagKey: string, defaultValue: T): EvaluationDetails<T> => (
+    { flagKey, flagMetadata: {}, ...read(initial, type, flagKey, defaultValue) }
+  );
+  const value = (type: ValueType) => <T>(flag: string, defaultValue: T): T => read(initial, type, flag, defaultValue).value;
+  const client: Client = {
+    metadata: { providerMetadata: { name: 'pennon' } },
+    // With NOT_READY, a component that suspends would wait forever.
+    providerStatus: initial ? ProviderStatus.READY : ProviderStatus.ERROR,
+    getBooleanValue: value('boolean'),
+    getStringValue: value('string'),
+    getNumberValue: value('number'),
+    getObjectValue: value('object'),
+    getBooleanDetails: details('boolean'),
+    getStringDetails: details('string'),
+    getNumberDetails: details('number'),
+    getObjectDetails: details('object'),
+    track: (metric) => warn(`not recorded: renderClient cannot track ${metric}`),
+    addHandler: () => {},
+    removeHandler: () => {},
+    getHandlers: () => [],
+    getHooks: () => [],
+    addHooks: () => client,
+    clearHooks: () => client,
+    setLogger: () => client,
+  };
+  return client;
+}
+
+/** @deprecated Use `renderClient`. A provider is global, so it can give a visitor the flags of a concurrent request. */
+export class PennonRenderProvider extends Resolver implements Provider {
+  /** `current` is called at each read, and must ask an `AsyncLocalStorage`. */
+  constructor(private readonly current: () => InitialFlags | null | undefined) {
+    super();
+  }
+
+  protected resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+    return read(this.current(), type, flag, defaultValue);
+  }
+}
