@@ -17,6 +17,7 @@ func main() {
 	if err := openfeature.SetProviderAndWait(provider); err != nil {
 		log.Fatal(err)
 	}
+	defer openfeature.Shutdown()
 	flags := openfeature.NewClient("shop")
 
 	user := openfeature.NewEvaluationContext("user-42", map[string]any{"country": "DE"})

@@ -1,5 +1,5 @@
 <?php
-// Evaluates all flags with one OFREP request per page, and reports the experiments that the page showed.
+// Evaluates all flags with one OFREP request per page, and reports what the page read and what the user bought.
 
 declare(strict_types=1);
 
@@ -7,7 +7,7 @@ declare(strict_types=1);
 function pennon(string $path, array $body): ?array
 {
     $url = getenv('PENNON_URL') . '/v1/environments/' . getenv('PENNON_ENV') . $path;
-    $headers = ['Content-Type: application/json'];
+    $headers = ['Content-Type: application/json', 'Pennon-Usage: 2'];
     if (getenv('PENNON_TOKEN')) {
         $headers[] = 'Authorization: Bearer ' . getenv('PENNON_TOKEN');
     }
@@ -21,24 +21,24 @@ function pennon(string $path, array $body): ?array
     return json_decode($text, true);
 }
 
-$user = ['targetingKey' => 'user-42', 'country' => 'DE'];
+$user = ['targetingKey' => 'user-42', 'device' => 'device-7', 'country' => 'DE'];
 $response = pennon('/ofrep/v1/evaluate/flags', ['context' => $user]);
 $flags = array_column($response['flags'] ?? [], null, 'key');
 
 $checkout = $flags['checkout.new-ui'] ?? [];
 echo json_encode($checkout['value'] ?? false), ' ', $checkout['reason'] ?? 'ERROR', "\n";
 
-// Bulk evaluation records no exposures. A subject without a bucketing value is not in the experiment.
-if (isset($checkout['value'], $checkout['metadata']['experiment']) && !isset($checkout['metadata']['detail'])) {
-    $exposure = [
-        'id' => bin2hex(random_bytes(16)),
-        'subject_key' => $user['targetingKey'],
-        'flag' => $checkout['key'],
-        'variant' => $checkout['variant'],
-        'experiment' => $checkout['metadata']['experiment'],
-    ];
-    $result = pennon('/events', ['events' => [$exposure]]);
-    if (!empty($result['rejected'])) {
-        error_log('Pennon rejected an exposure: ' . json_encode($result));
-    }
+$report = ['context' => $user, 'events' => [], 'counts' => []];
+if (isset($checkout['value'])) {
+    $report['events'][] = ['id' => bin2hex(random_bytes(16)), 'flag' => $checkout['key'], 'variant' => $checkout['variant']];
+    $report['counts'][] = ['flag' => $checkout['key'], 'result' => 'variant', 'name' => $checkout['variant'], 'count' => 1];
+} elseif ($checkout) {
+    $report['counts'][] = ['flag' => $checkout['key'], 'result' => 'default', 'count' => 1];
+}
+// An order's id makes a repeated report count once.
+if (isset($argv[1])) {
+    $report['events'][] = ['id' => $argv[1], 'metric' => 'purchase', 'value' => 49.9];
+}
+foreach (pennon('/page-reports', $report)['rejected'] ?? [] as $event) {
+    error_log('Pennon rejected an event: ' . $event['detail']);
 }

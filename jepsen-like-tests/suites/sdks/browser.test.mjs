@@ -5,7 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Client } from 'pennon';
-import { ADMIN_TOKEN, api, BROWSER_TOKEN, bundle, disable, EXAMPLES, FLAG, NODE_URL, PORT, putFlag, sees, startSite, until } from './site.mjs';
+import { ADMIN_TOKEN, api, BROWSER_TOKEN, bundle, disable, events, EXAMPLES, FLAG, NODE_URL, PORT, putFlag, sees, startSite, until } from './site.mjs';
 
 const { SERVER_TOKEN, GHERKIN, TLS_URL } = process.env;
 const VISITORS = Number(process.env.VISITORS ?? 20);
@@ -25,7 +25,6 @@ const site = await startSite({
 after(() => Promise.all([site.close(), client.close()]));
 
 const hasStatus = (page, status) => page.waitForFunction(`window.flags?.providerStatus === '${status}'`);
-const events = async (user) => (await api('GET', 'environments/production/events?limit=1000')).items.filter((event) => event.subject_key === user);
 
 for (const example of ['main', 'ofrep']) {
   test(`${example}: ten tabs get a kill switch`, async (t) => {

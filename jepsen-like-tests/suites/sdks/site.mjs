@@ -28,6 +28,8 @@ export function putFlag(key, policy = {}, definition = {}) {
   ]);
 }
 
+export const events = async (user) => (await api('GET', 'environments/production/events?limit=1000')).items.filter((event) => event.subject_key === user);
+
 export const disable = () => putFlag(FLAG, { enabled: false });
 
 export async function until(condition) {
@@ -37,7 +39,7 @@ export async function until(condition) {
   }
 }
 
-async function listen(port, handler) {
+export async function listen(port, handler) {
   const server = createServer(handler).listen(port, '127.0.0.1');
   await once(server, 'listening');
   return server;
@@ -48,11 +50,13 @@ async function startProxy() {
   let mode = 'open';
   const responses = new Set();
   const held = [];
+  const log = [];
   const server = await listen(0, (request, response) => {
     if (mode === '502') return response.writeHead(502).end('Bad Gateway');
     if (mode === 'silent') return held.push(response);
     const upstream = forward(NODE_URL + request.url, { method: request.method, headers: request.headers }, (answer) => {
       responses.add(answer);
+      log.push(`${request.method} ${request.url.split('/').at(-1)} ${answer.statusCode}`);
       answer.pipe(response.writeHead(answer.statusCode, answer.headers));
     });
     upstream.on('error', () => response.destroy());
@@ -65,11 +69,29 @@ async function startProxy() {
     if (mode === 'silent') for (const answer of responses) answer.unpipe();
     else for (const response of held.splice(0)) response.destroy();
   };
-  return { server, set, url: `http://127.0.0.1:${server.address().port}` };
+  return { server, set, log, url: `http://127.0.0.1:${server.address().port}` };
+}
+
+/** A browser profile of its own. */
+export async function newVisitor(browser, t) {
+  const context = await browser.newContext({ baseURL: `http://localhost:${PORT}`, ignoreHTTPSErrors: true });
+  context.setDefaultTimeout(60_000);
+  t?.after(() => context.close());
+  // Every text that the button has had.
+  await context.addInitScript(`window.shown = []; new MutationObserver(() => {
+    const text = document.querySelector('button')?.textContent;
+    if (text && text !== shown.at(-1)) shown.push(text);
+  }).observe(document, { subtree: true, childList: true, characterData: true });`);
+  const open = async (path, options) => {
+    const page = await context.newPage();
+    await page.goto(path, options);
+    return page;
+  };
+  return { context, open };
 }
 
 /** `pages` has each page's script, and perhaps a function that renders its body for a user. */
-export async function startSite(pages) {
+export async function startSite(pages, launchOptions) {
   const proxy = await startProxy();
   const server = await listen(PORT, (request, response) => {
     const { pathname, searchParams } = new URL(request.url, 'http://site');
@@ -81,27 +103,16 @@ export async function startSite(pages) {
     const data = `data-url="${searchParams.get('url') ?? proxy.url}" data-token="${BROWSER_TOKEN}" data-user="${user}"`;
     return response.setHeader('content-type', 'text/html; charset=utf-8').end(`<body ${data}>${body(user)}<script type="module" src="/${name}.js"></script>`);
   });
-  const browser = await chromium.launch({ executablePath: CHROMIUM });
+  const browser = await chromium.launch({ executablePath: CHROMIUM, ...launchOptions });
   return {
     proxy,
+    browser,
     /** A new visitor's browser, with the flag on and no outage. */
     async visitor(t) {
       proxy.set('open');
       await putFlag(FLAG);
-      const context = await browser.newContext({ baseURL: `http://localhost:${PORT}`, ignoreHTTPSErrors: true });
-      context.setDefaultTimeout(60_000);
-      t.after(() => context.close());
-      // Every text that the button has had.
-      await context.addInitScript(`window.shown = []; new MutationObserver(() => {
-        const text = document.querySelector('button')?.textContent;
-        if (text && text !== shown.at(-1)) shown.push(text);
-      }).observe(document, { subtree: true, childList: true, characterData: true });`);
-      const open = async (path) => {
-        const page = await context.newPage();
-        await page.goto(path);
-        return page;
-      };
-      return { context, open };
+      proxy.log.length = 0;
+      return newVisitor(browser, t);
     },
     async close() {
       await browser.close();

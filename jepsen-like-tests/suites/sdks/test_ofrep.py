@@ -2,12 +2,11 @@
 
 import os
 import shutil
-from pathlib import Path
 
 import pytest
 from rig.cluster import Cluster
 from rig.documents import OFF, ON, when
-from rig.processes import ROOT, run
+from rig.processes import ROOT, WORK, run
 
 FLAG = "checkout.new-ui"
 
@@ -58,27 +57,55 @@ def test_an_example_sees_a_kill_switch(nodes, tmp_path, language, build, command
     assert output() == f"true {reason}\n"
 
 
-def test_the_php_example_sees_a_kill_switch_and_reports_an_exposure(
-    tmp_path: Path,
-) -> None:
-    with Cluster(tmp_path, size=1) as node:
-        variables = node.client_environ() | {"PENNON_URL": node.urls[0]}
+def test_500_java_threads_get_the_off_value_over_tls(tmp_path):
+    folder = shutil.copytree(ROOT / "docs/examples/java", tmp_path / "java")
+    run("mvn", "-q", "-B", "dependency:copy-dependencies", cwd=folder)
+    with Cluster(tmp_path, tls=True) as node:
+        node.flag(FLAG, OFF)
+        trust = "keytool -importcert -noprompt -file ../ca.pem -keystore trusted -storepass public"
+        run(*trust.split(), cwd=folder)
+        java = """java -cp target/dependency/*
+            -Djavax.net.ssl.trustStore=trusted -Djavax.net.ssl.trustStorePassword=public"""
+        program = WORK / "sdks/programs/Burst.java"
+        done = run(*java.split(), program, cwd=folder, env=node.client_environ())
+        assert done.stdout == "{false DISABLED=1500}\n"
 
-        def output() -> str:
-            result = run("php", ROOT / "docs/examples/php/shop.php", env=variables)
-            assert result.stderr == ""
-            return str(result.stdout)
 
-        node.flag(FLAG, when("country", "in", "DE"))
-        assert output() == "true TARGETING_MATCH\n"
-        node.flag(FLAG, OFF, off_variant="on")
-        assert output() == "true DISABLED\n"
-        assert node.events() == []
+@pytest.mark.core
+@pytest.mark.parametrize("example", ["php/shop.php", "ruby/shop.rb"])
+def test_an_example_without_a_client_runs_an_experiment(cluster, example):
+    cluster.metric("purchase")
+    variables = cluster.client_environ() | {"PENNON_TOKEN": cluster.token("server")}
+    command = [example.split("/")[0], ROOT / "docs/examples" / example]
 
-        weights = [{"variant": "on", "weight": 1}]
-        serve = {"rollout": {"weights": weights, "experiment": {"key": "checkout"}}}
-        rules = [{"when": [], "serve": serve}]
-        node.flag(FLAG, ON | {"rules": rules})
-        assert output() == "true SPLIT\n"
-        (event,) = node.events()
-        assert (event["subject_key"], event["experiment"]) == ("user-42", "checkout")
+    def output(*order):
+        result = run(*command, *order, env=variables)
+        assert result.stderr == ""
+        return result.stdout
+
+    cluster.flag(FLAG, when("country", "in", "DE"))
+    assert output() == "true TARGETING_MATCH\n"
+    cluster.flag(FLAG, OFF, off_variant="on")
+    assert output() == "true DISABLED\n"
+    assert cluster.events() == []
+    (usage,) = cluster.call("environments/production/usage")["items"]
+    assert usage["status"] == "used"
+
+    cluster.flag(FLAG, ON)
+    path = "environments/production/experiments/checkout"
+    design = {"control": "off", "metrics": ["purchase"], "bucket_by": "device"}
+    cluster.call(f"{path}:start", {"flag": FLAG} | design)
+    (shown,) = {output("order-1"), output("order-1")}
+    variant = {"true SPLIT\n": "on", "false SPLIT\n": "off"}[shown]
+    exposures = [event for event in cluster.events() if "flag" in event]
+    assert {event.get("unit") for event in exposures} == {"device-7"}
+    assert len(cluster.events()) == len(exposures) + 1
+    groups = {
+        one["variant"]: one for one in cluster.call(f"{path}/results")["variants"]
+    }
+    assert (groups[variant]["subjects"], groups[variant]["metrics"][0]["sum"]) == (1, 1)
+
+    cluster.stop("n1")
+    offline = run(*command, env=variables)
+    assert offline.stdout == "false ERROR\n"
+    assert "Pennon: " in offline.stderr

@@ -3,6 +3,8 @@
 import json
 import os
 import shutil
+import subprocess
+from contextlib import ExitStack
 
 import pytest
 from rig.cluster import Cluster
@@ -12,45 +14,93 @@ from rig.processes import ROOT, WORK, free_addresses, run, until
 GHERKIN = ROOT / "client/conformance/openfeature.json"
 
 
-@pytest.mark.parametrize(
-    "names",
-    [
-        pytest.param(
-            "kill switch|a disable during an outage", id="core", marks=pytest.mark.core
-        ),
-        pytest.param(".", id="all"),
-    ],
-)
-def test_pages_in_chromium(tmp_path, names):
-    # To a browser, localhost is another site than the nodes' 127.0.0.1.
-    port = free_addresses(1)[0].split(":")[1]
-    options = f"--cors-origin http://localhost:{port}"
+@pytest.fixture
+def port():
+    """The site's port. To a browser, localhost is another site than the nodes' 127.0.0.1."""
+    return free_addresses(1)[0].split(":")[1]
+
+
+def site_environ(cluster, port):
+    cluster.metric("purchase")
+    return os.environ | {
+        "NODE_URL": cluster.urls[0],
+        "BROWSER_TOKEN": cluster.token("browser"),
+        "SERVER_TOKEN": cluster.token("server"),
+        "ADMIN_TOKEN": cluster.environ["PENNON_TOKEN"],
+        "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),
+        "PORT": port,
+    }
+
+
+def run_in_chromium(folder, port, script, names=".", **variables):
+    """WEB_TESTS selects the script's tests by a pattern."""
+    pattern = f"--test-name-pattern={os.environ.get('WEB_TESTS', names)}"
+    command = ["node", "--test-reporter=tap", pattern, WORK / "sdks" / script]
+    with Cluster(folder, options=f"--cors-origin http://localhost:{port}") as cluster:
+        environ = site_environ(cluster, port) | variables
+        report = run(*command, env=environ, timeout=900).stdout
+    print(report)
+    assert "# pass 0" not in report
+
+
+def core_and_all(names):
+    core = pytest.param(names, id="core", marks=pytest.mark.core)
+    return pytest.mark.parametrize("names", [core, pytest.param(".", id="all")])
+
+
+@core_and_all("kill switch|a disable during an outage")
+def test_pages_in_chromium(tmp_path, port, names):
     (tmp_path / "tls").mkdir()
-    with (
-        Cluster(tmp_path, options=options) as cluster,
-        Cluster(tmp_path / "tls", tls=True) as encrypted,
-    ):
-        cluster.metric("purchase")
-        variables = {
-            "NODE_URL": cluster.urls[0],
-            "TLS_URL": encrypted.urls[0],
-            "BROWSER_TOKEN": cluster.token("browser"),
-            "SERVER_TOKEN": cluster.token("server"),
-            "ADMIN_TOKEN": cluster.environ["PENNON_TOKEN"],
-            "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),
-            "PORT": port,
-            "GHERKIN": str(GHERKIN),
-        }
-        script = WORK / "sdks/browser.test.mjs"
-        command = [
-            "node",
-            "--test-reporter=tap",
-            f"--test-name-pattern={names}",
-            script,
-        ]
-        report = run(*command, env=os.environ | variables, timeout=900).stdout
-        print(report)
-        assert "# pass 0" not in report
+    with Cluster(tmp_path / "tls", tls=True) as encrypted:
+        variables = {"TLS_URL": encrypted.urls[0], "GHERKIN": str(GHERKIN)}
+        run_in_chromium(tmp_path, port, "browser.test.mjs", names, **variables)
+
+
+@core_and_all("only for anonymous|before the provider is ready|React Native")
+def test_logins_and_options(tmp_path, port, names):
+    run_in_chromium(tmp_path, port, "provider.test.mjs", names)
+
+
+def test_the_nextjs_example(tmp_path, port, monkeypatch):
+    monkeypatch.setenv("NEXT_TELEMETRY_DISABLED", "1")
+    app = shutil.copytree(ROOT / "docs/examples/web/nextjs", tmp_path / "shop")
+    # The test decides when each slow query ends.
+    (app / "app/cart.ts").write_text("""
+        import { connection } from 'next/server';
+        export async function loadCart() {
+          await connection();
+          return (await fetch(process.env.CART_URL!, { cache: 'no-store' })).text();
+        }""")
+    (package,) = (WORK / "packages").glob("pennon-*.tgz")
+    run("npm", "install", "--ignore-scripts", "--no-audit", package, cwd=app)
+    run("npm", "run", "build", cwd=app)
+    run_in_chromium(tmp_path, port, "nextjs.test.mjs", APP=str(app))
+
+
+def test_each_client_starts_with_pages_at_the_connection_limit(
+    tmp_path, port, all_client_types
+):
+    options = f"--cors-origin http://localhost:{port} --max-connections 32"
+    with Cluster(tmp_path, options=options) as cluster, ExitStack() as stack:
+        environ = site_environ(cluster, port)
+        command = ["node", WORK / "sdks/crowd.mjs"]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
+        crowd = stack.enter_context(subprocess.Popen(command, env=environ, **pipes))
+
+        def ask(step):
+            print(step, file=crowd.stdin, flush=True)
+            assert crowd.stdout.readline() == "done\n", step
+
+        settings = {"environment": "production", "token": environ["SERVER_TOKEN"]}
+        for client_type in all_client_types.values():
+            ask("fill")
+            client = client_type(cluster.urls, **settings)
+            stack.callback(client.close)
+            assert client.is_enabled("checkout.new-ui", "ada", {})
+        ask("fill")
+        assert cluster.disable("checkout.new-ui") == (5, 5)
+        ask("seeKillSwitch")
+        ask("streamAgain")
 
 
 @pytest.mark.parametrize("polling", ["never", "only"])

@@ -6,6 +6,7 @@ function Checkout() {
   return <button onClick={() => track('purchase')}>{isNew ? 'New checkout' : 'Old checkout'}</button>;
 }
 
-export function App() {
-  return <OpenFeatureProvider><Checkout /></OpenFeatureProvider>;
+/** @param {{ client?: import('@openfeature/react-sdk').Client }} props The server passes the client of its request. */
+export function App({ client }) {
+  return <OpenFeatureProvider client={client}><Checkout /></OpenFeatureProvider>;
 }

@@ -1,0 +1,289 @@
+// pennon/web across logins, with each option, and without a DOM.
+
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { createContext, runInContext } from 'node:vm';
+import { Client } from 'pennon';
+import { PennonRenderProvider, PennonWebProvider, renderClient } from 'pennon/web';
+import { api, BROWSER_TOKEN, bundle, disable, events, EXAMPLES, FLAG, newVisitor, NODE_URL, putFlag, sees, startSite, until } from './site.mjs';
+
+// Reads nothing by itself.
+const script = bundle({ format: 'iife', stdin: { resolveDir: EXAMPLES, contents: `
+  import { OpenFeature } from '@openfeature/web-sdk';
+  import { PennonWebProvider } from 'pennon/web';
+  const flags = OpenFeature.getClient();
+  Object.assign(globalThis, {
+    OpenFeature, flags,
+    create: (options) => void (globalThis.provider = new PennonWebProvider({ environment: 'production', token: '${BROWSER_TOKEN}', ...options })),
+    start: (context) => OpenFeature.setProviderAndWait(provider, context).catch(() => {}),
+    read(flag = '${FLAG}', fallback = false) {
+      const { value, reason } = flags.getBooleanDetails(flag, fallback);
+      return value + ' ' + reason;
+    },
+  });` } });
+const pages = { bare: { script }, main: { script: bundle({ entryPoints: [`${EXAMPLES}/main.js`] }) } };
+const site = await startSite(pages, { ignoreDefaultArgs: ['--disable-back-forward-cache'] });
+const server = await Client.connect(NODE_URL, { environment: 'production', token: process.env.SERVER_TOKEN });
+after(() => Promise.all([site.close(), server.close()]));
+
+const STORAGE = 'storage: localStorage';
+const FOR_ADA = { targets: [{ variant: 'on', subjects: ['ada'] }], default: { variant: 'off' } };
+const ADA = { targetingKey: 'ada' };
+
+async function start(page, context, options = '') {
+  await page.evaluate(`create({ url: '${site.proxy.url}', ${options} }), start(${JSON.stringify(context)})`);
+  return page;
+}
+
+async function reload(page, context, options) {
+  await page.reload();
+  return start(page, context, options);
+}
+
+const setContext = (page, context) => page.evaluate(`OpenFeature.setContext(${JSON.stringify(context)})`);
+const reads = (page, result) => until(async () => (await page.evaluate('read()')) === result);
+const requests = (line) => site.proxy.log.filter((one) => one === line).length;
+
+function putExperiment(key, bucket_by, when = []) {
+  return putFlag(FLAG, { rules: [{ when, serve: { rollout: { bucket_by, weights: [{ variant: 'on', weight: 1 }], experiment: { key } } } }] });
+}
+
+/** The purchase is the last event that the page sends. */
+async function exposuresAfterPurchase(page, user) {
+  await page.evaluate('provider.track("purchase")');
+  await until(async () => (await events(user)).some(({ metric }) => metric));
+  return (await events(user)).filter(({ flag }) => flag).map(({ experiment, unit }) => `${experiment} ${unit}`);
+}
+
+test('40 visitors who log in give exactly their purchases', async (t) => {
+  await site.visitor(t);
+  const experiment = 'environments/production/experiments/logins';
+  await api('POST', `${experiment}:start`, { flag: FLAG, control: 'off', metrics: ['purchase'], bucket_by: 'device', per_unit: true });
+  const journeys = ['same page', 'page load', 'server purchase', 'earlier tab', 'logout'];
+  const expected = { on: [0, 0], off: [0, 0] };
+  for (let n = 0; n < 40; n++) {
+    const journey = journeys[n % journeys.length];
+    const as = (name) => ({ targetingKey: `${name}-${n}`, device: `device-${n}` });
+    const { context, open } = await newVisitor(site.browser, t);
+    const earlierTab = journey === 'earlier tab' && (await start(await open('/bare'), as('user'), STORAGE));
+    const page = await start(await open('/bare'), as('anon'), journey === 'same page' ? '' : STORAGE);
+    const group = expected[(await page.evaluate('read()')) === 'true SPLIT' ? 'on' : 'off'];
+    group[0]++;
+    if (earlierTab) await until(() => earlierTab.evaluate('Object.keys(localStorage).some((key) => key.endsWith("/reads"))'));
+    else if (journey === 'same page') await setContext(page, as('user'));
+    else await reload(page, as('user'), STORAGE);
+    if (journey === 'logout') await reload(page, as('guest'), STORAGE);
+    if (n % 2 === 0) {
+      group[1]++;
+      if (journey === 'server purchase') server.track('purchase', `user-${n}`);
+      else await (earlierTab || page).evaluate('flags.track("purchase")');
+    }
+    for (const tab of context.pages()) await tab.close({ runBeforeUnload: true });
+  }
+  const counted = async () => {
+    const { variants } = await api('GET', `${experiment}/results`);
+    return Object.fromEntries(variants.map(({ variant, subjects, metrics }) => [variant, [subjects, metrics[0].sum]]));
+  };
+  const total = (groups) => Object.values(groups).flat().reduce((sum, count) => sum + count);
+  try {
+    await until(async () => total(await counted()) >= total(expected));
+  } finally {
+    const found = await counted();
+    await api('POST', `${experiment}:stop`, {});
+    assert.deepEqual(found, expected);
+  }
+  t.diagnostic(JSON.stringify(expected));
+});
+
+const ANONYMOUS = [{ attribute: 'anonymous', op: 'exists' }];
+for (const [name, { by = 'device', when, device = 'd', startsLate, expected = [] }] of Object.entries({
+  'counts in an experiment that is only for anonymous visitors': { when: ANONYMOUS, expected: ['login d'] },
+  'adds nobody to an experiment by subject key': { by: 'subject_key' },
+  'adds no other unit': { device: 'other' },
+  'adds nobody to an experiment that began after the read': { startsLate: true },
+})) {
+  test(`a login ${name}`, async (t) => {
+    const { open } = await site.visitor(t);
+    if (startsLate) await putFlag(FLAG, { rules: [{ when: ANONYMOUS, serve: { variant: 'on' } }] });
+    else await putExperiment('login', by, when);
+    const page = await start(await open('/bare'), { targetingKey: 'anon', device: 'd', anonymous: true }, STORAGE);
+    await page.evaluate('read()');
+    if (startsLate) await putExperiment('login', by);
+    for (let loads = 0; loads < 2; loads++) await reload(page, { targetingKey: name, device }, STORAGE);
+    assert.deepEqual(await exposuresAfterPurchase(page, name), expected);
+  });
+}
+
+test('an outcome before the provider is ready is kept', async (t) => {
+  const page = await (await site.visitor(t)).open('/bare');
+  await page.evaluate(`create({ url: '${NODE_URL}' }); provider.track('purchase'); start({ targetingKey: 'early' }); provider.track('purchase')`);
+  await until(async () => (await events('early')).length === 2);
+});
+
+test('with initial values, the SDK is ready in the same task', async (t) => {
+  const page = await (await site.visitor(t)).open('/bare');
+  await server.waitFor((await putFlag(FLAG, FOR_ADA)).version);
+  await page.evaluate(`create({ url: '${NODE_URL}', initial: ${server.browserFlags('ada')} })`);
+  assert.equal(await page.evaluate('start({ targetingKey: "ada" }), read()'), 'true TARGETING_MATCH');
+});
+
+test('a server gets a client per request, and no provider', async () => {
+  await server.waitFor((await putFlag(FLAG, FOR_ADA)).version);
+  const [ada, bob] = ['ada', 'bob'].map((user) => renderClient(JSON.parse(server.browserFlags(user))));
+  assert.deepEqual([ada.getBooleanValue(FLAG, false), bob.getBooleanValue(FLAG, true)], [true, false]);
+  assert.equal(ada.getStringDetails(FLAG, '').errorCode, 'TYPE_MISMATCH');
+  assert.equal(renderClient(null).getBooleanDetails(FLAG, true).errorCode, 'PROVIDER_NOT_READY');
+  await assert.rejects(new PennonWebProvider({ url: NODE_URL, environment: 'production' }).initialize(), /use renderClient/);
+});
+
+test('the released render provider still works', async () => {
+  await server.waitFor((await putFlag(FLAG, FOR_ADA)).version);
+  const provider = new PennonRenderProvider(() => JSON.parse(server.browserFlags('ada')));
+  assert.equal(provider.resolveBooleanEvaluation(FLAG, false).value, true);
+});
+
+test('a page returns from the back/forward cache with current values', async (t) => {
+  const page = await (await site.visitor(t)).open('/main');
+  await sees(page, 'New');
+  await until(() => requests('GET stream 200') === 1);
+  await page.goto('/main?user=other');
+  await sees(page, 'New');
+  await until(() => requests('GET stream 200') === 2);
+  await disable();
+  await sees(page, 'Old');
+  // Playwright does not follow a restored page.
+  const session = await page.context().newCDPSession(page);
+  const shown = async () => (await session.send('Runtime.evaluate', { expression: 'shown.join()' })).result.value;
+  await page.evaluate('history.back()');
+  await until(() => requests('GET stream 200') === 3);
+  await until(async () => (await shown()).endsWith('Old checkout'));
+  assert.equal(await shown(), 'New checkout,Old checkout', 'the page was loaded again');
+  await putFlag(FLAG);
+  await until(async () => (await shown()).endsWith('New checkout'));
+});
+
+test('a polling page opens no stream, sends its ETag, and needs one preflight for it', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA, 'pollIntervalMs: 1000');
+  await until(() => requests('POST flags 304') >= 4);
+  assert.equal(site.proxy.log.filter((line) => line.startsWith('OPTIONS flags')).length, 2);
+  assert.equal(await page.evaluate('read()'), 'true STATIC');
+  await disable();
+  await reads(page, 'false DISABLED');
+  assert.equal(requests('GET stream 200'), 0);
+});
+
+test('a 304 gives a new subject its values', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, FOR_ADA);
+  const page = await start(await open('/bare'), { targetingKey: 'bob' }, 'pollIntervalMs: 600000');
+  await setContext(page, { targetingKey: 'cy' });
+  assert.deepEqual([await page.evaluate('read()'), requests('POST flags 304')], ['false DEFAULT', 1]);
+});
+
+test('stored values are served only during an outage, and only to their context', async (t) => {
+  const { open } = await site.visitor(t);
+  await putFlag(FLAG, FOR_ADA);
+  await putFlag('killed', { enabled: false });
+  await putFlag('strict', {}, { on_stale: 'default' });
+  const all = '[read(), read("killed", true), read("strict")]';
+  const page = await start(await open('/bare'), ADA, STORAGE);
+  site.proxy.set('502');
+  await reload(page, { targetingKey: 'bob' }, STORAGE);
+  assert.deepEqual(await page.evaluate(all), ['false ERROR', 'false STALE', 'false STALE']);
+  await reload(page, ADA, STORAGE);
+  assert.deepEqual(await page.evaluate(all), ['true STALE', 'false STALE', 'false STALE']);
+  await page.waitForFunction('flags.providerStatus === "STALE"');
+  await page.reload();
+  await disable();
+  site.proxy.set('open');
+  await start(page, ADA, STORAGE);
+  assert.equal(await page.evaluate('read()'), 'false DISABLED');
+});
+
+test('the storage of 0.5.0 is readable', async (t) => {
+  const page = await (await site.visitor(t)).open('/bare');
+  const { version } = await putExperiment('frozen', 'device');
+  const context = { targetingKey: 'frozen', device: 'd' };
+  const stored = {
+    values: { context: JSON.stringify(context), flags: [{ key: 'old', reason: 'SPLIT', variant: 'on', metadata: {}, value: true }], version },
+    reads: { [FLAG]: { context: { targetingKey: 'anon', device: 'd' }, flag: FLAG, variant: 'on', experiment: 'frozen', version, at: Date.now() } },
+  };
+  for (const [name, value] of Object.entries(stored)) {
+    const key = `pennon:${site.proxy.url}/v1/environments/production/:${BROWSER_TOKEN.slice(-8)}/${name}`;
+    await page.evaluate((entry) => localStorage.setItem(...entry), [key, JSON.stringify(value)]);
+  }
+  site.proxy.set('502');
+  await start(page, context, STORAGE);
+  assert.equal(await page.evaluate('read("old")'), 'true STALE');
+  site.proxy.set('open');
+  await until(async () => (await events('frozen')).some(({ experiment }) => experiment === 'frozen'));
+});
+
+for (const getItem of ['"{"', '"null"', '\'{"flags":7,"a":null}\'', 'Promise.reject(new Error("blocked"))']) {
+  test(`a full storage that returns ${getItem} does no harm`, async (t) => {
+    const page = await (await site.visitor(t)).open('/bare');
+    const errors = [];
+    page.on('pageerror', (error) => errors.push(error));
+    site.proxy.set('502');
+    await start(page, ADA, `storage: { getItem: () => ${getItem}, setItem() { throw new Error('full'); } }`);
+    site.proxy.set('open');
+    await reads(page, 'true STATIC');
+    assert.deepEqual(errors, []);
+  });
+}
+
+test('exposures wait for consent', async (t) => {
+  const { open } = await site.visitor(t);
+  await putExperiment('consent', 'device');
+  const page = await start(await open('/bare'), { targetingKey: 'shy', device: 'd' }, `consent: false, ${STORAGE}`);
+  assert.equal(await page.evaluate('read()'), 'true SPLIT');
+  assert.deepEqual(await exposuresAfterPurchase(page, 'shy'), []);
+  assert.doesNotMatch(await page.evaluate('Object.keys(localStorage).join()'), /reads/);
+  await page.evaluate('provider.setConsent(true)');
+  await until(async () => (await events('shy')).some(({ experiment }) => experiment === 'consent'));
+  await page.evaluate('provider.setConsent(false)');
+  await setContext(page, { targetingKey: 'withdrawn', device: 'd' });
+  await page.evaluate('read()');
+  assert.deepEqual(await exposuresAfterPurchase(page, 'withdrawn'), []);
+});
+
+test('a module worker streams and records', async (t) => {
+  const page = await (await site.visitor(t)).open('/bare');
+  await putExperiment('worker', 'device');
+  const [worker] = await Promise.all([page.waitForEvent('worker'), page.evaluate('window.worker = new Worker("/bare.js", { type: "module" })')]);
+  await until(() => worker.evaluate('"start" in globalThis'));
+  await start(worker, { targetingKey: 'worker', device: 'd' });
+  assert.equal(await worker.evaluate('read()'), 'true SPLIT');
+  assert.deepEqual(await exposuresAfterPurchase(worker, 'worker'), ['worker d']);
+  await until(() => requests('GET stream 200') === 1);
+  await disable();
+  await reads(worker, 'false DISABLED');
+});
+
+test('with the globals of React Native, values and purchases survive restarts while offline', async (t) => {
+  await site.visitor(t);
+  const disk = new Map();
+  const storage = { getItem: async (key) => disk.get(key) ?? null, setItem: async (key, value) => void disk.set(key, value) };
+  let running;
+  t.after(() => (running = undefined));
+  /** Kills the app that ran before. */
+  const launch = () => {
+    const app = createContext({
+      fetch, AbortController, clearTimeout, console, storage, navigator: { product: 'ReactNative' },
+      setTimeout: (callback, ms) => setTimeout(() => running === app && callback(), ms).unref(),
+    });
+    running = app;
+    runInContext(`window = globalThis; ${script}`, app);
+    return start({ evaluate: (code) => runInContext(code, app) }, { targetingKey: 'phone' }, 'storage');
+  };
+  assert.equal((await launch()).evaluate('read()'), 'true STATIC');
+  site.proxy.set('502');
+  const offline = await launch();
+  assert.equal(offline.evaluate('read()'), 'true STALE');
+  await offline.evaluate('provider.track("purchase"), provider.flush()');
+  site.proxy.set('open');
+  const online = await launch();
+  await until(async () => (await events('phone')).length === 1);
+  await disable();
+  await reads(online, 'false DISABLED');
+});
