@@ -41,7 +41,6 @@ const steps = {
 try {
   for await (const step of createInterface({ input: process.stdin })) {
     await steps[step]();
-    console.error(`${step}: ${visitors.filter(({ isStreaming }) => isStreaming).length} of ${visitors.length} pages stream`);
     console.log('done');
   }
 } finally {

@@ -110,6 +110,7 @@ for (const [name, { by = 'device', when, device = 'd', startsLate, expected = []
     await page.evaluate('read()');
     if (startsLate) await putExperiment('login', by);
     for (let loads = 0; loads < 2; loads++) await reload(page, { targetingKey: name, device }, STORAGE);
+    await until(async () => (await events(name)).length >= expected.length);
     assert.deepEqual(await exposuresAfterPurchase(page, name), expected);
   });
 }
