@@ -82,6 +82,14 @@ stage_go() {
     cp LICENSE-* "$1"
 }
 
+# Copies the deployment files to $1 as a release has them: their image copies the binary beside $1, and compiles nothing.
+stage_deploy() {
+    mkdir -p "$1"
+    cp -R node/deploy/{systemd,monitoring,Dockerfile,Dockerfile.dockerignore} "$1"
+    printf '\nFROM release\n' >>"$1/Dockerfile"
+    sed 's|context: \.\./|context: |; s|node/deploy/|deploy/|' node/deploy/compose.yaml >"$1/compose.yaml"
+}
+
 # Retries a command for up to 30 seconds.
 eventually() {
     local end=$((SECONDS + 30))

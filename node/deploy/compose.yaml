@@ -13,8 +13,6 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  ulimits:
-    nofile: 65536
   healthcheck:
     test: [CMD, curl, --fail, --silent, "http://127.0.0.1:7400/readyz"]
     interval: 5s
@@ -64,4 +62,4 @@ volumes:
 
 secrets:
   operator-token:
-    file: ${PENNON_TOKEN_FILE:?set it to the absolute path of the operator token file}
+    file: ${PENNON_TOKEN_FILE:-~/.pennon/operator.token}
