@@ -2,14 +2,17 @@
 # that sets `enabled`. Changing it after installation starts an empty cluster.
 fullnameOverride: ""
 
-# Required: the image that you built from node/deploy/Dockerfile, with its tag or digest.
+# Required: the image that you built from Pennon's Dockerfile, with its tag or digest.
 image: ""
 imagePullSecrets: []
 
-# Required: a Secret with the key operator.token.
+# A Secret with the key operator.token. By default the chart makes NAME-token.
 tokenSecret: ""
-# Required: a Secret with the keys tls.crt, tls.key and ca.crt.
+# A Secret with the keys tls.crt, tls.key and ca.crt. By default the chart makes NAME-tls and NAME-ca.
+# Argo CD and `helm template` need both values.
 tlsSecret: ""
+# DNS names and IP addresses for the chart's own certificate, besides the Services, the pods and localhost.
+tlsNames: []
 # A Secret with the key sinks.toml and the files that it names. It is mounted at /etc/pennon/sinks.
 sinksSecret: ""
 # A Secret with the key oidc.toml and the files that it names. It is mounted at /etc/pennon/oidc.
@@ -28,11 +31,11 @@ voters: 3
 # Nodes that serve clients and never vote.
 learners: 0
 relays:
-  # Pods of the Service NAME-relay, which the certificate must name too. With `upstream`, 0 means 2.
+  # Pods of the Service NAME-relay, which a certificate in tlsSecret must name too. With `upstream`, 0 means 2.
   replicas: 0
   # A Secret with the key relay.token.
   tokenSecret: ""
-  # The URLs of a cluster elsewhere, with commas. The release then has only relays, and needs no tokenSecret of its own.
+  # The URLs of a cluster elsewhere, with commas. The release then has only relays, and needs tlsSecret but no operator token.
   upstream: ""
 # Time after which autopilot removes an unreachable learner; at least 5s.
 removeAfter: 10m
@@ -40,6 +43,14 @@ removeAfter: 10m
 hookDeadlineSeconds: 240
 # Upgrade although the cluster cannot lose a voter, for example to repair the pod with the highest number.
 allowDegradedUpgrade: false
+
+# The Service NAME, which clients use.
+service:
+  # ClusterIP (the default), NodePort or LoadBalancer.
+  type: ""
+  annotations: {}
+# More objects for the release, such as an Ingress or a ServiceMonitor. They are not treated as templates.
+extraObjects: []
 
 # The default keeps nodes in the Service while quorum is lost, so that they serve their last state.
 # /readyz removes a node that is stale or has no leader.

@@ -70,19 +70,19 @@ securityContext:
 volumes:
   - name: token
     secret:
-      secretName: {{ required "tokenSecret is required: the name of a Secret with the key operator.token" .Values.tokenSecret | quote }}
+      secretName: {{ .Values.tokenSecret | default (print (include "pennon.name" .) "-token") | quote }}
       defaultMode: 288 # 0440
       {{- $key := .tokenKey | default "operator.token" }}
       items: [{key: {{ $key }}, path: {{ $key }} }]
   - name: tls
     secret:
-      secretName: {{ required "tlsSecret is required: the name of a Secret with the keys tls.crt, tls.key and ca.crt" .Values.tlsSecret | quote }}
+      secretName: {{ .Values.tlsSecret | default (print (include "pennon.name" .) "-tls") | quote }}
       defaultMode: 288
 {{- end }}
 
 {{/* The fields that all containers share. They end with the list of mounts, which the caller may continue. */}}
 {{- define "pennon.container" -}}
-image: {{ required "image is required: build node/deploy/Dockerfile and push it to your registry" .Values.image | quote }}
+image: {{ required "image is required: build one as in docs/install.md, and push it to your registry" .Values.image | quote }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true

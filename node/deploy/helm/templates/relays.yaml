@@ -2,7 +2,7 @@
 {{- if or $relays.replicas $relays.upstream }}
 {{- $secret := required "relays.tokenSecret is required: the name of a Secret with the key relay.token" $relays.tokenSecret }}
 {{- /* A relay's pod has its own token, and never the operator's. */}}
-{{- $pod := dict "Values" (merge (dict "tokenSecret" $secret) .Values) "tokenKey" "relay.token" }}
+{{- $pod := dict "Values" (merge (dict "tokenSecret" $secret) .Values) "tokenKey" "relay.token" "Release" .Release "Chart" .Chart "Template" .Template }}
 {{- $name := printf "%s-relay" (include "pennon.name" .) }}
 {{- $labels := dict "app.kubernetes.io/name" "pennon-relay" "app.kubernetes.io/instance" (include "pennon.name" .) }}
 apiVersion: v1

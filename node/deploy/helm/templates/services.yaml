@@ -4,7 +4,13 @@ kind: Service
 metadata:
   name: {{ include "pennon.name" . }}
   labels: {{- include "pennon.labels" . | nindent 4 }}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  {{- with (.Values.service).type }}
+  type: {{ . }}
+  {{- end }}
   selector: {{- include "pennon.labels" . | nindent 4 }}
   ports:
     - {name: api, port: 7400, targetPort: api, appProtocol: https}
