@@ -737,6 +737,12 @@ impl<T: Clone + Into<Scalar>> From<&Vec<T>> for Attribute {
     }
 }
 
+impl<T: Clone + Into<Scalar>, const N: usize> From<&[T; N]> for Attribute {
+    fn from(values: &[T; N]) -> Attribute {
+        values.to_vec().into()
+    }
+}
+
 impl<T: Into<Scalar>, const N: usize> From<[T; N]> for Attribute {
     fn from(values: [T; N]) -> Attribute {
         Attribute::Many(values.into_iter().map(Into::into).collect())

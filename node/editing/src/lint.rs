@@ -100,6 +100,9 @@ impl<'a> Write<'a> {
     /// Names what a new schema does not check.
     fn of_schema(&self) -> Option<Warning> {
         let schema_in = |text| Flag::parse(text).ok()?.schema;
+        if !self.value.contains("schema") && !self.value.contains("\\u") {
+            return None;
+        }
         let schema = schema_in(self.value)?;
         let unchecked = Vec::from_iter(unchecked_formats(&schema)).join(", ");
         let is_new = self.previous.and_then(schema_in) != Some(schema);

@@ -121,3 +121,16 @@ pub(crate) fn variant_policy(view: &Machine, policy: &ObjectId) -> Option<Object
     let mut required = prerequisites.iter().map(|one| one.flag.as_str());
     required.any(|flag| flag == policy.key()).then_some(object)
 }
+
+/// A quick test of two definitions of a flag. If it is true, code that reads the flag gets the same values from both.
+pub fn has_same_values(old: &str, new: &str) -> bool {
+    let parts = |text| {
+        let fields: std::collections::BTreeMap<&str, &serde_json::value::RawValue> =
+            serde_json::from_str(text).ok()?;
+        Some(
+            ["type", "variants", "off_variant", "schema", "archived"]
+                .map(|name| Some(fields.get(name)?.get())),
+        )
+    };
+    parts(old).is_some_and(|old| Some(old) == parts(new))
+}

@@ -300,7 +300,8 @@ impl ChangeSet<'_> {
     fn edited_values(&self, write: &lint::Write<'_>) -> Option<Vec<Warning>> {
         let previous = write
             .previous
-            .filter(|_| write.object.stored_kind() == Kind::Flag)?;
+            .filter(|_| write.object.stored_kind() == Kind::Flag)
+            .filter(|previous| !stored::has_same_values(previous, write.value))?;
         let (old, new) = Flag::parse(previous)
             .ok()
             .zip(Flag::parse(write.value).ok())?;

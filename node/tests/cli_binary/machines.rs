@@ -61,9 +61,11 @@ fn a_refused_init_writes_nothing() {
     folder.run("init a").exits(0);
     folder.run("init b").exits(2).complains("is not empty");
     folder
-        .run("init --add b A")
+        .run("init --add b a")
         .exits(2)
-        .complains("already listed");
+        .complains("already has a folder");
+    fs::remove_dir_all(folder.path("pennon-cluster/a")).unwrap();
+    folder.run("init --add a").exits(0).prints("n1: ");
     fs::remove_file(folder.path("pennon-cluster/ca.key")).unwrap();
     folder.run("init --add b").exits(2).complains("ca.key");
     assert!(!folder.path("pennon-cluster/b").exists());

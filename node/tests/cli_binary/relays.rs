@@ -116,12 +116,19 @@ fn a_relay_rereads_a_rejected_token() {
 }
 
 #[test]
-fn a_relay_rereads_its_ca_file() {
+fn a_relay_and_a_watcher_reread_their_ca_file() {
     let mut region = Region::start();
+    let mut watcher = region.folder.start(
+        &format!("watch -e prod {}", connection(&region.address, "operator")),
+        &[],
+    );
+    watcher.says("version");
     region.stop_node();
     fs::remove_dir_all(region.folder.path("pennon-tls")).unwrap();
     region.folder.run("tls create 127.0.0.1").exits(0);
     region.node = start_node(&region.folder, &region.address, "old");
+    region.run("flag create banner");
+    watcher.says("banner");
     region.run("flag disable pay -e prod");
     region.relay_serves("off");
 }
@@ -129,11 +136,20 @@ fn a_relay_rereads_its_ca_file() {
 #[test]
 fn a_recovery_keeps_off_what_a_relay_knows_to_be_off() {
     let mut region = Region::start();
-    region.run("backup b");
+    let backup = region.run("backup b -o json").json();
     region.run("flag disable pay -e prod");
     region.relay_serves("off");
     region.stop_node();
-    let recover = format!("recover --backup b --url {}", region.relay_url);
+    let recover = format!(
+        "recover --backup b --url {} --replace {}",
+        region.relay_url,
+        backup["cluster_id"].as_str().unwrap()
+    );
+    region
+        .folder
+        .run(&format!("{recover} --data new --relay-token-file operator"))
+        .exits(7)
+        .complains("nothing was recovered");
     region
         .folder
         .run(&format!("{recover} --data unasked"))

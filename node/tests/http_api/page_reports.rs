@@ -188,3 +188,32 @@ async fn only_visible_flags_and_their_variants_are_counted_and_a_reporting_page_
     assert!(admin.get(&usage).await.ok().text.contains("all flags"));
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_earlier_read_can_keep_its_id_and_a_fault_names_its_field() {
+    let (node, api) = furnished().await;
+    let (admin, browser) = holders_by(&api, "device").await;
+    let path = format!("{PROD}/page-reports");
+    let context = |key| json!({"targetingKey": key, "device": "d"});
+    let mut earlier = read(&"r".repeat(48), "page", "on");
+    browser
+        .post(
+            &path,
+            json!({"context": context("anonymous"), "events": [earlier]}),
+        )
+        .await
+        .ok();
+    earlier["context"] = context("anonymous");
+    earlier["version"] = admin.get("/v1/flags").await.json["version"].clone();
+    let mut body = json!({"context": context("u"), "earlier_reads": [earlier]});
+    assert_eq!(
+        browser.post(&path, body.clone()).await.json,
+        json!({"rejected": []})
+    );
+    body["earlier_reads"][0]["version"] = "21".into();
+    assert_eq!(
+        browser.post(&path, body).await.json["faults"][0]["pointer"],
+        "/earlier_reads/0/version"
+    );
+    node.shutdown().await;
+}

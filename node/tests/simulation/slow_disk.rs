@@ -64,3 +64,35 @@ async fn a_voter_whose_log_write_hangs_is_a_shortfall_until_it_finishes() {
     pause(20).await;
     assert_eq!(core.cluster_view(WITHIN).await.verdict, "healthy");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_whose_disk_hangs_sends_callers_to_the_next_node() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let hung = cluster.core(leader).await;
+    cluster.disks[leader].set_sync_time(Duration::from_secs(100));
+    version_of(&hung.write(flag_on(2), WITHIN).await.unwrap());
+    let _ = hung.transfer_leader(None, WITHIN).await;
+    pause(8).await;
+    let network = Arc::new(ClientNetwork(cluster.network.at("caller")));
+    let urls = [leader, (leader + 1) % 3].map(|at| format!("http://{}", api(at)));
+    let admin = || pennon_client::admin::Admin::new(&urls, None, network.clone()).unwrap();
+    let began = Instant::now();
+    admin().disable("production", "checkout").await.unwrap();
+    admin()
+        .list(&pennon_client::admin::Collection::Environments)
+        .await
+        .unwrap();
+    assert!(
+        began.elapsed() < Duration::from_secs(1),
+        "{:?}",
+        began.elapsed()
+    );
+    let members = hung.cluster_view(WITHIN).await.members;
+    assert_eq!(
+        members
+            .iter()
+            .filter(|one| one.role == Role::Leader)
+            .count(),
+        1
+    );
+}

@@ -47,7 +47,17 @@ pub trait StoredValue: DeserializeOwned {
 fn parse_with_pointers<T: StoredValue>(json: &str) -> Result<T, Vec<Fault>> {
     let document = pennon_evaluator::parse_json(json)?;
     require(document.is_object(), "", "must be an object").map_err(|fault| vec![fault])?;
-    let parsed = serde_path_to_error::deserialize(document).map_err(|why| {
+    deserialize_with_pointer(document)
+        .and_then(|value: T| value.check().map(|()| value))
+        .map_err(|fault| vec![fault])
+}
+
+/// Reads a document as a type. The fault points to the first invalid field.
+#[doc(hidden)]
+pub fn deserialize_with_pointer<T: DeserializeOwned>(
+    document: serde_json::Value,
+) -> Result<T, Fault> {
+    serde_path_to_error::deserialize(document).map_err(|why| {
         let pointer = why.path().iter().map(|segment| match segment {
             Segment::Seq { index } => format!("/{index}"),
             other => format!(
@@ -56,10 +66,7 @@ fn parse_with_pointers<T: StoredValue>(json: &str) -> Result<T, Vec<Fault>> {
             ),
         });
         Fault::new(pointer.collect::<String>(), why.inner().to_string())
-    });
-    parsed
-        .and_then(|value: T| value.check().map(|()| value))
-        .map_err(|fault| vec![fault])
+    })
 }
 
 /// Fails with `message` at `pointer` unless a condition holds.

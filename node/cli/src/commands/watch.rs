@@ -83,7 +83,9 @@ async fn follow(env: &str, asking: &Asking, connected: &OnceLock<Client>) -> Res
         None => client,
     };
     let client = match &asking.authority {
-        Some(authority) => client.root_certificate(authority.clone()),
+        Some(authority) => {
+            client.root_certificate_from(authority.clone(), asking.ca_file.as_deref())
+        }
         None => client,
     };
     let client = client.connect_deadline(asking.timeout).connect().await?;

@@ -102,6 +102,8 @@ pub struct Asking {
     pub token: Option<String>,
     /// Whom to trust, as PEM, in the place of those that the system trusts.
     pub authority: Option<Vec<u8>>,
+    /// The file of that text, which is read again after a failed handshake.
+    pub ca_file: Option<PathBuf>,
     /// Longest time for a request.
     pub timeout: Duration,
 }
@@ -136,7 +138,7 @@ impl Asking {
         let admin = Admin::new([url], token, Arc::new(TcpConnector))?;
         let admin = admin.with_timeout(self.timeout).with_attempts_max(1);
         match &self.authority {
-            Some(pem) => admin.with_root_certificate(pem),
+            Some(pem) => admin.with_root_certificate_from(pem, self.ca_file.as_deref()),
             None => Ok(admin),
         }
     }
@@ -240,9 +242,11 @@ impl ConnectionArgs {
         let token = self.token()?.or_else(|| super::credentials::find(&urls));
         let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?;
         if let Some(authority) = &authority {
-            admin = admin.with_root_certificate(authority).map_err(|why| {
-                Failure::from(why).hint(format!("Check the file in --ca-file or {CA_FILE}."))
-            })?;
+            admin = admin
+                .with_root_certificate_from(authority, self.ca_file().as_deref())
+                .map_err(|why| {
+                    Failure::from(why).hint(format!("Check the file in --ca-file or {CA_FILE}."))
+                })?;
         }
         if self.stale {
             admin = admin.with_stale_reads();
@@ -253,6 +257,7 @@ impl ConnectionArgs {
             urls,
             token,
             authority,
+            ca_file: self.ca_file(),
             timeout: self.timeout,
         })
     }
@@ -266,7 +271,7 @@ impl ConnectionArgs {
         Ok(())
     }
 
-    pub fn ca_file(&self) -> Option<PathBuf> {
+    fn ca_file(&self) -> Option<PathBuf> {
         self.ca_file
             .clone()
             .or_else(|| of_environment(CA_FILE).map(PathBuf::from))

@@ -252,6 +252,7 @@ impl Membership {
 /// Publishes each round until the node stops. A learner probes only voters, because learners can be many.
 pub async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Vec<Probe>>) {
     let mut agreement = Agreement::default();
+    let mut was_hung = false;
     while let Some(here) = membership.upgrade() {
         let (deadline, members) = (Instant::now() + PROBE_INTERVAL, here.raft.status().members);
         let is_voter = members
@@ -279,6 +280,11 @@ pub async fn probe(membership: Weak<Membership>, rounds: watch::Sender<Vec<Probe
             probe.is_diverged |= agreement.on_probe(probe.member.id, probe.state);
         }
         rounds.send_replace(round);
+        let is_hung = here.disk_hung().is_some();
+        if is_hung && !was_hung {
+            tracing::error!("a write to the disk has hung; see docs/runbook.md#pennondiskhung");
+        }
+        was_hung = is_hung;
         // Starts the timer.
         here.uncommitted();
         drop(probes);

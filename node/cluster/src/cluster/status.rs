@@ -101,11 +101,16 @@ pub async fn cluster_view(
             shortfall: Shortfall::of(said.as_ref(), vitals, version),
             skew_ms: vitals.map_or(0, |vitals| vitals.skew_ms),
         };
+        // A leader whose disk hangs cannot store its successor's term, and so goes on claiming its role.
+        let is_stuck = matches!(condition.shortfall, Some(Shortfall::DiskHung(_)))
+            && said
+                .as_ref()
+                .is_some_and(|said| said.staleness_ms > Some(STALL_MAX_MS));
         let role = match (
             said.as_ref().map(|said| said.role.as_str()),
             member.vote.is_held(),
         ) {
-            (Some("leader"), _) => Role::Leader,
+            (Some("leader"), _) if !is_stuck => Role::Leader,
             (_, false) => Role::Learner,
             // Who does not answer was perhaps the leader; now it leads nobody that we can see.
             (_, true) => Role::Follower,

@@ -48,6 +48,12 @@ impl Retirements {
             match &write.operation {
                 Operation::Delete => found.add(view, &write.object, None),
                 Operation::Put(text) if write.object.stored_kind() == Kind::Flag => {
+                    if view
+                        .object(&write.object)
+                        .is_none_or(|old| pennon_editing::stored::has_same_values(&old.value, text))
+                    {
+                        continue;
+                    }
                     // The leader refuses what is not JSON.
                     let value = serde_json::from_str(text).unwrap_or_default();
                     found.add(view, &write.object, Some(&value));

@@ -162,7 +162,8 @@ impl Shared {
             Some(build!(LostKillSwitch {
                 environment: policy.environment()?.to_string(),
                 flag: policy.key().into(),
-                record: record.to_string()
+                record: record.to_string(),
+                hold: record.hold
             }))
         }));
         let Some(address) = successor.address.as_ref().filter(|_| !lost.is_empty()) else {

@@ -400,6 +400,7 @@ async fn show(
         urls: urls.to_vec(),
         token: None,
         authority: None,
+        ca_file: None,
         timeout: READY_MAX,
     };
     if let Some(node) = nodes.first()

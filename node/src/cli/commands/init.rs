@@ -53,7 +53,7 @@ impl InitCommand {
             true => self.read_inventory()?,
             false => self.new_inventory()?,
         };
-        self.check_hosts(&inventory)?;
+        self.check_hosts()?;
         if !self.add {
             create_directory(&self.dir)?;
             let token = format!(
@@ -65,8 +65,14 @@ impl InitCommand {
         }
         let mut nodes = Vec::new();
         for host in &self.hosts {
-            inventory.hosts.push(host.clone());
-            let name = format!("n{}", inventory.hosts.len());
+            let index = inventory
+                .hosts
+                .iter()
+                .position(|known| known.eq_ignore_ascii_case(host));
+            let name = format!("n{}", index.unwrap_or(inventory.hosts.len()) + 1);
+            if index.is_none() {
+                inventory.hosts.push(host.clone());
+            }
             self.write_folder(host, &settings(&name, host, &inventory.join))?;
             write(
                 &self.dir.join(INVENTORY_FILE),
@@ -120,18 +126,23 @@ impl InitCommand {
             .map_err(|why| Failure::usage(format!("invalid {INVENTORY_FILE}: {why}")))
     }
 
-    fn check_hosts(&self, inventory: &Inventory) -> Result<(), Failure> {
+    fn check_hosts(&self) -> Result<(), Failure> {
         for (index, host) in self.hosts.iter().enumerate() {
             tls::check_host(host)?;
             if host.starts_with('*') || host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified()) {
                 return Err(Failure::usage(format!("{host} does not name one machine")));
             }
-            let mut earlier = inventory.hosts.iter().chain(&self.hosts[..index]);
-            if earlier.any(|other| other.eq_ignore_ascii_case(host)) || self.dir.join(host).exists()
+            if self.hosts[..index]
+                .iter()
+                .any(|other| other.eq_ignore_ascii_case(host))
             {
-                return Err(Failure::usage(format!(
-                    "{host} is already listed; nothing was written"
-                )));
+                return Err(Failure::usage(format!("{host} is named twice")));
+            }
+            if self.dir.join(host).exists() {
+                let text = format!("{host} already has a folder; nothing was written");
+                return Err(Failure::usage(text).hint(
+                    "To write it again with the current binary, token and CA, delete it first.",
+                ));
             }
         }
         Ok(())
@@ -189,7 +200,8 @@ impl InitCommand {
         terminal.line("Copy each folder to its machine, and run there: sudo sh FOLDER/install")?;
         terminal.line(match self.add {
             true => {
-                "Each joins as a learner. For more voters: pennon autopilot set --voters N".into()
+                "A new host joins as a learner. For more voters: pennon autopilot set --voters N"
+                    .into()
             }
             false => format!(
                 "Then, on this machine: . {directory}/env && pennon cluster status\n\

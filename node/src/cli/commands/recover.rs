@@ -146,7 +146,7 @@ impl RecoverCommand {
             .relay_token_file
             .iter()
             .map(|file| read_token(file).map(Some));
-        let mut tokens: Vec<_> = tokens.collect::<Result<_, _>>()?;
+        let tokens: Vec<_> = tokens.collect::<Result<_, _>>()?;
         let asking = match connection.asking() {
             // A recovery needs no connection.
             Err(why) if tokens.is_empty() => {
@@ -157,9 +157,6 @@ impl RecoverCommand {
             }
             asking => asking?,
         };
-        if tokens.is_empty() {
-            tokens.push(asking.token.clone());
-        }
         relays::later_disables(&asking, &tokens, old).await
     }
 
@@ -323,6 +320,7 @@ async fn check_member(asking: &Asking, url: &str, cluster: &str) -> Result<(), F
     match ready.await {
         // Release 0.3.0 does not name its cluster.
         Ok(ready) if ready.header(HEADER_CLUSTER).is_some_and(|id| id != cluster) => Ok(()),
+        Ok(_) if relays::is_relay(&admin).await.unwrap_or(false) => Ok(()),
         Ok(ready) if ready.staleness().is_some_and(|age| age <= FRESH_MAX) => {
             let text = format!("the member at {url} has a quorum; nothing was recovered");
             let hint =

@@ -8,8 +8,6 @@ use clap::Args;
 use pennon_cli::failure::Failure;
 use pennon_cli::remote::connection::ConnectionArgs;
 use pennon_cli::signals::Signals;
-use pennon_client::TcpConnector;
-use pennon_client::admin::Admin;
 use pennon_editing::duration::Delay;
 use pennon_server::clock::SystemClock;
 use pennon_server::net::Listen;
@@ -103,14 +101,8 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     take_files();
     let mut signals = Signals::take()?;
     let mut random: StdRng = rand::make_rng();
-    let mut nodes = Vec::new();
-    for url in &asking.urls {
-        let node = Admin::new([url], None, Arc::new(TcpConnector))?;
-        nodes.push(match &asking.authority {
-            Some(pem) => node.with_root_certificate_from(pem, connection.ca_file().as_deref())?,
-            None => node,
-        });
-    }
+    let nodes = asking.urls.iter().map(|url| asking.admin_for(url, None));
+    let mut nodes: Vec<_> = nodes.collect::<Result<_, _>>()?;
     nodes.shuffle(&mut random);
     let listener = listen(
         "--listen",

@@ -46,6 +46,8 @@ pub struct LostKillSwitch {
     pub flag: String,
     /// Who disabled it, when and why.
     pub record: String,
+    /// Whether it was held.
+    pub hold: bool,
     /// This cluster's version at the first report.
     pub reported_at: u64,
 }

@@ -3,7 +3,7 @@
 use pennon_client::api::ObjectName;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::Predecessor;
+use pennon_raft_store::values::{KillSwitch, Predecessor};
 
 use super::finding::{Checked, Finding, State, checked};
 use crate::failure::Exit;
@@ -33,17 +33,31 @@ async fn findings(asking: &Asking, wanted: Option<&str>) -> Checked {
             };
             let is_unchanged = policy.version.get() <= lost.reported_at;
             let is_wanted = wanted.is_none_or(|wanted| wanted == environment);
-            if is_wanted
-                && is_unchanged
-                && Policy::from_json(&policy.value).is_ok_and(|policy| policy.enabled)
-            {
-                let text = format!(
-                    "{flag} is on in {environment}, but in the replaced cluster it was {}",
-                    lost.record
-                );
-                let todo = format!("Repeat it: pennon flag disable {flag} --env {environment}");
-                found.push(Finding::new(State::Warning, CHECK, text).todo(todo));
+            if !is_wanted || !is_unchanged {
+                continue;
             }
+            let name = ObjectName::new(Kind::KillSwitch.as_str(), Some(environment), flag);
+            let record = asking
+                .find(&name)
+                .await?
+                .map(|record| decode::<KillSwitch>(&record.value))
+                .transpose()?;
+            let state = if Policy::from_json(&policy.value).is_ok_and(|policy| policy.enabled) {
+                "on"
+            } else if lost.hold && record.is_none_or(|record| !record.hold) {
+                "not held"
+            } else {
+                continue;
+            };
+            let text = format!(
+                "{flag} is {state} in {environment}, but in the replaced cluster it was {}",
+                lost.record
+            );
+            let hold = if lost.hold { " --hold" } else { "" };
+            let todo = format!(
+                "Repeat it: pennon flag disable {flag} --env {environment}{hold} --reason TEXT"
+            );
+            found.push(Finding::new(State::Warning, CHECK, text).todo(todo));
         }
     }
     Ok((found, None))

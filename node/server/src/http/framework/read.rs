@@ -24,6 +24,8 @@ use crate::plane::DataPlane;
 
 /// What proving a read takes is not waited for freshness: also who waits for nothing gets so long.
 const ROUND_MIN: Duration = Duration::from_millis(500);
+/// A node that has not been fresh for this long does not follow a leader.
+const STUCK_AFTER: Duration = Duration::from_secs(2);
 
 /// The header that says how fresh an answer has to be.
 pub(crate) const CONSISTENCY: &str = "Pennon-Consistency";
@@ -96,7 +98,7 @@ pub(crate) async fn global_at(
         call.min_version()?.max(since.unwrap_or(Version::ZERO)),
     );
     let plane = call.plane()?;
-    let (view, fresh_at) = fetch(plane, how, min_version, call.wait()?).await?;
+    let (view, fresh_at) = fetch(call, how, min_version, call.wait()?).await?;
     Read::new(
         plane,
         view,
@@ -120,10 +122,10 @@ pub(crate) async fn environment(
     let deadline = Instant::now() + call.wait()?;
     let left = || deadline.saturating_duration_since(Instant::now());
     let plane = call.plane()?;
-    let (mut view, mut fresh_at) = fetch(plane, how, min_version, left()).await?;
+    let (mut view, mut fresh_at) = fetch(call, how, min_version, left()).await?;
     if matches!(how, Consistency::Bounded | Consistency::LastGood) && view.compiled(&key).is_none()
     {
-        (view, fresh_at) = fetch(plane, Consistency::Linearizable, min_version, left()).await?;
+        (view, fresh_at) = fetch(call, Consistency::Linearizable, min_version, left()).await?;
     }
     let Some(environment) = Core::environment(&view, &key) else {
         let decided = Decided {
@@ -190,19 +192,39 @@ fn consistency(call: &Call, default: Consistency) -> Result<Consistency, Problem
     }
 }
 
+/// Sends the caller to another node at once, if a hung disk keeps this one from following the cluster.
+pub(crate) fn check_disk(call: &Call) -> Result<(), Problem> {
+    let is_stale = call
+        .plane()?
+        .staleness()
+        .is_none_or(|age| age > STUCK_AFTER);
+    if is_stale
+        && call
+            .app
+            .core()
+            .is_some_and(|core| core.membership.disk_hung().is_some())
+    {
+        let why = "a write to this node's disk has hung; use another node";
+        return Err(Problem::new(super::problem::Slug::NoQuorum, why).retry());
+    }
+    Ok(())
+}
+
 /// A view and the moment before which everything committed is in it.
 async fn fetch(
-    plane: &DataPlane,
+    call: &Call,
     how: Consistency,
     min_version: Version,
     wait: Duration,
 ) -> Result<(View, Option<Duration>), Problem> {
+    let plane = call.plane()?;
     let deadline = Instant::now() + wait;
     let began = plane.now();
     let left = || deadline.saturating_duration_since(Instant::now());
     let failed = |why| Problem::read(&why);
     match how {
         Consistency::Linearizable => {
+            check_disk(call)?;
             let within = left().max(ROUND_MIN);
             let view = match Broken::LocalReads.is(plane.broken) {
                 true => plane.view(),

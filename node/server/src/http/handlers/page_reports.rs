@@ -13,7 +13,7 @@ use pennon_evaluator::{Code, Decision, EnvironmentKey, Exposure, Fault, NOW, Sna
 use pennon_events::exposures::names;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
-use serde::Deserialize;
+use pennon_raft_store::values::deserialize_with_pointer;
 use serde_json::{Value, json};
 
 use super::clients::{self, Reports};
@@ -21,7 +21,6 @@ use super::evaluate::{self, Asked};
 use super::ingest::{self, Batch, Origin};
 use super::objects::time;
 use super::openfeature;
-use super::preview::invalid;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -33,7 +32,8 @@ const ID_SEPARATOR: char = '.';
 
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let body = openfeature::parse_body(&call)?;
-    let report = api::PageReport::deserialize(&body).map_err(invalid)?;
+    let report: api::PageReport =
+        deserialize_with_pointer(body.clone()).map_err(|fault| Problem::faults(&[fault]))?;
     let lengths = [
         report.events.len(),
         report.counts.len(),
@@ -44,6 +44,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::faults(&[Fault::new("", why)]));
     }
     let (subject, _) = openfeature::read_context(&call, body)?;
+    let outcomes = report.events.iter().filter(|event| event.flag.is_none());
+    let outcome_ids = Vec::from_iter(outcomes.map(|event| event.id.clone()));
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
     let now_ms = call.core()?.sharing.time_ms();
     let plane = call.plane()?.clone();
@@ -78,9 +80,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let results = ingest::store(&call, batch).await?.results.into_iter();
         for mut result in results.filter(|result| result.code.is_some()) {
             // The number would tell of hidden prerequisites. (I12)
-            result
-                .id
-                .truncate(result.id.find(ID_SEPARATOR).unwrap_or(result.id.len()));
+            if !outcome_ids.contains(&result.id) {
+                result
+                    .id
+                    .truncate(result.id.find(ID_SEPARATOR).unwrap_or(result.id.len()));
+            }
             rejected.push(result);
         }
         rejected.dedup_by(|one, other| one.id == other.id);
@@ -154,7 +158,13 @@ fn carry_over(
     });
     let at_ms = now_ms.saturating_sub(read.ago_ms);
     let version = read.version.min(snapshot.version().get());
-    exposure_events(&read.id, at_ms, version, asked.subject, exposures)
+    // The read itself may be stored under this id, and so may its copy for another key.
+    let id = format!(
+        "{}{ID_SEPARATOR}{:08x}",
+        read.id,
+        crc32fast::hash(asked.subject.key().as_bytes())
+    );
+    exposure_events(&id, at_ms, version, asked.subject, exposures)
 }
 
 /// The decisions of a flag and of its prerequisites that have an exposure.

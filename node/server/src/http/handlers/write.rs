@@ -142,6 +142,7 @@ pub(crate) async fn submit_noting(
     notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
     let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
+    crate::http::framework::read::check_disk(call)?;
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     for write in &mut writes {
         webhooks::restore_secrets(call, write).await?;
@@ -149,7 +150,8 @@ pub(crate) async fn submit_noting(
     check(call, &writes, in_list).await?;
     if pending::is_deferred(call) {
         return match onto {
-            None => pending::defer(call, writes, Default::default(), in_list)
+            // Boxed like the dry run, so that the future of an ordinary write is small.
+            None => Box::pin(pending::defer(call, writes, Default::default(), in_list))
                 .await
                 .map(Submitted::Deferred),
             Some(_) => Err(Problem::parameter(
@@ -180,7 +182,7 @@ pub(crate) async fn submit_noting(
             .set_approval(request.origin.actor.to_string(), true);
     }
     if call.is_dry_run() {
-        let answer = preview::dry_run(call, request, in_list, notes).await?;
+        let answer = Box::pin(preview::dry_run(call, request, in_list, notes)).await?;
         return Ok(Submitted::Deferred(answer));
     }
     let review = Review::begin(call, &request, in_list)?;

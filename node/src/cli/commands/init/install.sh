@@ -7,9 +7,17 @@ fail() { echo "error: $*" >&2 && exit 1; }
 [ "$(id -u)" = 0 ] || fail "run this as root"
 [ -d /run/systemd/system ] || fail "this machine does not run systemd"
 
+address=$(sed -n 's/^listen = "\(.*\):[0-9]*"$/\1/p' node.toml | tr -d '[]')
+if [ "$address" != 0.0.0.0 ] && found=$(ip -o address show to "$address" 2>/dev/null) && [ -z "$found" ]; then
+    fail "this folder is for $address, which is not an address of this machine; nothing was installed"
+fi
+
+# The CA or the token may have been replaced since the installation.
+is_same_cluster() { cmp -s ca.pem /etc/pennon/ca.pem || cmp -s operator.token /etc/pennon/operator.token; }
+
 if [ -e /etc/pennon/node.toml ]; then
-    if ! cmp -s ca.pem /etc/pennon/ca.pem || ! grep -qxF "$(grep '^name' node.toml)" /etc/pennon/node.toml; then
-        fail "another node is installed here; to replace it, stop it and move /etc/pennon and /var/lib/pennon away"
+    if ! is_same_cluster || ! grep -qxF "$(grep '^name' node.toml)" /etc/pennon/node.toml; then
+        fail "/etc/pennon is not from this folder; nothing was changed. To discard that node, stop it and move /etc/pennon and /var/lib/pennon away"
     fi
     echo "this node is already installed; its binary, settings and certificates are kept"
 else

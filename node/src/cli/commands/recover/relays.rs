@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use http::{HeaderMap, Method};
-use pennon_cli::failure::Failure;
+use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::output::terminal::shown;
 use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
-use pennon_client::admin::EnvironmentSnapshot;
+use pennon_client::admin::{Admin, EnvironmentSnapshot};
 use pennon_evaluator::state::FlagState;
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{EncodedState, EvaluationState, StateKind};
@@ -16,12 +16,17 @@ use pennon_raft_store::machine::Machine;
 
 use super::ANSWER_MAX;
 
-/// The policies to keep off, each with the URL of the relay that says so. Each relay is tried with each token.
+/// The policies to keep off, each with the URL of the relay that says so. Each relay is tried with each of
+/// `relay_tokens`, or without those with the command's token.
 pub(super) async fn later_disables(
     asking: &Asking,
-    tokens: &[Option<String>],
+    relay_tokens: &[Option<String>],
     old: &Machine,
 ) -> Result<BTreeMap<ObjectId, String>, Failure> {
+    let tokens = match relay_tokens {
+        [] => std::slice::from_ref(&asking.token),
+        given => given,
+    };
     let reads = asking
         .urls
         .iter()
@@ -30,6 +35,11 @@ pub(super) async fn later_disables(
     for (url, read) in asking.urls.iter().zip(join_all(reads).await) {
         match read {
             Ok(found) => snapshots.extend(found.into_iter().map(|snapshot| (snapshot, url))),
+            Err(why) if why.status().is_some() && !relay_tokens.is_empty() => {
+                let text = format!("{url} refused: {why}; nothing was recovered");
+                return Err(Failure::new(Exit::CheckFailed, text)
+                    .hint("Give a token that this relay knows, or remove it from --url."));
+            }
             Err(_) if url == URL_DEFAULT => {}
             Err(why) => asking
                 .terminal
@@ -64,6 +74,16 @@ pub(super) async fn later_disables(
     Ok(disables)
 }
 
+pub(super) async fn is_relay(server: &Admin) -> Result<bool, pennon_client::Error> {
+    let metrics = server
+        .request(Method::GET, "/metrics", HeaderMap::new(), None)
+        .await?;
+    Ok(metrics
+        .body()
+        .as_str()
+        .is_some_and(|page| page.contains("\npennon_relay_info{")))
+}
+
 fn flag_state(state: &EncodedState) -> Result<FlagState, Failure> {
     match state.decode_extended().map(|state| state.base) {
         Ok(EvaluationState::Flag(flag)) => Ok(flag),
@@ -82,14 +102,13 @@ async fn read_relay(
     old: &Machine,
 ) -> Result<Vec<EnvironmentSnapshot>, pennon_client::Error> {
     let probe = asking.admin_for(url, None)?.with_timeout(ANSWER_MAX);
-    let get = |path| probe.request(Method::GET, path, HeaderMap::new(), None);
-    let metrics = get("/metrics").await?;
-    let is_relay = metrics
-        .body()
-        .as_str()
-        .is_some_and(|page| page.contains("\npennon_relay_info{"));
-    if !is_relay || get("/readyz").await?.header(HEADER_CLUSTER) != Some(&old.cluster().to_string())
-    {
+    if !is_relay(&probe).await? {
+        return Ok(Vec::new());
+    }
+    let ready = probe
+        .request(Method::GET, "/readyz", HeaderMap::new(), None)
+        .await?;
+    if ready.header(HEADER_CLUSTER) != Some(&old.cluster().to_string()) {
         return Ok(Vec::new());
     }
     let mut reads = Vec::new();
