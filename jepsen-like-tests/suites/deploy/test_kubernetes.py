@@ -400,10 +400,10 @@ class TestUpgradedRelease:
     def test_a_backup_replaces_the_oldest_and_can_be_restored(self, lab, backup):
         assert backup[:-1] == ["other.backup", "pennon-20210101T000000Z.backup"]
         lab.sh(
-            "pennon flag delete pay --force && pennon restore flags.backup --yes && pennon flag get pay"
+            "pennon flag delete pay --force --with-policies && pennon restore flags.backup --yes && pennon flag get pay"
         )
 
-    def recover(self, lab, lost, source):
+    def recover(self, lab, lost, steps):
         identity = "pennon cluster status -o json | jq -er .cluster_id"
         old = lab.sh(identity)
         with pay_is_turned_off(lab):
@@ -415,9 +415,7 @@ class TestUpgradedRelease:
             )
             lab.sh("pennon flag disable pay --env production", codes=[3, 5, 9, 124])
             stop = re.sub(r"[0-9a-f]{32}", old, runbook("--replicas 0"))
-            lab.sh(
-                stop + runbook("kind: Pod") + runbook(source) + runbook("--no-hooks")
-            )
+            lab.sh(stop + runbook("kind: Pod") + steps + runbook("--no-hooks"))
         settle(lab)
         assert lab.sh(identity) != old
         kill_switch(lab)
@@ -425,9 +423,20 @@ class TestUpgradedRelease:
     def test_recovery_from_a_survivor(self, lab):
         flags = "pennon flag list -o json | jq -c '[.. | .key? | strings]'"
         before = lab.sh(flags)
-        self.recover(lab, "pennon-{0,1}", "--survivor data")
+        self.recover(lab, "pennon-{0,1}", runbook("--survivor data"))
         assert lab.sh(flags) == before
 
-    def test_recovery_from_a_backup(self, lab, backup):
-        self.recover(lab, "pennon-{0,1,2}", "--backup flags.backup")
-        lab.sh("kubectl get pvc backups")
+    def test_recovery_from_a_backup_keeps_off_what_a_relay_knows(self, lab, request):
+        lab.sh(manual("docs/regions.md", "relays.replicas=2"))
+        lab.sh("pennon flag create late && pennon flag enable late -e production")
+        request.getfixturevalue("backup")
+        lab.sh("pennon flag disable late -e production --ack delivered")
+        steps = runbook("relays=(") + runbook("--backup flags.backup")
+        self.recover(lab, "pennon-{0,1,2}", steps)
+        assert "DISABLED" in lab.sh("pennon eval late -e production -s u")
+        kill_switch(lab, f"--url https://{RELAYS}")
+        lab.sh("kubectl get pvc backups data-pennon-relay-0")
+        # Helm still owns the number of replicas.
+        lab.sh(f"{UPGRADE} --set learners=1,voters=5")
+        lab.sh(f"{UPGRADE} --set learners=0,voters=3")
+        settle(lab)

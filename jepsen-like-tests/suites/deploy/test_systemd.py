@@ -43,6 +43,7 @@ def cluster():
             for n in [1, 2, 3]:
                 install(lab, n)
             lab.source(connect)
+            wait_for_members(lab, NODES)
             connect_an_application(lab)
             yield lab
         finally:
