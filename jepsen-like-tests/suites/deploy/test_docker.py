@@ -40,7 +40,7 @@ def test_dockerfile_matches_the_workspace():
     needed = {member.split("/")[0] for member in WORKSPACE["members"]}
     needed |= {".cargo", "Cargo.lock", "Cargo.toml", "pennon"}
     ignored = (DEPLOY / "Dockerfile.dockerignore").read_text()
-    assert set(re.findall(r"^!(.*)", ignored, re.MULTILINE)) == needed
+    assert set(re.findall(r"^!([^/\n]*)", ignored, re.MULTILINE)) == needed
 
 
 def test_a_checkout_compiles_by_default(lab):

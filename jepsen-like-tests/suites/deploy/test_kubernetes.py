@@ -414,8 +414,8 @@ class TestUpgradedRelease:
                 f"kubectl wait pod {lost} --for jsonpath={{.status.phase}}=Running"
             )
             lab.sh("pennon flag disable pay --env production", codes=[3, 5, 9, 124])
-            stop = re.sub(r"[0-9a-f]{32}", old, runbook("--replicas 0"))
-            lab.sh(stop + runbook("kind: Pod") + steps + runbook("--no-hooks"))
+            stop = re.sub(r"[0-9a-f]{32}", old, runbook("claim=data-"))
+            lab.sh(stop + runbook("kind: Pod") + steps + runbook("delete pvc"))
         settle(lab)
         assert lab.sh(identity) != old
         kill_switch(lab)
@@ -436,7 +436,7 @@ class TestUpgradedRelease:
         assert "DISABLED" in lab.sh("pennon eval late -e production -s u")
         kill_switch(lab, f"--url https://{RELAYS}")
         lab.sh("kubectl get pvc backups data-pennon-relay-0")
-        # Helm still owns the number of replicas.
+        # `kubectl scale` has left no conflict for Helm.
         lab.sh(f"{UPGRADE} --set learners=1,voters=5")
         lab.sh(f"{UPGRADE} --set learners=0,voters=3")
         settle(lab)

@@ -183,18 +183,12 @@ def test_a_host_is_added_later(lab):
 def test_root_recovers_a_survivor_and_a_fenced_node_fails_the_unit(lab):
     old = lab.sh("pennon cluster status -o json | jq -er .cluster_id")
     transcript = commands(manual("docs/runbook.md", "--survivor /var/lib/pennon/data"))
-    (line,) = [line for line in transcript if re.match(r"\$ .*pennon recover", line)]
-    recover = re.sub(r"[0-9a-f]{32}", old, line.removeprefix("$ "))
+    steps = [line[2:] for line in transcript if line.startswith("$ sudo")]
     with pay_is_turned_off(lab):
-        for n in [1, 2, 3]:
+        for n in [1, 2]:
             lab.sh(on(n, "systemctl stop pennon"))
-        lab.sh(on(3, f"sudo {recover}"))
-        lab.sh(
-            on(
-                3,
-                "cd /var/lib/pennon; mv data old; mv recovered data; systemctl start pennon",
-            )
-        )
+        lab.sh("pennon flag disable pay --env production", codes=[5, 9])
+        lab.sh(on(3, re.sub(r"[0-9a-f]{32}", old, "\n".join(steps))))
     for n in [1, 2]:
         lab.sh(on(n, "systemctl start --no-block pennon"))
         assert_failed_for_good(lab, n)

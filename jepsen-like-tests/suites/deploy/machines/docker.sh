@@ -8,7 +8,8 @@ printf 'FROM scratch\nCOPY . /\nRUN rm /etc/apt/sources.list\n' | docker build -
 docker build -q -t "$(grep -o 'rust:[^ ]*' /lab/home/deploy/Dockerfile)" - <<'END'
 FROM debian:bookworm-slim
 COPY --chmod=755 <<'CARGO' /usr/local/bin/cargo
-#!/bin/sh
+#!/bin/sh -e
+ls node/deploy/systemd/pennon.service # The binary includes it.
 printf '#!/bin/sh\necho %s\n' "$*" | install -D /dev/stdin target/dist/pennon
 CARGO
 COPY --chmod=755 <<'OBJCOPY' /usr/local/bin/objcopy
