@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { createContext, runInContext } from 'node:vm';
 import { Client } from 'pennon';
 import { PennonRenderProvider, PennonWebProvider, renderClient } from 'pennon/web';
@@ -26,6 +27,7 @@ const site = await startSite(pages, { ignoreDefaultArgs: ['--disable-back-forwar
 const server = await Client.connect(NODE_URL, { environment: 'production', token: process.env.SERVER_TOKEN });
 after(() => Promise.all([site.close(), server.close()]));
 
+const { OTHER_TOKEN, BLOG_TOKEN } = process.env;
 const STORAGE = 'storage: localStorage';
 const FOR_ADA = { targets: [{ variant: 'on', subjects: ['ada'] }], default: { variant: 'off' } };
 const ADA = { targetingKey: 'ada' };
@@ -43,6 +45,9 @@ async function reload(page, context, options) {
 const setContext = (page, context) => page.evaluate(`OpenFeature.setContext(${JSON.stringify(context)})`);
 const reads = (page, result) => until(async () => (await page.evaluate('read()')) === result);
 const requests = (line) => site.proxy.log.filter((one) => one === line).length;
+
+const outcomes = async (user) => (await events(user)).filter(({ metric }) => metric).map(({ value }) => value);
+const storedText = (page) => page.evaluate('JSON.stringify(localStorage)');
 
 function putExperiment(key, bucket_by, when = []) {
   return putFlag(FLAG, { rules: [{ when, serve: { rollout: { bucket_by, weights: [{ variant: 'on', weight: 1 }], experiment: { key } } } }] });
@@ -114,6 +119,126 @@ for (const [name, { by = 'device', when, device = 'd', startsLate, expected = []
     assert.deepEqual(await exposuresAfterPurchase(page, name), expected);
   });
 }
+
+for (const variant of ['on', 'off']) {
+  for (const journey of ['next page', 'same page']) {
+    test(`a login during a pause counts for ${variant}, with a purchase on the ${journey}`, async (t) => {
+      const { open } = await site.visitor(t);
+      const rules = [{ when: [], serve: { rollout: { bucket_by: 'device', weights: [{ variant, weight: 1 }], experiment: { key: 'pause' } } } }];
+      const user = { targetingKey: t.name, device: 'd' };
+      await putFlag(FLAG, { rules });
+      const page = await start(await open('/bare'), { targetingKey: 'anon', device: 'd' }, STORAGE);
+      await page.evaluate('read()');
+      await putFlag(FLAG, { rules, enabled: false });
+      await reload(page, user, `${STORAGE}, pollIntervalMs: 600000`);
+      await page.evaluate('read(), provider.flush()');
+      await putFlag(FLAG, { rules });
+      if (journey === 'next page') await reload(page, user, STORAGE);
+      assert.deepEqual(await exposuresAfterPurchase(page, t.name), ['pause d']);
+    });
+  }
+}
+
+for (const [name, options] of Object.entries({ token: `token: '${OTHER_TOKEN}'`, URL: `url: '${NODE_URL}'` })) {
+  test(`a new ${name} keeps the stored reads`, async (t) => {
+    const { open } = await site.visitor(t);
+    await putExperiment('moved', 'device');
+    const page = await start(await open('/bare'), { targetingKey: 'anon', device: 'd' }, STORAGE);
+    await page.evaluate('read()');
+    await reload(page, { targetingKey: t.name, device: 'd' }, `${STORAGE}, ${options}`);
+    assert.deepEqual(await exposuresAfterPurchase(page, t.name), ['moved d']);
+  });
+
+  test(`a new ${name} sends the events that 0.4.0 stored`, async (t) => {
+    const page = await (await site.visitor(t)).open('/bare');
+    await putExperiment('moved', 'device');
+    await storeUnsent(page, `${site.proxy.url}/v1/environments/production/:${BROWSER_TOKEN.slice(-8)}`, name);
+    await start(page, ADA, options);
+    assert.doesNotMatch(await storedText(page), /earlier-page/);
+    await until(async () => (await events(name)).length === 2);
+  });
+}
+
+/** Writes the format of 0.4.0. */
+function storeUnsent(page, owner, user) {
+  const unsent = [{ flag: FLAG, variant: 'on' }, { metric: 'purchase' }].map((event) => ({ ...event, id: user, at: Date.now() }));
+  const reports = [{ context: { targetingKey: user, device: 'd' }, events: unsent, counts: {} }];
+  return page.evaluate((entry) => localStorage.setItem(...entry), [`pennon:${owner}:earlier-page`, JSON.stringify(reports)]);
+}
+
+for (const [name, [url, environment, token]] of Object.entries({
+  application: [site.proxy.url, 'production', BLOG_TOKEN],
+  environment: [site.proxy.url, 'staging', BROWSER_TOKEN],
+  cluster: [NODE_URL, 'production', OTHER_TOKEN],
+})) {
+  test(`the unsent events of another ${name} stay in storage`, async (t) => {
+    const page = await (await site.visitor(t)).open('/bare');
+    await storeUnsent(page, `${url}/v1/environments/${environment}/:${BROWSER_TOKEN.slice(-8)}`, name);
+    await start(page, ADA, `token: '${token}'`);
+    assert.match(await storedText(page), /earlier-page/);
+  });
+}
+
+test('a new URL keeps the stored values, which no other application gets', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA, `${STORAGE}, url: '${NODE_URL}'`);
+  site.proxy.set('502');
+  await reload(page, ADA, `${STORAGE}, token: '${BLOG_TOKEN}'`);
+  assert.equal(await page.evaluate('read()'), 'false ERROR');
+  await reload(page, ADA, STORAGE);
+  assert.equal(await page.evaluate('read()'), 'true STALE');
+});
+
+test('track counts each pennonId once, and ignores other details', async (t) => {
+  const page = await (await site.visitor(t)).open('/bare');
+  const ids = ['order.1', 'INV/2026.1', 'INV/2026.2', 'INV 2026.1', 0, 1042, '注文', `${'x'.repeat(64)}1`, `${'x'.repeat(64)}2`];
+  const withoutId = [{ id: 'sku', eventId: 'sku', orderId: 'sku' }, { pennonId: '' }, { pennonId: null }];
+  const details = [...ids.map((pennonId) => ({ pennonId })), ...withoutId];
+  for (let loads = 0; loads < 2; loads++) {
+    await reload(page, { targetingKey: 'orders' });
+    await page.evaluate(`${JSON.stringify(details)}.forEach((one) => flags.track('purchase', one)), provider.flush()`);
+  }
+  const recorded = await events('orders');
+  assert.equal(recorded.length, ids.length + 2 * withoutId.length);
+  // Another hash would count an order again after an upgrade.
+  assert.deepEqual(recorded.slice(0, 2).map(({ id }) => id), ['order.1', '1303279942-2363963904']);
+});
+
+test('track uses the key of its context', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), { targetingKey: 'current' });
+  await page.evaluate('provider.track("purchase", { targetingKey: "given" }, { value: 2 }), provider.flush()');
+  assert.deepEqual([await outcomes('current'), await outcomes('given')], [[], [2]]);
+});
+
+test('track takes details in place of a context', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), { targetingKey: 'short', value: 7 });
+  await page.evaluate('provider.track("purchase", { value: 49.9 }), provider.track("purchase", OpenFeature.getContext()), provider.flush()');
+  assert.deepEqual(await outcomes('short'), [49.9, 1]);
+});
+
+test('one failed connection leaves a page ready', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA, 'pollIntervalMs: 600000');
+  await page.route('**/evaluate/flags', (route) => route.abort('connectionclosed'), { times: 1 });
+  assert.equal(await page.evaluate('OpenFeature.setContext({ targetingKey: "bob" }).then(() => read())'), 'true STATIC');
+});
+
+test('an offline start is stale at once', async (t) => {
+  const page = await start(await (await site.visitor(t)).open('/bare'), ADA, STORAGE);
+  site.proxy.set('502');
+  await page.reload();
+  await page.evaluate(`create({ url: '${site.proxy.url}', ${STORAGE} })`);
+  assert.equal(await page.evaluate('OpenFeature.setProviderAndWait(provider, { targetingKey: "ada" }).then(() => flags.providerStatus)'), 'STALE');
+  site.proxy.set('open');
+  await page.waitForFunction('flags.providerStatus === "READY"');
+});
+
+test('withdrawing consent deletes the stored reads', async (t) => {
+  const { open } = await site.visitor(t);
+  await putExperiment('consent', 'device');
+  const page = await start(await open('/bare'), { targetingKey: 'forget-me', device: 'd' }, STORAGE);
+  await page.evaluate('read(), provider.setConsent(false), provider.flush()');
+  await reload(page, ADA, STORAGE);
+  assert.doesNotMatch(await storedText(page), /forget-me/);
+});
 
 test('an outcome before the provider is ready is kept', async (t) => {
   const page = await (await site.visitor(t)).open('/bare');
@@ -206,11 +331,11 @@ test('the storage of 0.5.0 is readable', async (t) => {
   const { version } = await putExperiment('frozen', 'device');
   const context = { targetingKey: 'frozen', device: 'd' };
   const stored = {
-    values: { context: JSON.stringify(context), flags: [{ key: 'old', reason: 'SPLIT', variant: 'on', metadata: {}, value: true }], version },
-    reads: { [FLAG]: { context: { targetingKey: 'anon', device: 'd' }, flag: FLAG, variant: 'on', experiment: 'frozen', version, at: Date.now() } },
+    [`production:${BROWSER_TOKEN.slice(-8)}/values`]: { context: JSON.stringify(context), flags: [{ key: 'old', reason: 'SPLIT', variant: 'on', metadata: {}, value: true }], version },
+    'production/reads': { [FLAG]: { context: { targetingKey: 'anon', device: 'd' }, flag: FLAG, variant: 'on', experiment: 'frozen', version, at: Date.now() } },
   };
   for (const [name, value] of Object.entries(stored)) {
-    const key = `pennon:${site.proxy.url}/v1/environments/production/:${BROWSER_TOKEN.slice(-8)}/${name}`;
+    const key = `pennon:${name}`;
     await page.evaluate((entry) => localStorage.setItem(...entry), [key, JSON.stringify(value)]);
   }
   site.proxy.set('502');
@@ -264,7 +389,7 @@ test('a module worker streams and records', async (t) => {
 test('with the globals of React Native, values and purchases survive restarts while offline', async (t) => {
   await site.visitor(t);
   const disk = new Map();
-  const storage = { getItem: async (key) => disk.get(key) ?? null, setItem: async (key, value) => void disk.set(key, value) };
+  const storage = { getItem: async (key) => disk.get(key) ?? null, setItem: (key, value) => sleep(200).then(() => disk.set(key, value)) };
   let running;
   t.after(() => (running = undefined));
   /** Kills the app that ran before. */
@@ -278,10 +403,12 @@ test('with the globals of React Native, values and purchases survive restarts wh
     return start({ evaluate: (code) => runInContext(code, app) }, { targetingKey: 'phone' }, 'storage');
   };
   assert.equal((await launch()).evaluate('read()'), 'true STATIC');
+  await until(() => disk.size > 0);
   site.proxy.set('502');
   const offline = await launch();
   assert.equal(offline.evaluate('read()'), 'true STALE');
   await offline.evaluate('provider.track("purchase"), provider.flush()');
+  assert.match([...disk.values()].join(), /purchase/);
   site.proxy.set('open');
   const online = await launch();
   await until(async () => (await events('phone')).length === 1);

@@ -22,9 +22,14 @@ def port():
 
 def site_environ(cluster, port):
     cluster.metric("purchase")
+    cluster.write(put("application", "blog", {"tags": ["blog"]}))
     return os.environ | {
         "NODE_URL": cluster.urls[0],
         "BROWSER_TOKEN": cluster.token("browser"),
+        "OTHER_TOKEN": cluster.token("browser"),
+        "BLOG_TOKEN": cluster.cli(
+            "token create --kind browser -e production --app blog"
+        ),
         "SERVER_TOKEN": cluster.token("server"),
         "ADMIN_TOKEN": cluster.environ["PENNON_TOKEN"],
         "CHROMIUM": os.environ.get("CHROMIUM") or shutil.which("chromium"),

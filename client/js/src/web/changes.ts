@@ -12,21 +12,26 @@ const RETRY_MAX_MS = 30_000;
 export type News = number | 'alive' | 'ended';
 
 export class Changes {
+  readonly #nodes: Nodes;
+  readonly #onNews: (news: News) => void;
   #channel?: BroadcastChannel;
   #leading?: AbortController;
 
-  constructor(private readonly nodes: Nodes, private readonly onNews: (news: News) => void) {}
+  constructor(nodes: Nodes, onNews: (news: News) => void) {
+    this.#nodes = nodes;
+    this.#onNews = onNews;
+  }
 
   /** Listens to the other tabs. A visible tab also offers to stream for all. */
   join(isVisible: boolean): void {
-    this.#channel ??= new BroadcastChannel(this.nodes.name);
-    this.#channel.onmessage = ({ data }: MessageEvent<News>) => this.onNews(data);
+    this.#channel ??= new BroadcastChannel(this.#nodes.name);
+    this.#channel.onmessage = ({ data }: MessageEvent<News>) => this.#onNews(data);
     if (this.#leading || !isVisible) return;
     const { signal } = (this.#leading = new AbortController());
     const lead = () => this.#lead(signal);
     // Pages without TLS have no locks, so there each visible tab streams.
     const locks = navigator.locks as LockManager | undefined;
-    void (locks?.request(this.nodes.name, { signal }, lead) ?? lead()).catch(lead);
+    void (locks?.request(this.#nodes.name, { signal }, lead) ?? lead()).catch(lead);
   }
 
   leave(): void {
@@ -63,7 +68,7 @@ export class Changes {
     let wasOpen = false;
     let timer = setTimeout(timeOut, SILENCE_MS);
     try {
-      const { body } = await this.nodes.fetch('ofrep/v1/stream', { signal: stream.signal });
+      const { body } = await this.#nodes.fetch('ofrep/v1/stream', { signal: stream.signal });
       wasOpen = true;
       const reader = body!.pipeThrough(new TextDecoderStream()).getReader();
       for (let rest = ''; ;) {
@@ -88,6 +93,6 @@ export class Changes {
 
   #tell(news: News): void {
     this.#channel?.postMessage(news);
-    this.onNews(news);
+    this.#onNews(news);
   }
 }

@@ -8,7 +8,7 @@ import { Changes, type News } from './changes.js';
 import { Logins } from './logins.js';
 import { backoffMs, Nodes, warn } from './nodes.js';
 import { type Read, Reports } from './reports.js';
-import { Store, type WebStorage } from './store.js';
+import { allSaved, Store, type WebStorage } from './store.js';
 import { asStale, detailsOf, failure, type FlagResult, type InitialFlags, isForEveryone, Resolver, type ValueType } from './values.js';
 
 export { PennonRenderProvider, renderClient } from './render.js';
@@ -32,7 +32,8 @@ export interface WebOptions {
 
 const TIMEOUT_MS = 4000;
 /** How long a tab waits for news of the stream before it asks a node itself. */
-const QUIET_MS = { visible: 10_000, hidden: 60_000 };
+const QUIET_VISIBLE_MS = 10_000;
+const QUIET_HIDDEN_MS = 60_000;
 /** An announcement of a known version is followed if the values are this old, because rules on `$now` change by themselves. */
 const REPEAT_MS = 30_000;
 
@@ -77,7 +78,6 @@ export class PennonWebProvider extends Resolver implements Provider {
   #error = '';
   /** What the SDK believes; undefined while it waits for a promise of this provider. */
   #told?: State;
-  #isSettling = false;
   #refreshing?: Promise<void>;
   /** Whether the request in flight may miss something. */
   #isOutdated = false;
@@ -87,16 +87,17 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   constructor(private readonly options: WebOptions) {
     super();
-    if (typeof options.url !== 'string' && !options.url?.length) throw new TypeError('the option url is required');
-    if (!options.environment) throw new TypeError('the option environment is required');
-    if (/^pn_(?!browser_)/.test(options.token ?? '')) throw new TypeError('every visitor can read the token, so it must be a browser token');
-    const { storage, pollIntervalMs } = options;
+    const { url, environment, token, storage, pollIntervalMs } = options;
+    if (typeof url !== 'string' && !url?.length) throw new TypeError('the option url is required');
+    if (!environment) throw new TypeError('the option environment is required');
+    if (/^pn_(?!browser_)/.test(token ?? '')) throw new TypeError('every visitor can read the token, so it must be a browser token');
     if (pollIntervalMs !== undefined && !(pollIntervalMs >= 1000 && pollIntervalMs < 2 ** 31)) throw new TypeError('pollIntervalMs must be 1000 to 2147483647');
     this.#hasConsent = options.consent ?? true;
-    this.#nodes = new Nodes(options.url, options.environment, options.token);
-    this.#reports = new Reports(this.#nodes, new Store(`${this.#nodes.name}/unsent`, storage));
-    this.#logins = new Logins(new Store(`${this.#nodes.name}/reads`, storage), this.#reports);
-    if (storage) this.#lastValues = new Store(`${this.#nodes.name}/values`, storage);
+    this.#nodes = new Nodes(url, environment, token);
+    this.#reports = new Reports(this.#nodes, new Store(`pennon:${environment}/unsent`, storage));
+    this.#logins = new Logins(new Store(`pennon:${environment}/reads`, storage), this.#reports);
+    // Only a node knows whether two tokens have the same application, so each token has its own values.
+    if (storage) this.#lastValues = new Store(`pennon:${environment}:${token?.slice(-8) ?? ''}/values`, storage);
     // React Native has no channels, and its `fetch` cannot stream.
     if (!pollIntervalMs && 'BroadcastChannel' in globalThis) this.#changes = new Changes(this.#nodes, (news) => this.#onNews(news));
   }
@@ -112,7 +113,7 @@ export class PennonWebProvider extends Resolver implements Provider {
     const { initial } = this.options;
     if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? '')) this.#accept(initial.flags, initial.version);
     this.#listen('addEventListener');
-    this.#reports.resume();
+    this.#reports.resume(this.#flags);
     this.#changes?.join(!isHidden());
     const refreshed = this.#refresh();
     // Hydration reads flags before this promise can resolve, and the event makes the SDK ready at once.
@@ -120,6 +121,8 @@ export class PennonWebProvider extends Resolver implements Provider {
     else await refreshed;
     this.#settle(this.#isComplete ? ProviderEvents.Ready : ProviderEvents.Error);
     if (!this.#isComplete) throw new Error(this.#error);
+    // The SDK sets READY one microtask after this returns. STALE follows in the next, before the application resumes.
+    void Promise.resolve().then().then(() => this.#tellState());
   }
 
   /** Resolves after a failure too: the SDK's bindings read again only then, and so drop the earlier context's values. */
@@ -140,28 +143,39 @@ export class PennonWebProvider extends Resolver implements Provider {
     await this.flush();
   }
 
-  /** Sends the waiting events. A page does so by itself when it is hidden; an app calls this when it enters the background. */
-  flush(): Promise<void> {
-    return this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
+  /** Sends or stores the waiting events. A page does so by itself when it is hidden; an app calls this when it enters the background. */
+  async flush(): Promise<void> {
+    const leave = () => this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
+    // A page that closes cannot wait, but the storage may still add earlier reads and unsent events.
+    await Promise.all([leave(), allSaved.then(leave)]);
+    await allSaved;
   }
 
   /** Starts or stops recording exposures. Consent also records the flags that the current subject has already read. */
   setConsent(hasConsent: boolean): void {
     this.#hasConsent = hasConsent;
-    if (!hasConsent) return;
+    if (!hasConsent) return this.#logins.forget();
     this.#carryOver();
     for (const read of this.#withheld.values()) this.#expose(read);
     this.#withheld.clear();
   }
 
-  /** Records an outcome for the current context. Unlike the `track` of OpenFeature's client, it works before the provider is ready. */
-  track(metric: string, _?: EvaluationContext, details?: TrackingEventDetails): void {
-    if (this.#early) return void this.#early.push(() => this.track(metric, _, details));
+  /**
+   * Records an outcome. Unlike the `track` of OpenFeature's client, it works before the provider is ready.
+   * Without a `targetingKey`, the current context applies, and the second argument can be the details.
+   * Of the details, it uses `value`, and `pennonId`: a string or number, such as an order's id, that counts only once.
+   */
+  track(metric: string, contextOrDetails?: EvaluationContext | TrackingEventDetails, details?: TrackingEventDetails): void {
+    if (this.#early) return void this.#early.push(() => this.track(metric, contextOrDetails, details));
+    const key = contextOrDetails?.targetingKey;
+    if (!key) details ??= contextOrDetails as TrackingEventDetails;
+    const context = key && key !== this.#context.targetingKey ? (JSON.parse(JSON.stringify(contextOrDetails)) as EvaluationContext) : this.#context;
     // Another tab may have read a flag under another key.
-    this.#carryOver();
+    this.#carryOver(context);
     const value = details?.value;
-    if (!this.#context.targetingKey && this.#isNew(' track')) warn('outcomes need a targetingKey in the context');
-    if (value === undefined || Number.isFinite(value)) this.#reports.event(this.#context, { metric, value });
+    const id = details?.pennonId as string | number | undefined;
+    if (!context.targetingKey && this.#isNew(' track')) warn('outcomes need a targetingKey in the context');
+    if (value === undefined || Number.isFinite(value)) this.#reports.event(context, { metric, value }, String(id ?? ''));
     else warn(`not recorded: the value of ${metric} is not a finite number`);
   }
 
@@ -196,8 +210,8 @@ export class PennonWebProvider extends Resolver implements Provider {
     if (context.targetingKey && result && !isForEveryone(result)) this.#logins.remember(read);
   }
 
-  #carryOver(): void {
-    if (this.#hasConsent && this.#context.targetingKey) this.#logins.carryOver(this.#context);
+  #carryOver(context = this.#context): void {
+    if (this.#hasConsent && context.targetingKey) this.#logins.carryOver(context);
   }
 
   #isNew(key: string): boolean {
@@ -209,9 +223,11 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#context = JSON.parse(JSON.stringify(context)) as EvaluationContext;
     // A subject keeps its values until the first attempt has ended, so that a new attribute causes no flicker.
     this.#isInterim = true;
-    if (!isSameSubject) this.#dropInterim();
+    if (!isSameSubject) {
+      this.#dropInterim();
+      this.#withheld.clear();
+    }
     this.#seen.clear();
-    if (!isSameSubject) this.#withheld.clear();
     this.#carryOver();
   }
 
@@ -255,9 +271,14 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   async #fetchUntilCurrent(): Promise<void> {
+    // A node at its connection limit closes idle connections, and a browser may notice only when it uses one.
+    const reconnect = (error: Error) => {
+      if (error.cause instanceof TypeError) return this.#fetch();
+      throw error;
+    };
     for (let untried = this.#nodes.count; this.#isOutdated && this.#isOpen;) {
       this.#isOutdated = false;
-      const error = await this.#fetch().catch((why: Error) => `cannot get flags: ${why.message}`);
+      const error = await this.#fetch().catch(reconnect).catch((why: Error) => `cannot get flags: ${why.message}`);
       if (error && --untried > 0) {
         this.#isOutdated = true;
         continue;
@@ -286,6 +307,9 @@ export class PennonWebProvider extends Resolver implements Provider {
     if (context !== this.#context) return undefined;
     const { flags } = this.#cached!;
     this.#accept(flags, Number(headers.get('pennon-version')));
+    if (!this.#fetchedAt) this.#reports.resume(this.#flags);
+    // A pause may have ended.
+    if (body) this.#carryOver();
     this.#fetchedAt = Date.now();
     if (!flags.some(({ reason }) => reason === 'STALE')) return undefined;
     this.#nodes.skip();
@@ -335,9 +359,9 @@ export class PennonWebProvider extends Resolver implements Provider {
   /** The SDK sets this state when the provider's promise settles, so a correction comes in a later task. */
   #settle(state: State): void {
     this.#told = state;
-    this.#isSettling = true;
     setTimeout(() => {
-      this.#isSettling = false;
+      // The SDK may have overwritten an earlier correction.
+      if (this.#told && this.#failures > 0) this.#told = state;
       this.#tellState();
     });
   }
@@ -345,7 +369,7 @@ export class PennonWebProvider extends Resolver implements Provider {
   #tellState(): void {
     const failed = this.#isComplete ? ProviderEvents.Stale : ProviderEvents.Error;
     const state = this.#failures > 0 ? failed : ProviderEvents.Ready;
-    if (!this.#told || this.#isSettling || this.#told === state) return;
+    if (!this.#told || this.#told === state) return;
     this.#told = state;
     this.events.emit(state, { message: this.#error });
   }
@@ -353,8 +377,8 @@ export class PennonWebProvider extends Resolver implements Provider {
   #schedule(): void {
     clearTimeout(this.#timer);
     const { pollIntervalMs } = this.options;
-    const visibleMs = this.#failures > 0 ? backoffMs(this.#failures, pollIntervalMs) : (pollIntervalMs ?? QUIET_MS.visible);
-    const ms = isHidden() ? Math.max(visibleMs, QUIET_MS.hidden) : visibleMs;
+    const visibleMs = this.#failures > 0 ? backoffMs(this.#failures, pollIntervalMs) : (pollIntervalMs ?? QUIET_VISIBLE_MS);
+    const ms = isHidden() ? Math.max(visibleMs, QUIET_HIDDEN_MS) : visibleMs;
     if (this.#isOpen) this.#timer = setTimeout(() => void this.#refresh(), ms);
   }
 }

@@ -6,8 +6,10 @@ type Init = RequestInit & { headers?: Record<string, string> };
 export const LEFT = 'left';
 
 export class Nodes {
-  /** Tabs with the same name share a stream and a store. */
+  /** Tabs with the same name share a stream. */
   readonly name: string;
+  /** The environment and the token, as they appear in the keys of unsent events. */
+  readonly #scope: string;
   readonly #bases: string[];
   readonly #headers: Record<string, string>;
   #current = 0;
@@ -17,6 +19,12 @@ export class Nodes {
     // `pennon-usage` says that reads are reported, so a bulk evaluation makes no flag look used.
     this.#headers = { 'content-type': 'application/json', 'pennon-usage': '2', ...(token && { authorization: `Bearer ${token}` }) };
     this.name = `pennon:${this.#bases[0]}:${token?.slice(-8) ?? ''}`;
+    this.#scope = `/${environment}/:${token?.slice(-8) ?? ''}:`;
+  }
+
+  /** Whether a storage key is of this cluster and environment: it has one of the URLs, or the token. */
+  owns(key: string): boolean {
+    return key.startsWith('pennon:') && [...this.#bases, this.#scope].some((part) => key.includes(part));
   }
 
   get count(): number {

@@ -52,27 +52,44 @@ function withAge<T extends { at: number }>({ at, ...event }: T) {
   return { ...event, ago_ms: Math.max(0, Date.now() - at) };
 }
 
+/** The text itself if a node takes it as an id, or else a 64-bit hash. Ids must be the same in every release. */
+function toId(text: string): string {
+  if (/^[\w.:-]{1,64}$/.test(text)) return text;
+  return [0x85ebca6b, 0xc2b2ae35].map((factor) => {
+    let hash = 1;
+    for (const char of text) hash = Math.imul(hash ^ (hash >>> 15) ^ char.codePointAt(0)!, factor);
+    return hash >>> 0;
+  }).join('-');
+}
+
 export class Reports {
+  readonly #nodes: Nodes;
+  readonly #store: Store<Entries>;
   /** The report that still grows. */
   #open?: Report;
   /** Reports that no node has taken, and whether each is in flight. */
   readonly #unsent = new Map<Report, boolean>();
   /** React Native has no `crypto`. */
-  readonly #id = [Date.now(), Math.random() * 2 ** 53, Math.random() * 2 ** 53].map((part) => Math.floor(part).toString(36)).join('-');
+  readonly #id = [Date.now(), Math.random(), Math.random()].map((part) => part.toString(36).slice(2)).join('-');
   #events = 0;
   #failures = 0;
   #timer?: ReturnType<typeof setTimeout>;
   #dueAt = Infinity;
 
-  constructor(private readonly nodes: Nodes, private readonly store: Store<Entries>) {}
+  constructor(nodes: Nodes, store: Store<Entries>) {
+    this.#nodes = nodes;
+    this.#store = store;
+  }
 
-  event(context: EvaluationContext, event: PageEvent): void {
-    this.#report(context).events.push({ ...event, id: `${this.#id}-${this.#events++}`, at: Date.now() });
+  event(context: EvaluationContext, event: PageEvent, id?: string): void {
+    this.#report(context).events.push({ ...event, id: toId(id || `${this.#id}-${this.#events++}`), at: Date.now() });
     this.#sendWithin(GATHER_MS);
   }
 
   earlierRead(context: EvaluationContext, read: Read): void {
-    (this.#report(context).earlierReads ??= []).push({ ...read, id: `${this.#id}-${this.#events++}` });
+    const id = toId(JSON.stringify([context.targetingKey, read]));
+    const reads = (this.#report(context).earlierReads ??= []);
+    if (!reads.some((one) => one.id === id)) reads.push({ ...read, id });
     this.#sendWithin(GATHER_MS);
   }
 
@@ -84,7 +101,7 @@ export class Reports {
   }
 
   /** Sends everything now. The requests outlive the tab. */
-  async flush(): Promise<void> {
+  async #flush(): Promise<void> {
     clearTimeout(this.#timer);
     this.#dueAt = Infinity;
     this.#seal();
@@ -94,22 +111,27 @@ export class Reports {
 
   /** The tab may be about to close. The next page of this origin repeats outcomes and earlier reads, and during an outage all events. */
   async leave(isOutage: boolean): Promise<void> {
-    const sent = this.flush();
+    const sent = this.#flush();
     const isKept = ({ events, earlierReads }: Report) => isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
     const reports = [...this.#unsent.keys()].filter(isKept).map((report) => ({ ...report, counts: {} }));
     if (reports.length > 0) {
-      this.#withStorage((storage) => (storage[`${this.nodes.name}:${this.#id}`] = JSON.stringify(reports)));
+      this.#withStorage((storage) => (storage[`${this.#nodes.name}:${this.#id}`] = JSON.stringify(reports)));
     }
     await sent;
   }
 
-  /** Takes over what earlier pages have left. */
-  resume(): void {
+  /** Takes over what earlier pages have left. Another token may be another application's, so its reads must be of known flags. */
+  resume(knownFlags: Map<string, unknown>): void {
+    const isKnown = ({ events }: Report) => events.every((event) => 'metric' in event || knownFlags.has(event.flag));
     this.#withStorage((storage) => {
-      for (const key of Object.keys(storage).filter((one) => one.startsWith(`${this.nodes.name}:`))) {
+      for (const key of Object.keys(storage)) {
+        if (!this.#nodes.owns(key)) continue;
         const stored = storage[key];
+        // First, so that a damaged entry fails only once.
         delete storage[key];
-        for (const report of JSON.parse(stored ?? '[]') as Report[]) this.#queue(report);
+        const reports = JSON.parse(stored ?? '[]') as Report[];
+        if (key.startsWith(`${this.#nodes.name}:`) || reports.every(isKnown)) for (const report of reports) this.#queue(report);
+        else storage[key] = stored;
         this.#sendWithin(GATHER_MS);
       }
     });
@@ -137,7 +159,7 @@ export class Reports {
     if (dueAt >= this.#dueAt) return;
     clearTimeout(this.#timer);
     this.#dueAt = dueAt;
-    this.#timer = setTimeout(() => void this.flush(), dueAt - Date.now());
+    this.#timer = setTimeout(() => void this.#flush(), dueAt - Date.now());
   }
 
   async #send(report: Report): Promise<void> {
@@ -146,7 +168,7 @@ export class Reports {
     const body = JSON.stringify({ context: report.context, events, earlier_reads: report.earlierReads?.map(withAge), counts: Object.values(report.counts) });
     try {
       const keepalive = body.length < KEEPALIVE_LEN_MAX;
-      const response = await this.nodes.post<{ rejected: { id: string; detail: string }[] }>('page-reports', TIMEOUT_MS, { body, keepalive });
+      const response = await this.#nodes.post<{ rejected: { id: string; detail: string }[] }>('page-reports', TIMEOUT_MS, { body, keepalive });
       for (const { id, detail } of response.body!.rejected) warn(`not recorded: ${JSON.stringify(events.find((event) => event.id === id) ?? id)}: ${detail}`);
       this.#failures = 0;
     } catch (error) {
@@ -155,7 +177,7 @@ export class Reports {
       warn(`dropped ${events.length} events: ${(error as Error).message}`);
     }
     this.#unsent.delete(report);
-    if (this.#unsent.size === 0) this.#withStorage((storage) => delete storage[`${this.nodes.name}:${this.#id}`]);
+    if (this.#unsent.size === 0) this.#withStorage((storage) => delete storage[`${this.#nodes.name}:${this.#id}`]);
   }
 
   #retry(report: Report, error: unknown): void {
@@ -170,7 +192,7 @@ export class Reports {
     try {
       // A page that closes cannot wait for the application's storage.
       if ('document' in globalThis) use(localStorage);
-      else void this.store.use(use);
+      else void this.#store.use(use);
     } catch {
       // Storage is blocked or full, so events last only as long as the page.
     }

@@ -8,17 +8,19 @@ export interface WebStorage {
   setItem(key: string, value: string): unknown;
 }
 
+/** Resolves after the last edit. All stores share this queue, so that two providers do not overwrite each other's edits. */
+export let allSaved = Promise.resolve();
+
 /** One JSON object. Without a storage that works, it is kept in memory. */
 export class Store<T extends object> {
   #value = {} as T;
-  #queue = Promise.resolve();
 
   constructor(private readonly key: string, private storage?: WebStorage) {}
 
   /** Loads the object, which another tab may have written, and saves what `edit` changes. Calls run in order, and never reject. */
   use(edit: (value: T) => void): Promise<void> {
     const report = (error: Error) => warn(`cannot use the storage: ${error.message}`);
-    return (this.#queue = this.#queue.then(async () => {
+    return (allSaved = allSaved.then(async () => {
       // Damaged text is replaced below.
       const before = await this.#load().catch(report);
       edit(this.#value);
