@@ -73,3 +73,20 @@ test('a new visitor logs in, gets a kill switch and buys', async (t) => {
   await page.click('button');
   await until(async () => (await events('vip')).filter(({ metric }) => metric).length === 1);
 });
+
+test('an order counts once, however often its page is loaded', async (t) => {
+  const { page } = await visit(t, 'buyer');
+  const reported = () => page.waitForResponse((response) => response.request().postData()?.includes('"metric"'));
+  await Promise.all([reported(), page.click('button')]);
+  await Promise.all([reported(), page.reload()]);
+  assert.equal((await events('buyer')).filter(({ metric }) => metric).length, 1);
+});
+
+test('after a logout, the device is the key', async (t) => {
+  const { page } = await visit(t, 'leaver');
+  const evaluated = (isWanted) => page.waitForRequest((request) => request.url().endsWith('/flags') && isWanted(request.postDataJSON().context));
+  await evaluated(() => true);
+  const [request] = await Promise.all([evaluated(({ targetingKey }) => targetingKey !== 'leaver'), page.getByText('Log out').click()]);
+  const { targetingKey, device } = request.postDataJSON().context;
+  assert.equal(targetingKey, device);
+});

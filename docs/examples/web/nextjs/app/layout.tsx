@@ -19,8 +19,8 @@ async function connect(): Promise<Client> {
 export default async function Layout({ children }: { children: ReactNode }) {
   const jar = await cookies();
   const device = jar.get('device')?.value ?? '';
-  // A real application takes the user from its session.
-  const targetingKey = jar.get('user')?.value ?? device;
+  // A real application takes the user from its session. A cookie that an action has just deleted is empty.
+  const targetingKey = jar.get('user')?.value || device;
   const client = await (shared.pennon ??= connect());
   const initial = JSON.parse(client.browserFlags(targetingKey, { device }));
   const options = { url: url.split(','), environment, token: PENNON_BROWSER_TOKEN, initial };
