@@ -60,7 +60,7 @@ const ARROWS: &[(&str, &str)] = &[
         "evaluator raft-store client server jepsen-like-tests",
     ),
     ("pennon-between", ""),
-    ("pennon-shared-build", "client node"),
+    ("pennon-shared-build", "client client-core evaluator node"),
     ("pennon-bench", "evaluator client jepsen-like-tests"),
 ];
 

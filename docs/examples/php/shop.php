@@ -35,9 +35,9 @@ if (isset($checkout['value'])) {
 } elseif ($checkout) {
     $report['counts'][] = ['flag' => $checkout['key'], 'result' => 'default', 'count' => 1];
 }
-// An order's id makes a repeated report count once.
+// An order's id makes a repeated report count once. Its hash has only characters that an event's id allows.
 if (isset($argv[1])) {
-    $report['events'][] = ['id' => $argv[1], 'metric' => 'purchase', 'value' => 49.9];
+    $report['events'][] = ['id' => sha1($argv[1]), 'metric' => 'purchase', 'value' => 49.9];
 }
 foreach (pennon('/page-reports', $report)['rejected'] ?? [] as $event) {
     error_log('Pennon rejected an event: ' . $event['detail']);

@@ -1,5 +1,6 @@
 # Evaluates all flags with one OFREP request, and reports what the page read and what the user bought.
 
+require "digest"
 require "json"
 require "net/http"
 require "securerandom"
@@ -33,6 +34,6 @@ if checkout.key?("value")
 elsif checkout.any?
   report[:counts] << {flag: checkout["key"], result: "default", count: 1}
 end
-# An order's id makes a repeated report count once.
-report[:events] << {id: ARGV[0], metric: "purchase", value: 49.9} if ARGV[0]
+# An order's id makes a repeated report count once. Its hash has only characters that an event's id allows.
+report[:events] << {id: Digest::SHA1.hexdigest(ARGV[0]), metric: "purchase", value: 49.9} if ARGV[0]
 pennon("/page-reports", report).fetch("rejected", []).each { |event| warn "Pennon rejected an event: #{event["detail"]}" }

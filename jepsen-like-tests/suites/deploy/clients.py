@@ -25,7 +25,7 @@ def wait_for_members(lab: Lab, voters: list[str], *learners: str) -> None:
 
 def connect_an_application(lab: Lab) -> None:
     """The cluster needs a token from the start, and serves the console and a kill switch."""
-    lab.sh("env -u PENNON_TOKEN_FILE pennon flag list", codes=[6])
+    lab.sh("env -u PENNON_TOKEN_FILE pennon flag list --wait-for-node", codes=[6])
     lab.sh(deployment("> shop.token"))
     page = lab.sh('CURL_CA_BUNDLE=$PENNON_CA_FILE curl -fsSL "${PENNON_URL%%,*}/"')
     assert "<title>Pennon" in page

@@ -75,7 +75,9 @@ def test_compose_is_secured_in_three_commands(lab):
 
     lab.sh(f"{COMPOSE} stop n1 && pennon flag enable pay --env production")
     assert lab.sh("docker inspect -f '{{.State.ExitCode}}' pennon-n1-1") == "0"
-    lab.sh(f"{COMPOSE} down && {COMPOSE} up --wait")
+    token = lab.sh("cat $PENNON_TOKEN_FILE")
+    lab.sh(f"{COMPOSE} down\nexport PENNON_TOKEN_FILE=admin.token\n{up}")
+    assert lab.sh("cat $PENNON_TOKEN_FILE") == token
     kill_switch(lab)
 
 

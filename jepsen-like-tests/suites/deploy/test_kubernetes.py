@@ -155,7 +155,6 @@ class TestOnlyTheImage:
         assert len(commands(manual("docs/install.md", "docker push") + install)) <= 3
         lab.sh(install + RESTRICT)
         lab.source(deployment("port-forward") + "export FORWARD=$!")
-        lab.eventually("ss -Hltn | grep :7400")
         connect_an_application(lab)
         lab.source(f"kill $FORWARD; export PENNON_URL=https://{SERVICE}")
         settle(lab)
@@ -228,6 +227,8 @@ class TestOnlyTheImage:
         lab.sh(f"pennon flag list --url https://10.0.0.2:{port}")
         assert containers(lab) == before
         lab.sh("helm rollback pennon --wait")
+        # Names stay without their values, so that a rollback finds them.
+        assert rendered_secrets(lab, UPGRADE) == []
 
     def test_an_old_certificate_is_renewed_and_no_rollback_returns_it(self, lab):
         lab.sh(UPGRADE)
@@ -249,6 +250,16 @@ class TestOnlyTheImage:
         assert secrets(lab) == before
         settle(lab)
         kill_switch(lab)
+
+    def test_a_running_cluster_moves_to_another_ca(self, lab):
+        lab.sh("""pennon tls create --dir own '*.pennon-nodes.flags.svc.cluster.local' pennon.flags.svc.cluster.local
+            cat own/ca.pem >> ca.pem
+            kubectl patch secret pennon-tls -p "$(jq -Rs '{stringData: {"ca.crt": .}}' ca.pem)"
+            kubectl create secret generic own --from-file tls.crt=own/node.pem,tls.key=own/node.key,ca.crt=ca.pem""")
+        for pod in range(3):
+            lab.eventually(f"kubectl logs pennon-{pod} | grep reloaded")
+        lab.sh(f"{UPGRADE} --set tlsSecret=own --wait")
+        lab.eventually("pennon cluster status --ca-file own/ca.pem")
 
 
 class TestUpgradedRelease:

@@ -43,8 +43,8 @@ def cluster():
             for n in [1, 2, 3]:
                 install(lab, n)
             lab.source(connect)
-            wait_for_members(lab, NODES)
             connect_an_application(lab)
+            wait_for_members(lab, NODES)
             yield lab
         finally:
             for n in [1, 2, 3, 4]:

@@ -409,6 +409,9 @@ test('with the globals of React Native, values and purchases survive restarts wh
   assert.equal(offline.evaluate('read()'), 'true STALE');
   await offline.evaluate('provider.track("purchase"), provider.flush()');
   assert.match([...disk.values()].join(), /purchase/);
+  const flushed = [...disk.values()].join();
+  await launch();
+  await until(() => [...disk.values()].join() !== flushed);
   site.proxy.set('open');
   const online = await launch();
   await until(async () => (await events('phone')).length === 1);

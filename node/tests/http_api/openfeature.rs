@@ -224,7 +224,10 @@ async fn only_providers_that_discard_a_disabled_value_get_another_reason() {
         let all = ask(PATH).await;
         assert_eq!(all.json["flags"][0], expected, "{agent}");
         assert_eq!(all.json["flags"][1]["metadata"].get("disabled"), None);
-        assert_eq!([one.header("vary"), all.header("vary")], ["user-agent"; 2]);
+        assert_eq!(
+            [one.header("vary"), all.header("vary")],
+            ["user-agent", "user-agent, accept-encoding"]
+        );
     }
     node.shutdown().await;
 }
@@ -265,7 +268,7 @@ async fn a_cached_disabled_reason_is_not_confirmed_to_the_go_provider() {
     let go = ask(DISCARDING_AGENTS[0], cached.header("etag")).await.ok();
     let again = ask(DISCARDING_AGENTS[0], go.header("etag")).await;
     assert_eq!(again.status, StatusCode::NOT_MODIFIED);
-    assert_eq!(again.header("vary"), "user-agent");
+    assert_eq!(again.header("vary"), "user-agent, accept-encoding");
     node.shutdown().await;
 }
 
@@ -291,6 +294,11 @@ async fn a_large_bulk_response_is_compressed_on_request() {
     let wide =
         json!({"type": "string", "variants": {"off": "x".repeat(9_000)}, "off_variant": "off"});
     api.create("/v1/flags/wide", wide).await;
+    api.create(
+        "/v1/environments/prod/policies/wide",
+        crate::support::serving("off"),
+    )
+    .await;
     let path = "/v1/environments/prod/ofrep/v1/evaluate/flags";
     let plain = api.post(path, json!({})).await.ok();
     let packed = api

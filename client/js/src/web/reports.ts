@@ -113,11 +113,13 @@ export class Reports {
   async leave(isOutage: boolean): Promise<void> {
     const sent = this.#flush();
     const isKept = ({ events, earlierReads }: Report) => isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
-    const reports = [...this.#unsent.keys()].filter(isKept).map((report) => ({ ...report, counts: {} }));
-    if (reports.length > 0) {
-      this.#withStorage((storage) => (storage[`${this.#nodes.name}:${this.#id}`] = JSON.stringify(reports)));
-    }
+    const reports = [...this.#unsent.keys()].filter(isKept);
+    this.#withStorage((storage) => this.#keep(storage, reports));
     await sent;
+  }
+
+  #keep(storage: Entries, reports: Report[]): void {
+    if (reports.length > 0) storage[`${this.#nodes.name}:${this.#id}`] = JSON.stringify(reports.map((report) => ({ ...report, counts: {} })));
   }
 
   /** Takes over what earlier pages have left. Another token may be another application's, so its reads must be of known flags. */
@@ -125,13 +127,15 @@ export class Reports {
     const isKnown = ({ events }: Report) => events.every((event) => 'metric' in event || knownFlags.has(event.flag));
     this.#withStorage((storage) => {
       for (const key of Object.keys(storage)) {
-        if (!this.#nodes.owns(key)) continue;
+        if (!this.#nodes.owns(key) || key.endsWith(this.#id)) continue;
         const stored = storage[key];
         // First, so that a damaged entry fails only once.
         delete storage[key];
         const reports = JSON.parse(stored ?? '[]') as Report[];
         if (key.startsWith(`${this.#nodes.name}:`) || reports.every(isKnown)) for (const report of reports) this.#queue(report);
         else storage[key] = stored;
+        // They stay stored until a node has them, because this page may be killed.
+        this.#keep(storage, [...this.#unsent.keys()]);
         this.#sendWithin(GATHER_MS);
       }
     });

@@ -41,19 +41,20 @@ stringData: {{ toJson .data }}
 {{- end }}
 
 {{- if not .Values.tlsSecret }}
+{{- /* Helm cannot read a certificate, so annotations say what it has. */}}
+{{- $current := lookup "v1" "Secret" $namespace (print $name "-tls") }}
+{{- $issued := dig "metadata" "annotations" dict $current }}
 {{- $hosts := list "localhost" (print "*." (include "pennon.domain" .)) }}
 {{- range list $name (print $name "-relay") }}
 {{- $hosts = concat $hosts (list . (print . "." $namespace) (print . "." $namespace ".svc") (print . "." $namespace ".svc." $.Values.clusterDomain)) }}
 {{- end }}
 {{- $addresses := list "127.0.0.1" "::1" }}
-{{- range .Values.tlsNames }}
+{{- /* Earlier names stay, because a rollback cannot issue a certificate. */}}
+{{- range concat (.Values.tlsNames | default list) (get $issued "pennon/names" | splitList "," | compact) }}
 {{- if regexMatch "^[0-9.]+$|:" . }}{{ $addresses = append $addresses . }}{{ else }}{{ $hosts = append $hosts . }}{{ end }}
 {{- end }}
 {{- $names := concat $hosts $addresses | uniq | sortAlpha | join "," }}
 
-{{- /* Helm cannot read a certificate, so annotations say what it has. */}}
-{{- $current := lookup "v1" "Secret" $namespace (print $name "-tls") }}
-{{- $issued := dig "metadata" "annotations" dict $current }}
 {{- if and $current (not (hasKey $issued "pennon/names")) }}
 {{- fail (printf "the chart did not make the Secret %s-tls; pass --reuse-values, or set tlsSecret=%[1]s-tls" $name) }}
 {{- end }}
@@ -66,7 +67,7 @@ stringData: {{ toJson .data }}
 {{- $ca = genCA (print $name " CA") 3650 }}
 {{- include "pennon.secret" (dict "root" . "name" (print $name "-ca") "data" (dict "ca.crt" $ca.Cert "ca.key" $ca.Key)) }}
 {{- end }}
-{{- $certificate := genSignedCert $name $addresses $hosts 730 $ca }}
+{{- $certificate := genSignedCert $name (uniq $addresses) (uniq $hosts) 730 $ca }}
 {{- $annotations := dict "pennon/names" $names "pennon/renew-after" (now | dateModify "8760h" | date "2006-01-02") }}
 {{- $data := dict "tls.crt" $certificate.Cert "tls.key" $certificate.Key "ca.crt" $ca.Cert }}
 {{- include "pennon.secret" (dict "root" . "name" (print $name "-tls") "data" $data "annotations" $annotations) }}

@@ -75,9 +75,16 @@ async fn serve_client(
     let switched = Box::pin(async move {
         let has_request = CancellationToken::new();
         let closing = stop.child_token();
+        let requests = serve_requests(
+            io,
+            router,
+            place.clone(),
+            has_request.clone(),
+            closing.clone(),
+        );
         tokio::select! {
             biased;
-            served = serve_requests(io, router, place.clone(), has_request.clone(), closing.clone()) => served,
+            served = requests => served,
             () = evict(&place, &has_request, &closing) => Ok(None),
         }
     })
@@ -97,13 +104,15 @@ async fn evict(place: &Place, has_request: &CancellationToken, closing: &Cancell
     let reserved = tokio::time::timeout(RESERVED_MAX, async {
         tokio::time::sleep(CONTENDED_HEAD_MAX).await;
         place.places.contended().await;
-        // One that has sent no request, or only a part, makes way at once.
         if has_request.is_cancelled() {
             closing.cancel();
             std::future::pending::<()>().await;
         }
+        // It has sent no whole request. It may be a server in its handshake, so it is cut only if no page can make way.
+        place.claim();
     });
-    if place.admitted.run_until_cancelled(reserved).await.is_none() {
+    place.admitted.run_until_cancelled(reserved).await;
+    if place.admitted.is_cancelled() {
         place.displaced.cancelled().await;
         closing.cancel();
         tokio::time::sleep(RESERVED_MAX).await;
@@ -234,6 +243,32 @@ mod tests {
         let probe = is_served(network.connect("node:1").await.unwrap(), "/");
         let served = tokio::time::timeout(Duration::from_secs(1), probe).await;
         assert_eq!(served, Ok(true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_handshakes_at_the_limit_displace_pages_and_not_each_other() {
+        let network = MemoryNetwork::new();
+        let listener = Box::new(network.listen("node:1"));
+        let places = Places::new(8, 1);
+        for _ in 0..8 {
+            let page = places.take_for_request().await.unwrap();
+            page.offer();
+            tokio::spawn(async move { page.displaced.cancelled().await });
+        }
+        let router = axum::Router::new().route("/", get(async || ()));
+        let serve = move |io, place, stop| {
+            serve_client(Stalling::new(io, STALL_MAX), router.clone(), place, stop)
+        };
+        tokio::spawn(accept(listener, places, CancellationToken::new(), serve));
+        let request = async |_| {
+            let io = network.connect("node:1").await.unwrap();
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            is_served(io, "/").await
+        };
+        assert_eq!(
+            futures_util::future::join_all((0..6).map(request)).await,
+            [true; 6]
+        );
     }
 
     #[tokio::test(start_paused = true)]

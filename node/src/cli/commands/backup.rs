@@ -222,8 +222,9 @@ fn has_older_form(backup: &Machine) -> bool {
 pub(super) fn note_older_form(terminal: &Terminal, backup: &Machine) {
     if has_older_form(backup) {
         terminal.note(
-            "warning: this backup has the form of release 0.3.0. If its cluster ran a later release, \
-             it lacks kill switch records, holds, pauses and erasures; take backups with that release's CLI",
+            "warning: this backup has the form of release 0.3.0. If its cluster ran a later \
+             release, it lacks kill switch records, holds, pauses and erasures; \
+             take backups with that release's CLI",
         );
     }
 }

@@ -204,7 +204,8 @@ impl InitCommand {
                     .into()
             }
             false => format!(
-                "Then, on this machine: . {directory}/env && pennon cluster status\n\
+                "Then, on this machine: . {directory}/env && \
+                 pennon cluster status --wait-for-node\n\
                  Keep {directory} private: it has the CA's key and the operator token."
             ),
         })

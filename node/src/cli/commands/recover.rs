@@ -226,13 +226,9 @@ impl RecoverCommand {
         };
         terminal.line(old_nodes)?;
         terminal.line(format!(
-            "  pennon serve --name {} --data {} …                   \
-             at an address that clients use\n  \
-             pennon serve --learner --join PEER --data NEW --name …   \
-             each additional node, with an empty directory\n  \
-             pennon cluster add NAME                                  \
-             promote it once it has caught up\n\
-             With autopilot, start each additional node with its usual command line instead.",
+            "  1. Start the node {} on {}, at an address that clients use.\n  \
+             2. Start the others with empty directories. Without autopilot, give them --learner \
+             and run pennon cluster add NAME.",
             self.name,
             self.data.display()
         ))

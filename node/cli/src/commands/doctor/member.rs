@@ -47,7 +47,14 @@ pub(super) fn all(seen: &Seen) -> Vec<Finding> {
     let each = members.into_iter().map(|member| {
         let place = seen.advertised.iter().find(|one| one.id == member.id);
         let mut found: Vec<Finding> = place
-            .and_then(|at| whereabouts(member, &at.place, cluster))
+            .and_then(|at| {
+                whereabouts(
+                    member,
+                    &at.place,
+                    nodes.get(member.name.as_str()).copied(),
+                    cluster,
+                )
+            })
             .into_iter()
             .collect();
         if let Some(node) = nodes.get(member.name.as_str()) {
@@ -82,8 +89,13 @@ pub(super) fn nodes(seen: &Seen) -> BTreeMap<&str, &Node> {
         .collect()
 }
 
-/// What is wrong with where a member is, from here and from the others.
-fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Finding> {
+/// What is wrong with where a member is, from here and from the others. It may be `found` at a forwarded port.
+fn whereabouts(
+    member: &Member,
+    place: &Place,
+    found: Option<&Node>,
+    cluster: &Cluster,
+) -> Option<Finding> {
     const ADVERTISE: &str = "Set --advertise HOST:PORT to an address that clients can reach.";
     if cluster.members.len() < 2 {
         return None; // It is the one that was asked, wherever it says that it is.
@@ -105,7 +117,8 @@ fn whereabouts(member: &Member, place: &Place, cluster: &Cluster) -> Option<Find
     {
         return Some(stranger);
     }
-    match (&place.node, member.answers) {
+    let reached = place.node.as_ref().or_else(|silence| found.ok_or(silence));
+    match (reached, member.answers) {
         (Err(silence), false) => {
             let (why, _) = unreached(silence);
             let text = format!("unreachable from its peers and from this machine; {api}: {why}");

@@ -628,3 +628,10 @@ fn a_truncated_list_of_clients_is_not_good() {
     });
     assert!(found.starts_with("clients unknown"), "{found}");
 }
+
+#[test]
+fn a_member_at_a_forwarded_port_is_reachable() {
+    let mut seen = well();
+    seen.advertised[1].place.node = Err(silence(Reached::Nothing, "unknown name"));
+    assert_eq!(judge(&seen), judge(&well()));
+}
