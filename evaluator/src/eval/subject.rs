@@ -759,6 +759,14 @@ mod tests {
     }
 
     #[test]
+    fn with_takes_whatever_converts_to_an_attribute() {
+        fn generic(value: impl Into<Attribute>) -> Subject {
+            Subject::new("ada").with("seats", value)
+        }
+        assert_eq!(generic(3).attribute("seats"), Some(&3.into()));
+    }
+
+    #[test]
     fn none_removes_an_attribute() {
         let subject = Subject::new("ada")
             .with("plan", Some("pro"))

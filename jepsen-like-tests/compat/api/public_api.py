@@ -27,6 +27,8 @@ Json = Any
 Api = dict[str, list[str]]
 
 HERE = Path(__file__).parent
+# A blanket implementation gives the second bound to every type with the first; the evaluator tests that.
+WIDENED = ("impl Into<Attribute>", "impl IntoAttribute")
 # These may gain no visible item, because the next release would have to keep it.
 CLOSED_CRATES = ("pennon_raft_store", "pennon_node")
 # The items of the other crates count only under the paths where these re-export them.
@@ -360,7 +362,8 @@ def breaks(released: Api, files: list[Path]) -> dict[str, str]:
     """By path, what no longer holds."""
     today = Crates(files, released).api()
     found = {}
-    for path, facts in released.items():
+    for path, listed in released.items():
+        facts = [fact.replace(*WIDENED) for fact in listed]
         if path not in today:
             found[path] = "is no longer public"
         elif lost := [fact for fact in facts if fact not in today[path]]:

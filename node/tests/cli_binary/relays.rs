@@ -128,6 +128,7 @@ fn a_relay_and_a_watcher_reread_their_ca_file() {
     region.folder.run("tls create 127.0.0.1").exits(0);
     region.node = start_node(&region.folder, &region.address, "old");
     region.run("flag create banner");
+    region.run("flag enable banner -e prod");
     watcher.says("banner");
     region.run("flag disable pay -e prod");
     region.relay_serves("off");

@@ -310,8 +310,7 @@ async fn a_large_bulk_response_is_compressed_on_request() {
         )
         .await
         .ok();
-    let unpacked = miniz_oxide::inflate::decompress_to_vec(&packed.bytes[10..]).unwrap();
-    assert_eq!(unpacked, plain.bytes);
+    assert_eq!(packed.text, plain.text);
     assert!(packed.bytes.len() < 1_000);
     node.shutdown().await;
 }

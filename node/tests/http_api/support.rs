@@ -241,7 +241,11 @@ impl Api {
             .expect("a body in time")
             .unwrap();
         let bytes = body.to_bytes();
-        let text = String::from_utf8_lossy(&bytes).into_owned();
+        let plain = match head.headers.contains_key("content-encoding") {
+            true => miniz_oxide::inflate::decompress_to_vec(&bytes[10..]).unwrap(),
+            false => bytes.to_vec(),
+        };
+        let text = String::from_utf8_lossy(&plain).into_owned();
         let json = serde_json::from_str(&text).unwrap_or(Value::Null);
         let reply = Reply {
             status: head.status,

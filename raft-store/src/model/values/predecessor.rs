@@ -33,12 +33,14 @@ pub struct Predecessor {
     pub peers: Vec<String>,
     /// Its kill switches after that version, as its returning members have reported them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
     pub lost_kill_switches: Vec<LostKillSwitch>,
 }
 
 /// A kill switch of a replaced cluster that the recovery did not have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct LostKillSwitch {
     /// The environment.
     pub environment: String,
