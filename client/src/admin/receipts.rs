@@ -262,7 +262,7 @@ mod tests {
         let later = br#"{"delivery":{"complete":true}}"#;
         assert_eq!(
             with_later_delivery(first, later).unwrap(),
-            r#"{"warnings":["w"],"delivery":{"complete":true}}"#
+            json!({"warnings": ["w"], "delivery": {"complete": true}}).to_string()
         );
     }
 }

@@ -153,7 +153,6 @@ impl SimRelay {
         );
         self.host.start(|clocks| async move {
             let options = RelayOptions {
-                token_file: None,
                 name,
                 nodes,
                 token: None,

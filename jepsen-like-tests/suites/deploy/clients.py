@@ -56,6 +56,8 @@ def pay_is_turned_off(lab: Lab, options: str = "") -> Iterator[None]:
 def kill_switch(lab: Lab, options: str = "") -> None:
     with pay_is_turned_off(lab, options):
         _watch, disable = commands(deployment("pennon watch"))
+        # A receipt does not wait for a client that has only just connected.
+        lab.eventually("pennon status -e production -o json | jq -e '.connected == 1'")
         receipt = lab.sh(disable)
         # A node that has just started cannot yet rule out other clients.
         assert re.search("delivered to (all: 1 |1 of 1 )", receipt), receipt

@@ -413,7 +413,7 @@ impl Counter {
         age_ms > Step::Hour.retention_ms() || (self.has_hit_limit && age_ms > DAY_MS)
     }
 
-    /// What to save. Call [`Self::saved`] when it is stored.
+    /// What to save. Call `saved` when it is stored.
     pub fn update(&mut self, now_ms: u64) -> Update {
         self.head.until_ms = now_ms.max(self.head.until_ms + 1);
         self.open

@@ -50,8 +50,6 @@ pub struct RelayOptions {
     pub nodes: Vec<Admin>,
     /// A relay token, unless the cluster has no tokens.
     pub token: Option<String>,
-    /// The file of that token, which is read again when a node rejects it.
-    pub token_file: Option<std::path::PathBuf>,
     /// Where its copy is kept.
     pub storage: Storage,
     /// Its clocks.
@@ -87,15 +85,16 @@ impl Relay {
             name,
             nodes,
             token,
-            token_file,
             storage,
             clock,
             seed,
             api,
             extensions,
         } = options;
-        let upstream =
-            Arc::new(Upstream::new(nodes, token.as_deref(), token_file).map_err(NodeError)?);
+        let upstream = Arc::new(
+            Upstream::new(nodes, token.as_deref(), extensions.relay_token_file)
+                .map_err(NodeError)?,
+        );
         let store = Store::open(storage).await?;
         store.refuse_if_of("a node", "identity")?;
         let disk = store.disk.clone();

@@ -245,3 +245,29 @@ fn verify_says_what_a_backup_of_the_older_form_lacks() {
         .exits(0)
         .complains("lacks kill switch records, holds, pauses and erasures");
 }
+
+#[test]
+fn an_empty_node_joins_the_successor_and_not_a_member_that_is_yet_to_be_fenced() {
+    let folder = Folder::new();
+    let start = |options: String| {
+        let mut node = folder.start(&format!("serve --listen 127.0.0.1:0 {options}"), &[]);
+        node.says("is ready");
+        node
+    };
+    let [first, old, new, own] = [(); 4].map(|()| free_address());
+    let log = start(format!("--data old --peer-listen {first}")).err();
+    let cluster = &log.split_once("of cluster ").unwrap().1[..32];
+    let recover = format!("recover --survivor old --data new --replace {cluster}");
+    folder.run(&format!("{recover} --url {first}")).exits(0);
+    // The successor does not know this address.
+    let _old = start(format!("--data old --peer-listen {old}"));
+    let _new = start(format!("--data new --peer-listen {new}"));
+    let joined = start(format!(
+        "--name n2 --learner --peer-listen {own} --join {old},{new}"
+    ));
+    assert!(
+        !joined.err().contains(&format!("of cluster {cluster}")),
+        "{}",
+        joined.err()
+    );
+}

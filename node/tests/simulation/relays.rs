@@ -18,7 +18,6 @@ pub(crate) async fn start_relay(
     let network = Arc::new(ClientNetwork(cluster.network.at("relay")));
     let node = |at| Admin::new([format!("http://{}", api(at))], None, network.clone()).unwrap();
     let options = RelayOptions {
-        token_file: None,
         name: "eu".into(),
         nodes: (0..3).map(node).collect(),
         token: token.map(str::to_owned),

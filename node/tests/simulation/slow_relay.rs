@@ -82,7 +82,6 @@ async fn a_large_segment_is_downloaded_once_and_its_edit_delays_no_kill_switch()
         name: "eu".into(),
         nodes: (0..3).map(node).collect(),
         token: None,
-        token_file: None,
         storage: Storage::Memory(Arc::new(MemoryDisk::new())),
         clock: Arc::new(cluster.clock),
         seed: 1,

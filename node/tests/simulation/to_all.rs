@@ -127,7 +127,6 @@ impl Fleet {
         let network = Arc::new(ClientNetwork(self.cluster.network.at(host)));
         let node = |at| Admin::new([format!("http://{}", api(at))], None, network.clone()).unwrap();
         let options = RelayOptions {
-            token_file: None,
             name: "eu".into(),
             nodes: (0..3).map(node).collect(),
             token: Some(token.text().to_owned()),

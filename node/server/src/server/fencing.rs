@@ -82,6 +82,21 @@ impl Shared {
         self.successor.borrow().is_some() || replaced.any(|(cluster, _)| cluster == other)
     }
 
+    /// Whether a node at a `--join` address belongs to a successor of this cluster.
+    pub(super) async fn is_replaced(&self, cluster: ClusterId) -> bool {
+        let calls = self.options.join.iter().map(|address| {
+            let call = SuccessionCall {
+                caller: None,
+                tail: Tail::default(),
+            };
+            self.greeter.succession(address, call, FORMATION_MAX / 2)
+        });
+        let successions = join_all(calls).await.into_iter().flatten().flatten();
+        successions
+            .flat_map(|one| one.replaced)
+            .any(|(replaced, _)| replaced == cluster)
+    }
+
     /// The addresses at which a node of a predecessor or a successor may run.
     fn strangers(&self, core: &Core) -> BTreeSet<String> {
         let mut addresses = BTreeSet::from_iter(self.options.join.iter().cloned());

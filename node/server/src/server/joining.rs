@@ -181,6 +181,11 @@ impl Shared {
                 why = format!("{} does not belong to a cluster yet", hello.member.name);
                 continue;
             };
+            // A returning member runs for a moment before it is fenced.
+            if self.identity().cluster.is_none() && self.is_replaced(cluster).await {
+                why = format!("the cluster of {} was replaced", hello.member.name);
+                continue;
+            }
             self.check_level(&hello)?;
             self.remember(cluster, true).await?;
             // It must listen to the leader before the leader speaks to it.

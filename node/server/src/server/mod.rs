@@ -156,6 +156,7 @@ impl Node {
             shutdown_delay,
             client_retention,
             connections_max,
+            relay_token_file: _,
         } = extensions;
         let Surroundings {
             storage,

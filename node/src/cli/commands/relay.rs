@@ -128,8 +128,6 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
         name: name.clone(),
         nodes,
         token: asking.token.clone(),
-        // A pipe can be read only once.
-        token_file: connection.token_file().filter(|file| file.is_file()),
         storage: Storage::Directory(command.data.clone()),
         clock: Arc::new(SystemClock),
         seed: random.random(),
@@ -138,6 +136,8 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
             cors_origins: settings::cors_origins(&command.cors_origin).map_err(unusable)?,
             disabled_reason: command.ofrep_disabled_reason.unwrap_or_default(),
             shutdown_delay: command.shutdown_delay.unwrap_or_default().0,
+            // A pipe can be read only once.
+            relay_token_file: connection.token_file().filter(|file| file.is_file()),
             connections_max: command.max_connections.map(Into::into),
         }),
     };
