@@ -38,8 +38,12 @@ api_types! {
         one_time?: bool,
         /// Whether metrics are means per value of `bucket_by`, rather than per subject.
         per_unit?: bool,
-        /// Makes it a fixed-length test that is decided at this time, in RFC 3339.
+        /// When the test ends: a time in RFC 3339, or `auto` for the first whole week with the sample that `target_effect` needs.
         until?: String,
+        /// Whether the sequential interval can decide before `until`. Always true with `auto`.
+        stop_early?: bool,
+        /// How long the results wait for late events after the end or a stop. Default: two days.
+        late_seconds?: u32,
     }
 
     /// Changes a running experiment. Other settings stay.
@@ -82,7 +86,7 @@ api_types! {
         state: String [extend("enum" = ["running", "ended", "stopped", "shipped"])],
         /// The phase, from 1.
         phase: u32,
-        /// Where the sums come from. `final` sums were stored after the experiment stopped.
+        /// Where the sums come from. `final` sums were stored after the experiment stopped or its test ended.
         backend: String [extend("enum" = ["local", "clickhouse", "final"])],
         /// The conclusion from the first metric.
         verdict: Verdict,
@@ -108,13 +112,17 @@ api_types! {
         per_unit?: bool,
         /// Present while no subject reaches the experiment.
         paused?: bool,
+        /// The fraction of the phase's time that was paused, if any was.
+        paused_share?: f64,
         /// Present if the subjects were selected by the request, so that this is not the experiment's verdict.
         exploratory?: bool,
-        /// When a fixed-length test is decided.
+        /// Until an automatic end is chosen: the latest time of the last look.
+        decides_by?: String,
+        /// The time of the last look, if the test has an end.
         decides_at?: String,
-        /// Present once it is: `interval` is then for one look, and not sequential.
+        /// Present from then on: `interval` is for that look, and not sequential.
         fixed_interval?: bool,
-        /// When the results of a stopped experiment become final, in RFC 3339. Absent once they are.
+        /// When the results of a stopped or decided experiment become final, in RFC 3339. Absent once they are.
         final_at?: String,
         /// What the first metric can show now, and what the target effect needs.
         plan?: ExperimentPlan,
@@ -122,6 +130,28 @@ api_types! {
         outcomes?: Vec<OutcomeCounts>,
         /// One per declared attribute.
         breakdowns?: Vec<Breakdown>,
+        /// Oldest first.
+        earlier_phases?: Vec<PhaseVerdict>,
+        /// With `max_age`: the time since the computation of these results began. Absent before the first results.
+        age_seconds?: f64,
+        /// Present while the node computes newer results. Without `age_seconds`, this response has no data.
+        computing?: ResultsProgress,
+    }
+
+    /// The conclusion of one phase.
+    struct PhaseVerdict {
+        /// The phase, from 1.
+        phase: u32,
+        /// Its verdict.
+        verdict: Verdict,
+    }
+
+    /// A computation of results that has not finished.
+    struct ResultsProgress {
+        /// How long it has been running.
+        seconds: u64,
+        /// How long the previous one took.
+        expected_seconds?: u64,
     }
 
     /// Effects are fractions of the control's mean, and are found with a probability of 80%.
@@ -134,6 +164,10 @@ api_types! {
         units_needed?: u64,
         /// The days until there are that many, at the rate of the last week. Absent if none are arriving.
         days_left?: f64,
+        /// When the last look of a test with an end is expected, in RFC 3339.
+        due_at?: String,
+        /// The smallest effect that this look can show, at the rate of the last week.
+        detectable_at_end?: f64,
     }
 
     /// What became of the outcomes that a metric reads.
@@ -182,6 +216,8 @@ api_types! {
         text: String,
         /// Without a winner: the data rules out a larger effect, as a fraction of the control's mean, for every variant.
         no_effect_above?: f64,
+        /// Present if the phase is over, and late events can still change the verdict.
+        provisional?: bool,
     }
 
     /// The subjects of one variant.
@@ -216,6 +252,8 @@ api_types! {
         matured?: u64,
         /// The mean, or the ratio, over the subjects whose window has closed. Not adjusted by CUPED.
         matured_mean?: f64,
+        /// Present if the metric was added after the fact. It has no part in the verdict, `daily` or `breakdowns`.
+        exploratory?: bool,
     }
 
     /// A chi-square test of the subjects per variant against the weights.
@@ -270,6 +308,20 @@ api_types! {
         variants: Vec<VariantResult>,
         /// One per metric and variant other than the control.
         comparisons: Vec<Comparison>,
+    }
+}
+
+impl Comparison {
+    /// The estimated lift. If neither group varies, only the interval has it.
+    #[doc(hidden)]
+    pub fn lift(&self) -> Option<f64> {
+        let midpoint = self
+            .relative_interval
+            .map(|[low, high]| f64::midpoint(low, high));
+        self.relative
+            .as_ref()
+            .map(|lift| lift.estimate)
+            .or(midpoint)
     }
 }
 

@@ -185,7 +185,7 @@ operations! {
         new(environment: &str, experiment: &str; ship: ExperimentShip) -> Written { backend: &'a str, late: Duration };
     /// Gets the results and verdict of an experiment.
     GetExperimentResults "getExperimentResults": Read Get "/v1/environments/{environment}/experiments/{experiment}/results"
-        new(environment: &str, experiment: &str) -> ExperimentResults { backend: &'a str, phase: u32, effect: f64, exposed_since: &'a str, exposed_until: &'a str, exclude: &'a str, exclude_segment: &'a str };
+        new(environment: &str, experiment: &str) -> ExperimentResults { backend: &'a str, phase: u32, effect: f64, exposed_since: &'a str, exposed_until: &'a str, exclude: &'a str, exclude_segment: &'a str, metric: &'a str, max_age: Duration };
 
     /// Enables a flag and rolls out a variant in steps. The body has the schema `Ramp`.
     StartRollout "startRollout": Write Post "/v1/environments/{environment}/flags/{flag}:rollout"

@@ -141,6 +141,20 @@ fn with_unit<T>(flag: &Flag, split: &Split, subject: &Subject, with: fn(&str) ->
     bucketing_value(subject, None, first, options, |_, text, _| with(text))
 }
 
+impl Subject {
+    /// Its unit in an experiment that buckets by this attribute.
+    #[doc(hidden)]
+    pub fn unit(&self, attribute: &str) -> Option<String> {
+        bucketing_value(
+            self,
+            None,
+            attribute,
+            &RolloutOptions::default(),
+            |_, text, _| bounded_unit(text),
+        )
+    }
+}
+
 fn bounded_unit(text: &str) -> String {
     match text.len() {
         1..=UNIT_LEN_MAX => text.to_owned(),

@@ -31,6 +31,8 @@ pub struct Outcome {
     pub time_ms: u64,
     pub(crate) value: f64,
     pub(crate) subject: u32,
+    /// A position in the index's `outcome_contexts`.
+    context: u32,
     /// 1, or -1 to take back an outcome whose time was corrected.
     pub(crate) times: i8,
     pub is_from_browser: bool,
@@ -92,6 +94,7 @@ pub struct Index {
     exposed: Numbered<Numbered<Exposed>>,
     /// By event name.
     outcomes: Numbered<Vec<Outcome>>,
+    outcome_contexts: Numbered<Context>,
 }
 
 impl Index {
@@ -101,6 +104,11 @@ impl Index {
 
     pub fn outcomes(&self, event: &str) -> &[Outcome] {
         self.outcomes.get(event).map_or(&[], Vec::as_slice)
+    }
+
+    pub(crate) fn attribute(&self, outcome: &Outcome, name: &str) -> Option<&str> {
+        let context = &self.outcome_contexts.values[outcome.context as usize];
+        context.attributes.get(name).map(String::as_str)
     }
 
     fn hash(key: &str) -> [u32; 3] {
@@ -148,6 +156,8 @@ impl Index {
             }
             Body::Outcome { metric, value } => {
                 let subject = self.subject(number, event.subject_key);
+                let context = event.encoded_context().unwrap_or_default();
+                let context = self.outcome_contexts.number(context, || event.context());
                 let times = [(event.time_ms, 1)].into_iter();
                 let times = times.chain(event.corrects.map(|time_ms| (time_ms, -1)));
                 self.outcomes
@@ -156,6 +166,7 @@ impl Index {
                         time_ms,
                         value,
                         subject,
+                        context,
                         times,
                         is_from_browser,
                     }));

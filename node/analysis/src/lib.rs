@@ -19,3 +19,4 @@ pub mod query;
 pub mod report;
 pub mod statistics;
 pub mod sums;
+mod units;

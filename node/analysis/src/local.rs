@@ -11,10 +11,11 @@ use pennon_raft_store::exposures::{Context, Exposures, Select};
 use pennon_raft_store::values::{Metric, MetricKind, OutcomeSums};
 
 use super::checks;
-use super::index::{Exposed, Index, Numbered, Outcome};
+use super::index::{Exposed, Exposure, Index, Numbered, Outcome};
 use super::moments::{Values, pairs};
-use super::query::{Column, JUST_EARLY_MS, Measure, Query, SKEW_MS};
+use super::query::{Column, GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, SKEW_MS};
 use super::sums::{self, Cell, DAY_MS, MULTIPLE, SAMPLES_MAX, Sum, Summed, UNKNOWN, ValueCounts};
+use super::units::{SharedKeys, Visit};
 
 /// In place of a position.
 const NONE: u32 = u32::MAX;
@@ -42,7 +43,9 @@ pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Sum
             .get(measure.key)
             .is_some_and(sums::has_many_unmatched)
         {
-            let exposed = (0..).zip(&phase.positions).filter(|(_, at)| **at != NONE);
+            let exposed = (0..)
+                .zip(&phase.positions[..index.origins.len()])
+                .filter(|(_, at)| **at != NONE);
             summed.exposed_keys = keys(
                 exposed
                     .map(|(number, _)| number)
@@ -55,7 +58,7 @@ pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Sum
         }
     }
     summed.lacks_events = query.lacks_events(store, phase.first_ms, u64::MAX);
-    summed.lacks_history = query.lacks_history(store, phase.begun_ms);
+    summed.lacks_history = query.lacks_history(store, phase.onset.trusted_ms(query));
     let incomplete = &mut summed.sums.incomplete;
     if summed.lacks_events {
         incomplete.push("events of this experiment were evicted; see pennon events status".into());
@@ -78,13 +81,13 @@ pub(super) struct Phase<'a> {
     query: &'a Query,
     contexts: &'a [Context],
     subjects: Vec<Subject>,
-    /// For each subject of the index, its position here.
+    shared_keys: SharedKeys<'a>,
+    /// For each subject of the index and of `shared_keys`, its position here.
     positions: Vec<u32>,
     /// For each subject, the number of its unit, if it has one. Empty if the subjects are the units.
     units: Vec<u32>,
     first_ms: Option<u64>,
-    /// The first exposure in any phase.
-    begun_ms: Option<u64>,
+    onset: Onset,
     outdated_exposures: u64,
 }
 
@@ -108,7 +111,8 @@ impl<'a> Phase<'a> {
             positions: vec![NONE; index.origins.len()],
             units: Vec::new(),
             first_ms: None,
-            begun_ms: None,
+            onset: Onset::default(),
+            shared_keys: SharedKeys::default(),
             outdated_exposures: 0,
         };
         if let Some(exposed) = index.exposed(&query.experiment, &query.flag) {
@@ -135,11 +139,8 @@ impl<'a> Phase<'a> {
         }));
         let exposures = exposed.exposures.iter();
         let exposures = exposures.filter(|one| !(query.skips_browsers && one.is_from_browser));
-        let any_phase = exposures
-            .clone()
-            .filter(|one| one.version >= query.first_version && one.time_ms > 0);
-        self.begun_ms = any_phase.map(|one| one.time_ms).min();
-        let reads = query.reads(self.begun_ms);
+        self.onset = onset(exposures.clone(), query);
+        let reads = query.reads(self.onset.begun_ms());
         let exposures = exposures.filter(|one| reads.contains(&one.time_ms));
         let mut is_left_out = vec![false; self.positions.len()];
         let excluded = query
@@ -157,14 +158,33 @@ impl<'a> Phase<'a> {
             let late = query.started_ms + SKEW_MS..=*query.times.end();
             self.outdated_exposures += u64::from(late.contains(&exposure.time_ms));
         }
-        let mut units = HashMap::<u32, (u64, &str)>::default();
-        for exposure in exposures.filter(|one| {
-            query.times.contains(&one.time_ms)
-                && query.has_version(one.version, one.time_ms)
-                && !is_left_out[one.subject as usize]
-        }) {
+        let exposures =
+            exposures.filter(|one| query.has_exposure(one) && !is_left_out[one.subject as usize]);
+        let unit_of = |exposure: &Exposure| {
+            query.design.unit.as_ref()?;
+            exposed.contexts.values[exposure.context as usize]
+                .unit
+                .as_deref()
+        };
+        if query.design.unit.is_some() {
+            let visits = exposures.clone().filter_map(|one| {
+                Some(Visit {
+                    key: one.subject,
+                    time_ms: one.time_ms,
+                    unit: unit_of(one)?,
+                })
+            });
+            let keys = self.positions.len();
+            self.shared_keys = SharedKeys::new(visits.collect(), keys);
+            self.positions
+                .resize(keys + self.shared_keys.subject_count(), NONE);
+        }
+        let mut unit_numbers = Numbered::default();
+        for exposure in exposures {
             let (time_ms, variant) = (exposure.time_ms, variants[exposure.variant as usize]);
-            let position = &mut self.positions[exposure.subject as usize];
+            let unit = unit_of(exposure);
+            let position =
+                &mut self.positions[self.shared_keys.subject(exposure.subject, time_ms, unit)];
             if *position == NONE {
                 *position = self.subjects.len() as u32;
                 self.subjects.push(Subject {
@@ -172,6 +192,7 @@ impl<'a> Phase<'a> {
                     variant,
                     context: exposure.context,
                 });
+                self.units.extend(query.design.unit.as_ref().map(|_| NONE));
             }
             let subject = &mut self.subjects[*position as usize];
             if subject.variant != variant {
@@ -184,17 +205,8 @@ impl<'a> Phase<'a> {
             {
                 (subject.first_ms, subject.context) = (time_ms, exposure.context);
             }
-            // A subject belongs to the first unit that it was seen in.
-            if let (Some(_), Some(unit)) = (&query.design.unit, &context(exposure.context).unit) {
-                let first = units.entry(*position).or_insert((time_ms, unit));
-                *first = (time_ms, &**unit).min(*first);
-            }
-        }
-        if query.design.unit.is_some() {
-            let mut numbers = Numbered::default();
-            self.units = vec![NONE; self.subjects.len()];
-            for (position, (_, unit)) in units {
-                self.units[position as usize] = numbers.number(unit, || ());
+            if let Some(unit) = unit {
+                self.units[*position as usize] = unit_numbers.number(unit, || ());
             }
         }
     }
@@ -325,12 +337,15 @@ impl<'a> Phase<'a> {
     /// The outcomes that a metric reads, each with its subject's position.
     fn outcomes(&self, measure: Measure<'_>) -> impl Iterator<Item = (&Outcome, Option<usize>)> {
         let outcomes = self.index.outcomes(measure.event).iter();
-        let reads = self.query.reads(self.begun_ms);
+        let reads = self.query.reads(self.onset.begun_ms());
         outcomes
             .filter(move |one| reads.contains(&one.time_ms))
             .filter(|one| !(self.query.skips_browsers && one.is_from_browser))
             .map(|one| {
-                let position = self.positions[one.subject as usize];
+                let attribute = self.query.design.unit.as_ref();
+                let unit = attribute.and_then(|name| self.index.attribute(one, name));
+                let position =
+                    self.positions[self.shared_keys.subject(one.subject, one.time_ms, unit)];
                 (one, (position != NONE).then_some(position as usize))
             })
     }
@@ -338,7 +353,7 @@ impl<'a> Phase<'a> {
     /// Each subject's value, and what became of the outcomes.
     fn values(&self, measure: Measure<'_>) -> (Vec<f64>, OutcomeSums, ValueCounts) {
         let (mut values, mut counts) = (vec![0.0; self.subjects.len()], OutcomeSums::default());
-        let span = self.query.span(self.first_ms);
+        let span = self.query.span(self.onset.phase_ms);
         let mut used = ValueCounts::default();
         for (outcome, position) in self.outcomes(measure) {
             let time_ms = outcome.time_ms;
@@ -356,16 +371,20 @@ impl<'a> Phase<'a> {
             let Subject {
                 first_ms, variant, ..
             } = self.subjects[position];
+            let query = self.query;
+            let elapsed_ms = query.unpaused_ms(time_ms) as i64 - query.unpaused_ms(first_ms) as i64;
             if variant < 0 {
                 count(&mut counts.excluded);
-            } else if time_ms < first_ms.saturating_add_signed(measure.opens_ms) {
+            } else if time_ms + GRACE_MS < first_ms || elapsed_ms < measure.opens_ms {
                 count(&mut counts.too_early);
                 if time_ms < first_ms && first_ms <= time_ms + JUST_EARLY_MS {
                     count(&mut counts.just_early);
                 }
-            } else if time_ms > measure.until_ms.min(first_ms + measure.closes_ms) {
+            } else if time_ms > measure.until_ms || elapsed_ms > measure.closes_ms as i64 {
                 count(&mut counts.too_late);
-            } else if measure.pauses.iter().any(|pause| pause.contains(&time_ms)) {
+            } else if !measure.counts_in_pauses
+                && query.pauses.iter().any(|pause| pause.contains(&time_ms))
+            {
                 count(&mut counts.excluded);
             } else {
                 count(&mut counts.used);
@@ -393,7 +412,7 @@ impl<'a> Phase<'a> {
 
     /// Some subjects of the index whose outcomes match no subject of the phase.
     fn unmatched(&self, measure: Measure<'_>) -> Vec<u32> {
-        let (span, mut found) = (self.query.span(self.first_ms), Vec::new());
+        let (span, mut found) = (self.query.span(self.onset.phase_ms), Vec::new());
         for (outcome, position) in self.outcomes(measure) {
             if position.is_none()
                 && span.contains(&outcome.time_ms)
@@ -442,12 +461,13 @@ impl<'a> Phase<'a> {
         for column in query.columns() {
             let mut read = |measure: Measure<'_>| {
                 let (values, counts, by_value) = self.values(measure);
-                used.insert(measure.key.to_owned(), by_value);
-                outcomes.insert(measure.key.to_owned(), counts);
+                used.entry(measure.key.to_owned()).or_insert(by_value);
+                outcomes.entry(measure.key.to_owned()).or_insert(counts);
                 values
             };
-            let earlier =
-                |measure| Some(self.earlier_values(measure, query.lookback(self.begun_ms)?));
+            let earlier = |measure| {
+                Some(self.earlier_values(measure, query.lookback(self.onset.trusted_ms(query))?))
+            };
             let table = [
                 Some(read(column.value)),
                 column.denominator.map(read),
@@ -459,9 +479,9 @@ impl<'a> Phase<'a> {
                     .each_ref()
                     .map(|one| one.as_ref().map_or(1.0, |one| one[at]))
             };
-            days.add(&self.subjects, &column, values);
+            days.add(self, &column, values);
             for (_, grouping) in &mut breakdowns {
-                grouping.add(&self.subjects, &column, values);
+                grouping.add(self, &column, values);
             }
         }
         let mut all = sums::by_day(query, days.keys.into_iter().zip(days.totals).collect());
@@ -494,7 +514,8 @@ impl<'a> Phase<'a> {
 
 impl<K> Grouping<K> {
     /// Appends the numbers of one metric to each cell. `values` gives those of the subject at a position.
-    fn add(&mut self, subjects: &[Subject], column: &Column<'_>, values: impl Fn(usize) -> Values) {
+    fn add(&mut self, phase: &Phase<'_>, column: &Column<'_>, values: impl Fn(usize) -> Values) {
+        let matured_ms = column.matured_ms();
         let pairs = Vec::from_iter(pairs(column.width));
         let mut totals = vec![vec![Sum::default(); 2 + pairs.len()]; self.keys.len()];
         let add_unit = |totals: &mut [Sum], [y, d, x, w]: Values| {
@@ -505,7 +526,8 @@ impl<K> Grouping<K> {
         };
         let is_clustered = !self.units.is_empty();
         let mut units = vec![None::<Values>; if is_clustered { self.cells.len() } else { 0 }];
-        for (at, subject) in subjects.iter().enumerate() {
+        for (at, subject) in phase.subjects.iter().enumerate() {
+            let has_matured = phase.query.unpaused_ms(subject.first_ms) <= matured_ms;
             let unit = if is_clustered {
                 self.units[at] as usize
             } else {
@@ -521,12 +543,12 @@ impl<K> Grouping<K> {
             let values = values(at);
             // Most subjects have no outcome, and then only their number changes.
             if values[0] == 0.0 && column.width == 1 {
-                totals[2].add(f64::from(column.has_matured(subject.first_ms)));
+                totals[2].add(f64::from(has_matured));
                 continue;
             }
             totals[0].add(values[0]);
             totals[1].add(values[0] * values[0]);
-            if !column.has_matured(subject.first_ms) {
+            if !has_matured {
                 continue;
             }
             match units.get_mut(unit) {
@@ -545,6 +567,24 @@ impl<K> Grouping<K> {
         for (cell, totals) in self.totals.iter_mut().zip(totals) {
             cell.numbers.extend(totals.into_iter().map(Sum::get));
         }
+    }
+}
+
+fn onset<'a>(exposures: impl Iterator<Item = &'a Exposure>, query: &Query) -> Onset {
+    let mut days = BTreeMap::new();
+    let mut phase_ms = None;
+    for exposure in exposures.filter(|one| one.version >= query.first_version && one.time_ms > 0) {
+        let time_ms = exposure.time_ms;
+        let (first_ms, count) = days.entry(time_ms / DAY_MS).or_insert((time_ms, 0));
+        *first_ms = time_ms.min(*first_ms);
+        *count += 1;
+        if phase_ms.is_none_or(|ms| time_ms < ms) && query.has_exposure(exposure) {
+            phase_ms = Some(time_ms);
+        }
+    }
+    Onset {
+        days: days.into_values().collect(),
+        phase_ms,
     }
 }
 

@@ -9,14 +9,16 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
-    ExperimentConfig, ExperimentDesign, ExperimentPhase, Metric, Pause, PhaseSums,
+    ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, Metric, MetricKind, Pause,
+    PhaseSums,
 };
 
 use crate::erased::Erased;
+use crate::index::Exposure;
 use crate::sums::DAY_MS;
 
 /// An outcome this long before its exposure still counts: its time may be in whole seconds, or from a slower clock.
-const GRACE_MS: u64 = 5_000;
+pub const GRACE_MS: u64 = 5_000;
 /// A larger difference between two times is not put down to clocks.
 pub const SKEW_MS: u64 = 60_000;
 /// An outcome this long before its exposure suggests a slow clock.
@@ -25,8 +27,9 @@ pub const JUST_EARLY_MS: u64 = 300_000;
 pub(crate) const NEVER_MS: u64 = 1 << 60;
 /// CUPED's look-back ends this long before the first exposure, so that a daily total cannot hold the variant's effect.
 const CUPED_GAP_MS: u64 = DAY_MS;
-/// A subject is left out if pauses take more than one part in so many of its window.
-pub const PAUSED_PARTS_MAX: u64 = 10;
+const WEEK_MS: u64 = 7 * DAY_MS;
+/// A test with an automatic end lasts at most this long.
+pub const AUTO_MAX_MS: u64 = 8 * WEEK_MS;
 
 /// The events that belong to a phase.
 #[derive(Clone, Debug)]
@@ -41,6 +44,8 @@ pub struct Query {
     /// The times of its exposures. The first phase includes imported history.
     pub times: RangeInclusive<u64>,
     pub started_ms: u64,
+    /// The start of the first phase.
+    pub first_started_ms: u64,
     /// When the groups stopped being treated differently. No later outcome is within a window.
     pub windows_end_ms: u64,
     /// The earlier times in which they were treated alike.
@@ -73,7 +78,35 @@ pub struct Selection {
     pub excluded_keys: BTreeSet<String>,
 }
 
-/// A metric, or the denominator of one, with its times relative to a subject's first exposure.
+/// When an experiment's exposures begin. A backend finds this before it sums.
+#[derive(Clone, Debug, Default)]
+pub struct Onset {
+    /// For each day in order, the time of the first exposure and the number of exposures, in all phases.
+    pub days: Vec<(u64, u64)>,
+    /// The first exposure of the phase, whether or not its subject is selected.
+    pub phase_ms: Option<u64>,
+}
+
+impl Onset {
+    /// The first exposure in any phase.
+    pub fn begun_ms(&self) -> Option<u64> {
+        self.days.first().map(|(first_ms, _)| *first_ms)
+    }
+
+    /// The same without misdated exposures: up to 1% that are over a day before both the start and all the others.
+    pub fn trusted_ms(&self, query: &Query) -> Option<u64> {
+        let total: u64 = self.days.iter().map(|(_, exposures)| exposures).sum();
+        let mut so_far = 0;
+        let (bulk_ms, _) = self.days.iter().find(|(_, exposures)| {
+            so_far += exposures;
+            so_far > total / 100
+        })?;
+        let mut firsts = self.days.iter().map(|(first_ms, _)| *first_ms);
+        firsts.find(|first_ms| first_ms + DAY_MS >= query.first_started_ms.min(*bulk_ms))
+    }
+}
+
+/// A metric, or the denominator of one. Its window is in [unpaused time](Query::unpaused_ms) since a subject's first exposure.
 #[derive(Clone, Copy)]
 pub struct Measure<'a> {
     pub key: &'a str,
@@ -85,29 +118,10 @@ pub struct Measure<'a> {
     pub closes_ms: u64,
     /// Whatever the exposure, no later outcome counts.
     pub until_ms: u64,
-    /// A subject that was first exposed after this time has not matured.
+    /// A subject that was first exposed after this unpaused time has not matured.
     pub(crate) matured_ms: u64,
-    /// No outcome counts in these times.
-    pub pauses: &'a [Range<u64>],
-    /// The length of the window that pauses may shorten by a tenth at most.
-    pub protected_ms: Option<u64>,
-}
-
-impl Measure<'_> {
-    /// Whether the subject that was first exposed at this time is compared.
-    fn has_matured(&self, first_ms: u64) -> bool {
-        let is_whole = |window_ms: u64| {
-            let end_ms = first_ms + self.closes_ms;
-            let lost = |pause: &Range<u64>| {
-                pause
-                    .end
-                    .min(end_ms)
-                    .saturating_sub(pause.start.max(end_ms - window_ms))
-            };
-            self.pauses.iter().map(lost).sum::<u64>() * PAUSED_PARTS_MAX <= window_ms
-        };
-        first_ms <= self.matured_ms && self.protected_ms.is_none_or(is_whole)
-    }
+    /// Whether the outcomes of an open window count during a pause.
+    pub counts_in_pauses: bool,
 }
 
 /// One metric of the results.
@@ -119,11 +133,6 @@ pub struct Column<'a> {
 }
 
 impl Column<'_> {
-    pub(crate) fn has_matured(&self, first_ms: u64) -> bool {
-        self.value.has_matured(first_ms)
-            && self.denominator.is_none_or(|one| one.has_matured(first_ms))
-    }
-
     pub fn matured_ms(&self) -> u64 {
         let denominator = self.denominator.map_or(NEVER_MS, |one| one.matured_ms);
         self.value.matured_ms.min(denominator)
@@ -139,6 +148,22 @@ pub fn wait_ms(metric: &Metric) -> u64 {
     metric.delay_seconds.map_or(0, ms) + metric.window_seconds.map_or(0, ms)
 }
 
+/// The same for a metric that may be a ratio.
+pub fn ratio_wait_ms(metric: &Metric, find: impl Fn(&str) -> Option<Metric>) -> u64 {
+    let denominator = metric.denominator.as_deref().and_then(find);
+    wait_ms(metric).max(denominator.as_ref().map_or(0, wait_ms))
+}
+
+/// The times at which a phase can still get an automatic end. The last possible one needs no sample.
+pub fn possible_ends_ms(config: &ExperimentConfig, phase: &ExperimentPhase) -> Vec<u64> {
+    if !config.auto_end || config.fixed_end_ms(phase).is_some() || phase.final_sums().is_some() {
+        return Vec::new();
+    }
+    let ends = (1..=AUTO_MAX_MS / WEEK_MS).map(|week| phase.started_ms + week * WEEK_MS);
+    ends.filter(|end_ms| *end_ms <= phase.ended_ms.unwrap_or(NEVER_MS))
+        .collect()
+}
+
 /// How long the windows of these sums go on after the end of an experiment.
 pub fn open_ms(config: &ExperimentConfig, sums: &PhaseSums) -> u64 {
     let metrics = sums.definitions.iter().chain(sums.denominators.values());
@@ -146,9 +171,18 @@ pub fn open_ms(config: &ExperimentConfig, sums: &PhaseSums) -> u64 {
     windowed.map(wait_ms).max().unwrap_or(0)
 }
 
-/// When the sums of an experiment that ended at this time become final.
-pub fn final_ms(config: &ExperimentConfig, sums: &PhaseSums, ended_ms: u64) -> u64 {
-    ended_ms + open_ms(config, sums) + config.late_seconds.map_or(0, ms)
+/// When the sums of a phase become final, if its test or the experiment has an end.
+pub fn final_ms(
+    config: &ExperimentConfig,
+    phase: &ExperimentPhase,
+    sums: &PhaseSums,
+) -> Option<u64> {
+    let (ended_ms, default_seconds) = match config.fixed_end_ms(phase) {
+        Some(end_ms) => (end_ms, LATE_SECONDS),
+        // A stop sets the allowance, except below feature level 9.
+        None => (config.phases.last()?.ended_ms?, 0),
+    };
+    Some(ended_ms + open_ms(config, sums) + ms(config.late_seconds.unwrap_or(default_seconds)))
 }
 
 /// The pauses that affect a phase.
@@ -234,6 +268,7 @@ impl Query {
                 .map_or(0, since),
             times: first_ms.max(1)..=end_ms,
             started_ms: phase.started_ms,
+            first_started_ms: config.phases[0].started_ms,
             windows_end_ms: if config.one_time { next_ms } else { end_ms },
             pauses: pauses
                 .map(|pause| pause.since_ms..pause.until_ms.unwrap_or(NEVER_MS))
@@ -295,11 +330,21 @@ impl Query {
         Ok(())
     }
 
-    /// Whether an exposure within [`Query::times`] is of this phase. One that is dated well before the next phase is,
+    /// Whether an exposure is of this phase. One that is dated well before the next phase is,
     /// whatever version it names.
-    pub(crate) fn has_version(&self, version: u64, time_ms: u64) -> bool {
-        version >= self.versions.start
+    pub(crate) fn has_exposure(&self, exposure: &Exposure) -> bool {
+        let Exposure {
+            version, time_ms, ..
+        } = *exposure;
+        self.times.contains(&time_ms)
+            && version >= self.versions.start
             && (version < self.versions.end || time_ms + SKEW_MS < self.next_ms)
+    }
+
+    /// A time on a clock that stands still during pauses.
+    pub fn unpaused_ms(&self, time_ms: u64) -> u64 {
+        let passed = |pause: &Range<u64>| time_ms.min(pause.end).saturating_sub(pause.start);
+        time_ms.saturating_sub(self.pauses.iter().map(passed).sum())
     }
 
     fn measure<'a>(&'a self, key: &'a str, metric: &'a Metric) -> Measure<'a> {
@@ -322,13 +367,13 @@ impl Query {
             until_ms,
             matured_ms: match wait_ms {
                 0 => NEVER_MS,
-                _ => self.now_ms.min(until_ms).saturating_sub(wait_ms),
+                _ => self
+                    .unpaused_ms(self.now_ms.min(until_ms))
+                    .saturating_sub(wait_ms),
             },
-            pauses: &self.pauses,
-            protected_ms: metric
-                .window_seconds
-                .map(ms)
-                .filter(|_| !self.is_for_guard && !self.pauses.is_empty()),
+            // A subject converts once, so skipping a pause would favor a variant that converts sooner. Counting it errs
+            // toward no difference, which for a guard is the unsafe side.
+            counts_in_pauses: metric.kind == MetricKind::Conversion && !self.is_for_guard,
         }
     }
 
@@ -336,9 +381,16 @@ impl Query {
         let columns = self.metrics.iter().map(|(key, metric)| {
             let denominator = metric.denominator.as_ref();
             let denominator = denominator.and_then(|key| self.denominators.get_key_value(key));
+            let mut value = self.measure(key, metric);
+            let mut denominator = denominator.map(|(key, metric)| self.measure(key, metric));
+            // Both sides of a ratio cover the same time.
+            if let Some(denominator) = &mut denominator {
+                value.counts_in_pauses &= denominator.counts_in_pauses;
+                denominator.counts_in_pauses = value.counts_in_pauses;
+            }
             Column {
-                value: self.measure(key, metric),
-                denominator: denominator.map(|(key, metric)| self.measure(key, metric)),
+                value,
+                denominator,
                 width: match (self.cuped_ms, denominator, &self.design.unit) {
                     (Some(_), ..) => 4,
                     (None, None, None) => 1,
@@ -349,14 +401,15 @@ impl Query {
         columns.collect()
     }
 
-    /// The metrics and their denominators, each once.
+    /// The metrics and their denominators, each as its first column reads it.
     pub fn measures(&self) -> Vec<Measure<'_>> {
-        let metrics = self.metrics.iter().map(|(key, metric)| (key, metric));
-        let all = BTreeMap::from_iter(metrics.chain(&self.denominators));
-        Vec::from_iter(
-            all.into_iter()
-                .map(|(key, metric)| self.measure(key, metric)),
-        )
+        let mut all = BTreeMap::new();
+        for column in self.columns() {
+            for measure in [column.value].into_iter().chain(column.denominator) {
+                all.entry(measure.key).or_insert(measure);
+            }
+        }
+        all.into_values().collect()
     }
 
     /// The times at which an outcome should match a subject, if the first exposure was at `first_ms`.

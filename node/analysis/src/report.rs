@@ -4,6 +4,8 @@
 mod journey;
 mod plan;
 #[cfg(test)]
+mod planned_journey;
+#[cfg(test)]
 mod simulation;
 mod table;
 #[cfg(test)]
@@ -20,9 +22,10 @@ use pennon_raft_store::values::{
     PhaseSums,
 };
 
+use self::plan::Planner;
 use self::table::Table;
 use super::query;
-use super::statistics::{MISMATCH_P, sample_ratio_p};
+use super::statistics::{Look, MISMATCH_P, sample_ratio_p};
 use super::sums::{Summed, time};
 
 /// A phase with its sums.
@@ -66,13 +69,52 @@ impl<'a> Report<'a> {
         })
     }
 
-    /// When a fixed-length test is decided, if this is one.
+    /// The time of the last look, if the test has an end.
     fn decides_ms(self) -> Option<u64> {
         let end_ms = self
             .config
             .fixed_end_ms(self.phase)
             .filter(|_| !self.is_exploratory)?;
-        Some(end_ms + query::open_ms(self.config, self.sums()))
+        Some(end_ms + self.open_ms())
+    }
+
+    /// The latest time of the last look, while an automatic end is still to be chosen.
+    fn decides_by_ms(self) -> Option<u64> {
+        let is_open = self.phase.ended_ms.is_none() && !self.is_exploratory;
+        let last_ms = query::possible_ends_ms(self.config, self.phase).pop();
+        Some(last_ms.filter(|_| is_open)? + self.open_ms())
+    }
+
+    fn open_ms(self) -> u64 {
+        query::open_ms(self.config, self.sums())
+    }
+
+    fn last_look(self) -> Look {
+        if self.config.stop_early {
+            Look::Last
+        } else {
+            Look::Only
+        }
+    }
+
+    /// When the results become final, if the phase is over and they are not final yet.
+    pub fn final_ms(self) -> Option<u64> {
+        let is_over = self.phase.sums.is_some() || self.is_decided();
+        query::final_ms(self.config, self.phase, self.sums())
+            .filter(|_| is_over && self.phase.final_sums().is_none())
+    }
+
+    /// The fraction of the phase that was paused, from its first subject on.
+    fn paused_share(self) -> Option<f64> {
+        let since_ms = self.sums().first_ms?.max(self.phase.started_ms);
+        let end_ms = self.config.fixed_end_ms(self.phase).or(self.phase.ended_ms);
+        let until_ms = end_ms.map_or(self.now_ms, |end_ms| end_ms.min(self.now_ms));
+        let overlap = |pause: &Pause| {
+            let ended_ms = pause.until_ms.map_or(until_ms, |ms| ms.min(until_ms));
+            ended_ms.saturating_sub(pause.since_ms.max(since_ms))
+        };
+        let paused_ms: u64 = self.pauses.iter().map(overlap).sum();
+        (paused_ms > 0).then(|| paused_ms as f64 / (until_ms - since_ms) as f64)
     }
 
     fn is_decided(self) -> bool {
@@ -110,6 +152,12 @@ impl<'a> Report<'a> {
 
     /// The caller fills in the experiment's key and the backend.
     pub fn results(self) -> ExperimentResults {
+        let mut results = self.totals();
+        results.daily = self.daily();
+        results
+    }
+
+    fn totals(self) -> ExperimentResults {
         let (config, sums) = (self.config, self.sums());
         let all = Table::new(self, sums.cohorts.iter(), 1);
         let variants = all.variants();
@@ -134,7 +182,6 @@ impl<'a> Report<'a> {
             }),
             comparisons: all.comparisons(),
             variants,
-            daily: self.daily(),
             unit: self.design.unit.clone(),
             per_unit: (config.per_unit && self.design.unit.is_some()).then_some(true),
             paused: self
@@ -145,7 +192,10 @@ impl<'a> Report<'a> {
             exploratory: self.is_exploratory.then_some(true),
             decides_at: self.decides_ms().map(time),
             fixed_interval: self.is_decided().then_some(true),
-            plan: plan::plan(self, &all).filter(|_| self.decides_ms().is_none()),
+            decides_by: self.decides_by_ms().map(time),
+            final_at: self.final_ms().map(time),
+            paused_share: self.paused_share(),
+            plan: Planner::new(self, &all).and_then(|planner| planner.plan()),
             outcomes: Some(self.outcomes()).filter(|all| !all.is_empty()),
             breakdowns: Some(self.breakdowns()).filter(|all| !all.is_empty())
         });

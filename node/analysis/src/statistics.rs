@@ -17,6 +17,10 @@ use statrs::distribution::{ChiSquared, ContinuousCDF, Normal, StudentsT};
 
 /// The false positive rate.
 pub const ALPHA: f64 = 0.05;
+/// That of the last look, if the sequential interval could decide before it. Together they stay near [`ALPHA`].
+const LAST_ALPHA: f64 = 0.0357;
+/// The standard errors beyond a boundary that give a power of 80%.
+const Z_80: f64 = 0.841_621_233_572_914_3;
 /// The p-value below which the sample ratio is a mismatch.
 pub const MISMATCH_P: f64 = 0.001;
 /// The default number of subjects that each variant needs for a verdict.
@@ -209,6 +213,32 @@ fn errors_at(k: f64, alpha: f64) -> f64 {
     (2.0 * (k + 1.0) / k * ((k + 1.0).sqrt() / alpha).ln()).sqrt()
 }
 
+/// Which look at the data a test is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Look {
+    /// One of any number.
+    Sequential,
+    Only,
+    /// The last one, after sequential ones.
+    Last,
+}
+
+fn two_sided_errors(alpha: f64) -> f64 {
+    Normal::standard().inverse_cdf(1.0 - alpha / 2.0)
+}
+
+/// The units of all variants with which one look finds a difference with a probability of 80%. `shares` are those of
+/// the two variants that are compared.
+pub(crate) fn fixed_sample(
+    variance: f64,
+    difference: f64,
+    shares: [f64; 2],
+    comparisons: usize,
+) -> f64 {
+    let errors = two_sided_errors(ALPHA / comparisons as f64) + Z_80;
+    (errors / difference).powi(2) * variance * (1.0 / shares[0] + 1.0 / shares[1])
+}
+
 /// The test that decides between a variant and the control.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Test {
@@ -217,8 +247,7 @@ pub(crate) struct Test {
     /// Of both sides.
     pub(crate) subjects: f64,
     alpha: f64,
-    /// Whether it is looked at only once.
-    is_fixed: bool,
+    look: Look,
 }
 
 /// Decides whether a variant's mean is above or below the control's; `Equal` means that the data does not tell.
@@ -286,19 +315,19 @@ impl Test {
             error: own.max(shared).sqrt(),
             subjects: pooled.n(),
             alpha: ALPHA / comparisons as f64,
-            is_fixed: false,
+            look: Look::Sequential,
         })
     }
 
-    /// The same for one look, if `is_fixed`.
-    pub(crate) fn fixed(self, is_fixed: bool) -> Self {
-        Self { is_fixed, ..self }
+    pub(crate) fn at(self, look: Look) -> Self {
+        Self { look, ..self }
     }
 
     fn errors(self, subjects: f64) -> f64 {
-        match self.is_fixed {
-            true => Normal::standard().inverse_cdf(1.0 - self.alpha / 2.0),
-            false => errors_at(mixture(subjects, TUNING), self.alpha),
+        match self.look {
+            Look::Sequential => errors_at(mixture(subjects, TUNING), self.alpha),
+            Look::Only => two_sided_errors(self.alpha),
+            Look::Last => two_sided_errors(self.alpha * LAST_ALPHA / ALPHA),
         }
     }
 
@@ -310,12 +339,9 @@ impl Test {
 
     /// The interval as a share of the control's mean, whose variance is `uncertainty`. `None` if it has no bounds.
     ///
-    /// A fixed interval has no slack for the error of that mean, so it follows Fieller. Both exclude zero when [`Test::interval`] does.
+    /// Fieller's method allows for the error of that mean. It excludes zero when [`Test::interval`] does.
     pub(crate) fn relative_interval(self, mean: f64, uncertainty: f64) -> Option<[f64; 2]> {
         let [low, high] = self.interval();
-        if !self.is_fixed {
-            return Some([low, high].map(|bound| bound / mean.abs()));
-        }
         let noise = self.errors(self.subjects).powi(2) * uncertainty;
         let a = mean.powi(2) - noise;
         let b = self.estimate * mean.abs() + noise * mean.signum();
@@ -334,7 +360,6 @@ impl Test {
 
     /// The difference that one look at so many subjects finds with a probability of 80%.
     pub(crate) fn detectable(self, subjects: f64) -> f64 {
-        const Z_80: f64 = 0.841_621_233_572_914_3;
         (self.errors(subjects) + Z_80) * self.error * (self.subjects / subjects).sqrt()
     }
 }

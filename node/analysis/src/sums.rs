@@ -36,6 +36,8 @@ pub struct Summed {
     pub lacks_history: bool,
     /// Whether ClickHouse is behind or unreachable, so that they may be more complete later.
     pub awaits_clickhouse: bool,
+    /// Whether they cover only part of the events, because the complete sums did not arrive. They decide nothing.
+    pub is_partial: bool,
 }
 
 /// How many outcomes have which value.

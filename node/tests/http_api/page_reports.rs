@@ -217,3 +217,22 @@ async fn an_earlier_read_can_keep_its_id_and_a_fault_names_its_field() {
     );
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_outcome_names_its_device_and_no_other_attribute() {
+    let (node, api) = furnished().await;
+    let (admin, browser) = holders_by(&api, "device").await;
+    let start = json!({"flag": "page", "control": "on", "metrics": ["purchase"]});
+    admin
+        .create(&format!("{PROD}/experiments/page-test"), start)
+        .await;
+    let context = json!({"targetingKey": "u", "device": 7, "country": "DE"});
+    let body = json!({"context": context, "events": [{"id": "o", "metric": "purchase"}]});
+    browser
+        .post(&format!("{PROD}/page-reports"), body)
+        .await
+        .ok();
+    let events = admin.get(&format!("{PROD}/events")).await.json;
+    assert_eq!(events["items"][0]["attributes"], json!({"device": "7"}));
+    node.shutdown().await;
+}

@@ -477,3 +477,157 @@ async fn cuped_says_when_its_earlier_outcomes_were_evicted() {
     assert!(warnings.contains("CUPED is weaker"), "{warnings}");
     node.shutdown().await;
 }
+
+fn ahead(seconds: u64) -> String {
+    (clock().timestamp() + Duration::from_secs(seconds)).to_string()
+}
+
+/// 400 subjects, of which those with `on` spend more.
+async fn send_winner(api: &Api) {
+    send(api, &exposures(0..400, json!({}))).await;
+    let spend = |n: usize| {
+        outcome(
+            &format!("o{n}"),
+            &n.to_string(),
+            "spend",
+            (1 + n % 2 + n % 3) as f64,
+        )
+    };
+    send(api, &Vec::from_iter((0..400).map(spend))).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_end_must_leave_time_for_a_window() {
+    let (node, api) = defined().await;
+    for (plan, why) in [
+        (json!({"until": ahead(590)}), "no subject would count"),
+        (json!({"until": "auto"}), "determines the sample"),
+        (json!({"stop_early": true}), "needs an end"),
+    ] {
+        let refused = begin(&api, "trial", plan).await.json.to_string();
+        assert!(refused.contains(why), "{refused}");
+    }
+    let started = begin(
+        &api,
+        "trial",
+        json!({"until": ahead(590), "one_time": true}),
+    )
+    .await
+    .ok();
+    assert!(started.json.to_string().contains("if they enroll by"));
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_verdict_at_the_end_is_provisional_and_then_stored() {
+    let (node, api) = defined().await;
+    begin(
+        &api,
+        "trial",
+        json!({"metrics": ["spend"], "until": ahead(5), "late_seconds": 5}),
+    )
+    .await
+    .ok();
+    send_winner(&api).await;
+    let mut late = outcome("late", "0", "spend", 9.0);
+    late["at"] = ago(0).into();
+    tokio::time::sleep(Duration::from_secs(7)).await;
+    assert_eq!(results(&api, "").await["verdict"]["provisional"], true);
+    let stored = final_results(&api).await;
+    assert_eq!(stored["state"], "running");
+    assert_eq!(stored["verdict"]["winner"], "on");
+    send(&api, &[late]).await;
+    assert_eq!(results(&api, "").await, stored);
+    api.post(&format!("{TRIAL}:ship"), json!({"variant": "on"}))
+        .await
+        .ok();
+    assert_eq!(results(&api, "").await["verdict"], stored["verdict"]);
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_ends_a_test_in_the_week_of_its_sample_and_keeps_a_scheduled_stop() {
+    const WEEK: Duration = Duration::from_secs(7 * 86_400);
+    let (node, api) =
+        running(json!({"metrics": ["spend"], "until": "auto", "target_effect": 0.2})).await;
+    let stop = format!("{TRIAL}:stop?at={}", ahead(3 * WEEK.as_secs()));
+    assert_eq!(api.send("POST", &stop, &[], None).await.status, 202);
+    let after_a_week = async || {
+        tokio::time::advance(WEEK).await;
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        results(&api, "").await
+    };
+    assert!(after_a_week().await["decides_by"].is_string());
+    send_winner(&api).await;
+    let decided = after_a_week().await;
+    assert_eq!(decided["fixed_interval"], true);
+    let stopped = after_a_week().await;
+    assert_eq!(stopped["state"], "stopped");
+    assert_eq!(stopped["comparisons"], decided["comparisons"]);
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn ramping_a_winner_keeps_its_verdict_in_view() {
+    let (node, api) = running(json!({"metrics": ["spend"]})).await;
+    send_winner(&api).await;
+    edit(&api, POLICY, |policy| {
+        policy["rules"][0]["serve"]["rollout"]["weights"][1]["weight"] = 9.into()
+    })
+    .await;
+    act(&api, "stop?late=0s").await;
+    assert_eq!(
+        final_results(&api).await["earlier_phases"][0]["verdict"]["winner"],
+        "on"
+    );
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_metric_that_is_added_after_the_end_is_exploratory() {
+    let (node, api) = running(json!({"metrics": ["errors"]})).await;
+    send_winner(&api).await;
+    act(&api, "stop?late=0s").await;
+    let verdict = final_results(&api).await["verdict"].take();
+    let asked = results(&api, "?metric=spend,errors").await;
+    assert_eq!(asked["verdict"], verdict);
+    assert_eq!(
+        column(&asked["variants"][0]["metrics"], "exploratory"),
+        json!([null, true])
+    );
+    assert_eq!(asked["comparisons"][1]["outcome"], "better");
+    edit(&api, TRIAL, |config| {
+        config["metrics"] = json!(["errors", "spend"])
+    })
+    .await;
+    assert_eq!(results(&api, "").await, asked);
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_for_everyone_above_the_experiment_pauses_it() {
+    let (node, api) = running(json!({})).await;
+    let rule = json!({"when": [], "serve": {"variant": "off"}});
+    edit(&api, POLICY, |policy| {
+        policy["rules"] = json!([rule, policy["rules"][0]])
+    })
+    .await;
+    assert_eq!(results(&api, "").await["paused"], true);
+    edit(&api, POLICY, |policy| {
+        policy["rules"] = json!([policy["rules"][1], rule])
+    })
+    .await;
+    assert!(results(&api, "").await["paused"].is_null());
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn max_age_reuses_results_until_their_settings_change() {
+    let (node, api) = running(json!({})).await;
+    assert_eq!(subjects(&api, "").await, json!([0, 0]));
+    send_winner(&api).await;
+    assert_eq!(subjects(&api, "?max_age=1h").await, json!([0, 0]));
+    edit(&api, "/v1/metrics/spend", |metric| metric["cap"] = 2.into()).await;
+    assert_eq!(subjects(&api, "?max_age=1h").await, json!([200, 200]));
+    node.shutdown().await;
+}

@@ -27,7 +27,7 @@
 //! | 10 | projects and limited roles; the owner, removal date and creation of a flag |
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
-//! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators |
+//! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -139,6 +139,9 @@ pub const RESTORED_KILL_SWITCHES: u32 = 13;
 #[doc(hidden)]
 pub const LOST_KILL_SWITCHES: u32 = 13;
 
+/// The level from which a test can decide early or choose its end, and its sums are stored at that end.
+#[doc(hidden)]
+pub const PLANNED_TESTS: u32 = 13;
 /// A relay reads patches of large states.
 #[doc(hidden)]
 pub const RELAY_PATCHES: u32 = 13;

@@ -8,12 +8,15 @@ use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::level::{
-    ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PAUSES, PROJECTS, SERVER_ONLY,
+    ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PAUSES, PLANNED_TESTS, PROJECTS, SERVER_ONLY,
 };
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(Kind, &str, u32); 25] = [
+const FIELDS: [(Kind, &str, u32); 28] = [
+    (Kind::Experiment, "stop_early", PLANNED_TESTS),
+    (Kind::Experiment, "auto_end", PLANNED_TESTS),
+    (Kind::Experiment, "auto_ends_ms", PLANNED_TESTS),
     (Kind::Metric, "above", PAUSES),
     (Kind::Metric, "any_event", PAUSES),
     (Kind::Experiment, "one_time", PAUSES),

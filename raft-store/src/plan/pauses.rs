@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::document::Policy;
+use pennon_evaluator::document::{Policy, Rule};
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, StateKind};
 use serde_json::json;
 
@@ -85,10 +85,29 @@ fn cause(
 ) -> Option<String> {
     let environment = experiment.environment().filter(|_| config.is_running())?;
     let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
-    match reach.document::<Policy>(&policy)?.enabled {
-        true => reach.unreached(&policy),
-        false => Some("the flag is disabled".into()),
+    let document = reach.document::<Policy>(&policy)?;
+    if !document.enabled {
+        return Some("the flag is disabled".into());
     }
+    if is_shadowed(&document.rules, experiment.key()) {
+        return Some("an earlier rule matches all of its subjects".into());
+    }
+    reach.unreached(&policy)
+}
+
+/// Whether each rule of an experiment follows one that takes its whole audience.
+fn is_shadowed(rules: &[Rule], key: &str) -> bool {
+    let takes_audience = |earlier: &Rule, own: &Rule| {
+        let mut rest = earlier.clone();
+        rest.when.retain(|clause| !own.when.contains(clause));
+        rest.matches_everyone()
+    };
+    let mut own = (0..rules.len()).filter(|at| rules[*at].has_experiment(key));
+    own.all(|at| {
+        rules[..at]
+            .iter()
+            .any(|earlier| takes_audience(earlier, &rules[at]))
+    })
 }
 
 /// The experiments that are written, or whose flag is or needs one that is written.

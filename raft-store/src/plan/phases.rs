@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{Decided, Draft};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
-use crate::model::level::ANALYSIS;
+use crate::model::level::{ANALYSIS, PLANNED_TESTS};
 use crate::model::values::{
     ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, StoredValue,
     require, shares,
@@ -58,7 +58,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
             }
         }
         if decided.index.contains_key(&object) {
-            check(&config, previous.as_ref(), object.key())
+            check(&config, previous.as_ref(), object.key(), draft)
                 .map_err(|fault| invalid(vec![fault]))?;
             let mut metrics = config
                 .metrics
@@ -157,17 +157,35 @@ fn inherit(config: &mut ExperimentConfig, previous: &ExperimentConfig) -> Result
     if config.removed_rules.is_empty() {
         config.removed_rules.clone_from(&previous.removed_rules);
     }
-    config.until_ms = config.until_ms.or(previous.until_ms);
-    require(
-        config.until_ms == previous.until_ms,
-        "/until_ms",
-        "can be set only at the start, because a length that depends on the results gives false winners",
-    )?;
+    inherit_plan(config, previous)?;
     require(
         config.flag == previous.flag,
         "/flag",
         "cannot change; start another experiment",
     )
+}
+
+/// Keeps how a test ends. A write can only add an automatic end.
+fn inherit_plan(config: &mut ExperimentConfig, previous: &ExperimentConfig) -> Result<(), Fault> {
+    let why = "can be set only at the start, because a length that depends on the results gives false winners";
+    config.until_ms = config.until_ms.or(previous.until_ms);
+    config.stop_early |= previous.stop_early;
+    config.auto_end |= previous.auto_end;
+    if !config.auto_end || !config.auto_ends_ms.starts_with(&previous.auto_ends_ms) {
+        config.auto_ends_ms.clone_from(&previous.auto_ends_ms);
+    }
+    require(config.until_ms == previous.until_ms, "/until_ms", why)?;
+    require(config.stop_early == previous.stop_early, "/stop_early", why)?;
+    require(config.auto_end == previous.auto_end, "/auto_end", why)?;
+    if config.auto_end {
+        config.target_effect = config.target_effect.or(previous.target_effect);
+        require(
+            config.target_effect == previous.target_effect,
+            "/target_effect",
+            why,
+        )?;
+    }
+    Ok(())
 }
 
 /// Has the sums of a stop that waited computed again. That includes the final ones of a request to an older release.
@@ -272,6 +290,7 @@ fn check(
     config: &ExperimentConfig,
     previous: Option<&ExperimentConfig>,
     key: &str,
+    draft: &Draft,
 ) -> Result<(), Fault> {
     let Some(phase) = config.phases.last() else {
         return Err(Fault::new(
@@ -282,8 +301,12 @@ fn check(
             ),
         ));
     };
+    let has_ended = draft.machine.level() >= PLANNED_TESTS
+        && config
+            .fixed_end_ms(phase)
+            .is_some_and(|end_ms| end_ms <= draft.time_ms);
     require(
-        !(config.is_running() && config.is_stopped()),
+        !config.is_running() || phase.sums.is_none() || has_ended,
         "/phases",
         "a running phase cannot have final sums",
     )?;

@@ -280,8 +280,9 @@ impl Run {
         self.now_ms += STEP_MS;
     }
 
-    /// Plays the run, and returns the results of its last phase.
-    fn play(mut self, rules: fn(&mut Query)) -> ExperimentResults {
+    /// Plays the run, and returns the results of its latest phase on each day.
+    fn play(mut self, rules: fn(&mut Query)) -> Vec<ExperimentResults> {
+        let mut looks = Vec::new();
         for step in 0..STEPS_BEFORE + STEPS_RUNNING + STEPS_AFTER {
             match step.checked_sub(STEPS_BEFORE) {
                 Some(0) => self.start(),
@@ -290,7 +291,17 @@ impl Run {
                 _ => {}
             }
             self.visits(step);
+            if (STEPS_BEFORE..STEPS_BEFORE + STEPS_RUNNING - 1).contains(&step)
+                && self.now_ms.is_multiple_of(DAY_MS)
+            {
+                looks.push(self.look(rules));
+            }
         }
+        looks.push(self.look(rules));
+        looks
+    }
+
+    fn look(&self, rules: fn(&mut Query)) -> ExperimentResults {
         let (config, now_ms) = (self.config(), self.now_ms);
         let phase = config.phases.last().unwrap();
         let mut query = Query::of(
@@ -311,15 +322,18 @@ impl Run {
             is_exploratory: false,
             now_ms,
         };
-        report.results()
+        report.totals()
     }
 }
 
-/// Whether the interval has the true effect, if there is one.
-fn covers(results: &ExperimentResults, effect: f64) -> Option<bool> {
-    results.comparisons[0]
-        .relative_interval
+/// Whether all intervals have the true effect, if there are any.
+fn covers(looks: &[ExperimentResults], effect: f64) -> Option<bool> {
+    let intervals = looks
+        .iter()
+        .filter_map(|results| results.comparisons[0].relative_interval);
+    intervals
         .map(|[low, high]| (low..=high).contains(&effect))
+        .reduce(|all, one| all && one)
 }
 
 fn share(answers: impl Iterator<Item = bool>) -> f64 {
@@ -344,8 +358,12 @@ fn edited_paused_and_shipped_experiments_stay_right() {
     let compared = runs
         .iter()
         .filter(|(effect, results)| *effect == 0.0 && covers(results, 0.0).is_some());
-    let false_winners = share(compared.map(|(_, results)| results.verdict.winner.is_some()));
-    let planned = runs.iter().filter(|(effect, results)| {
+    let false_winners =
+        share(compared.map(|(_, looks)| looks.iter().any(|one| one.verdict.winner.is_some())));
+    let last = runs
+        .iter()
+        .map(|(effect, looks)| (*effect, looks.last().unwrap()));
+    let planned = last.filter(|(effect, results)| {
         *effect != 0.0
             && results
                 .plan
@@ -353,10 +371,10 @@ fn edited_paused_and_shipped_experiments_stay_right() {
                 .is_some_and(|plan| plan.days_left == Some(0.0))
     });
     let power = share(planned.map(|(effect, results)| {
-        results.verdict.winner.as_deref() == Some(if *effect > 0.0 { "on" } else { "off" })
+        results.verdict.winner.as_deref() == Some(if effect > 0.0 { "on" } else { "off" })
     }));
     println!("coverage {coverage:.3}, false winners {false_winners:.3}, power {power:.3}");
-    assert!(coverage >= 0.93 && false_winners <= 0.065 && power >= 0.75);
+    assert!(coverage >= 0.93 && false_winners <= 0.06 && power >= 0.75);
 }
 
 #[test]

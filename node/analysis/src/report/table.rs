@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::Report;
 use crate::moments::{Moments, Pair};
-use crate::query::wait_ms;
-use crate::statistics::{Difference, SUBJECTS_MIN, Sample, Test, check_conversions};
+use crate::query::ratio_wait_ms;
+use crate::statistics::{Difference, Look, SUBJECTS_MIN, Sample, Test, check_conversions};
 
 /// The totals of one variant.
 pub(super) struct Arm {
@@ -24,7 +24,7 @@ pub(super) struct Table<'a> {
     pub(super) arms: Vec<Arm>,
     /// The number of tests that share the false positive rate.
     tests: usize,
-    is_fixed: bool,
+    look: Look,
 }
 
 impl Arm {
@@ -86,14 +86,18 @@ impl<'a> Table<'a> {
             report,
             tests: groups * (arms.len() - 1),
             arms,
-            is_fixed: report.is_decided(),
+            look: if report.is_decided() {
+                report.last_look()
+            } else {
+                Look::Sequential
+            },
         }
     }
 
     /// For a series of looks, even at a fixed-length test.
     pub(super) fn sequential(self) -> Self {
         Self {
-            is_fixed: false,
+            look: Look::Sequential,
             ..self
         }
     }
@@ -119,10 +123,9 @@ impl<'a> Table<'a> {
 
     /// How long after its first exposure a subject matures.
     pub(super) fn wait_ms(&self, column: usize) -> u64 {
-        let metric = self.metric(column);
-        let denominator = metric.denominator.as_ref();
-        let denominator = denominator.and_then(|key| self.report.sums().denominators.get(key));
-        wait_ms(metric).max(denominator.map_or(0, wait_ms))
+        ratio_wait_ms(self.metric(column), |key| {
+            self.report.sums().denominators.get(key).cloned()
+        })
     }
 
     fn pair<'s>(&'s self, arm: &'s Arm, column: usize) -> Pair<'s> {
@@ -135,6 +138,9 @@ impl<'a> Table<'a> {
 
     /// The test of a variant against the control, or what it lacks.
     pub(super) fn test(&self, arm: &Arm, column: usize) -> Result<Test, String> {
+        if self.report.summed.is_partial {
+            return Err("not all events have been summed".into());
+        }
         if self
             .report
             .flaw()
@@ -170,7 +176,7 @@ impl<'a> Table<'a> {
             _ => {}
         }
         let [control, variant] = self.pair(arm, column).cautious();
-        let test = Test::new(control, variant, self.tests, needed)?.fixed(self.is_fixed);
+        let test = Test::new(control, variant, self.tests, needed)?.at(self.look);
         if metric.kind == MetricKind::Conversion && metric.denominator.is_none() {
             check_conversions(moments[0].conversions(), moments[1].conversions())?;
         }

@@ -17,10 +17,10 @@ const VARIANTS: [&str; 2] = ["off", "on"];
 
 /// An even split of `off` and `on`, with its events.
 pub(super) struct Trial {
-    config: ExperimentConfig,
-    phase: ExperimentPhase,
+    pub(super) config: ExperimentConfig,
+    pub(super) phase: ExperimentPhase,
     pub(super) query: Query,
-    index: Index,
+    pub(super) index: Index,
 }
 
 impl Trial {
@@ -35,6 +35,7 @@ impl Trial {
             versions: 0..u64::MAX,
             times: 1..=NEVER_MS,
             started_ms: START_MS,
+            first_started_ms: START_MS,
             next_ms: NEVER_MS,
             first_version: 0,
             windows_end_ms: NEVER_MS,
@@ -382,6 +383,15 @@ fn cuped_finds_an_effect_that_the_variance_hides() {
     }
     assert_eq!(trial.results().verdict.outcome, "inconclusive");
     trial.query.cuped_ms = Some(14 * DAY_MS);
+    // A misdated exposure does not move the look-back.
+    let body = Body::Exposure {
+        flag: "f",
+        variant: "on",
+        version: 1,
+        experiment: Some("x"),
+        at: None,
+    };
+    trial.add(999, -400 * DAY_MS as i64, &Context::default(), body);
     let results = trial.results();
     assert_eq!(results.verdict.winner.as_deref(), Some("on"));
     assert!(results.comparisons[0].variance_reduction > Some(0.99));
@@ -425,23 +435,155 @@ fn an_unbalanced_covariate_is_dropped() {
     assert_eq!(json!(results.warning_codes), json!(["weak-cuped"]));
 }
 
-#[test]
-fn a_pause_takes_its_outcomes_and_the_subjects_that_lose_over_a_tenth_of_their_window() {
-    let mut trial = Trial::new(json!({"buy": {"kind": "count", "window_seconds": 36_000}}));
+/// A window of ten hours, a pause from hour 9 to hour 11, and one subject for each outcome.
+fn paused(metrics: Value, hours: &[u64]) -> Trial {
+    let mut trial = Trial::new(metrics);
     trial
         .query
         .pauses
         .push(START_MS + 9 * HOUR_MS..START_MS + 11 * HOUR_MS);
-    for (subject, after_ms) in [(0, 0), (2, 1)] {
-        trial.expose(subject, after_ms);
-        for hours in [1, 9] {
-            trial.track(subject, (hours * HOUR_MS) as i64, "buy", 1.0);
+    for (at, hour) in hours.iter().enumerate() {
+        trial.expose(2 * at, 0);
+        trial.track(2 * at, (hour * HOUR_MS) as i64, "buy", 4.0);
+    }
+    trial
+}
+
+#[test]
+fn a_pause_extends_an_open_window_by_its_length() {
+    let mut trial = paused(
+        json!({"buy": {"kind": "count", "window_seconds": 36_000}}),
+        &[12, 13],
+    );
+    trial.query.now_ms = START_MS + 12 * HOUR_MS;
+    assert_eq!(trial.means()[0], Some(0.5));
+    trial.query.now_ms -= 1;
+    assert_eq!(trial.means()[0], None);
+}
+
+#[test]
+fn only_the_conversions_of_an_experiment_count_during_a_pause() {
+    for (kind, is_for_guard, mean) in [
+        ("conversion", false, 1.0),
+        ("conversion", true, 0.0),
+        ("count", false, 0.0),
+        ("sum", false, 0.0),
+    ] {
+        let mut trial = paused(
+            json!({"buy": {"kind": kind, "window_seconds": 36_000}}),
+            &[10],
+        );
+        trial.query.is_for_guard = is_for_guard;
+        assert_eq!(trial.means()[0], Some(mean), "{kind}");
+    }
+}
+
+#[test]
+fn both_sides_of_a_ratio_skip_a_pause() {
+    let metrics = json!({"basket": {"kind": "sum", "event": "buy", "denominator": "buy"}, "buy": {"kind": "conversion"}});
+    assert_eq!(paused(metrics, &[1, 10]).means()[0], Some(4.0));
+}
+
+#[test]
+fn long_pauses_rule_out_no_effect() {
+    let trial = without_effect(0.2);
+    let summed = trial.summed();
+    for (days, has_bound) in [(3, true), (4, false)] {
+        let pauses = &[build!(Pause {
+            since_ms: START_MS,
+            until_ms: Some(START_MS + days * DAY_MS)
+        })];
+        let results = Report {
+            pauses,
+            ..trial.report(&summed)
+        }
+        .results();
+        assert_eq!(results.paused_share, Some(days as f64 / 30.0));
+        assert_eq!(results.verdict.text.contains("effect above"), has_bound);
+    }
+}
+
+#[test]
+fn part_of_the_data_gives_no_winner() {
+    let trial = faster_but_worse(13);
+    let summed = Summed {
+        is_partial: true,
+        ..trial.summed()
+    };
+    assert_eq!(
+        trial.report(&summed).results().verdict.outcome,
+        "not_enough_data"
+    );
+}
+
+#[test]
+fn a_key_with_two_devices_counts_on_the_one_that_it_used() {
+    for (named, after_ms, expected) in [
+        (Some("phone"), 30, [1.0, 0.0]),
+        (Some("laptop"), 30, [0.0, 1.0]),
+        (Some("unexposed"), 30, [0.0, 1.0]),
+        (None, 5, [1.0, 0.0]),
+        (None, 30, [0.0, 1.0]),
+        (None, 50, [1.0, 0.0]),
+    ] {
+        let mut trial = conversion();
+        trial.query.design.unit = Some("device".into());
+        for (at_ms, device, variant) in [
+            (10, "phone", "off"),
+            (20, "laptop", "on"),
+            (40, "phone", "off"),
+        ] {
+            let unit = Some(device.into());
+            let body = Body::Exposure {
+                flag: "f",
+                variant,
+                version: 1,
+                experiment: Some("x"),
+                at: None,
+            };
+            trial.add(0, at_ms, &build!(Context { unit }), body);
+        }
+        let attributes = named
+            .map(|name| ("device".into(), name.into()))
+            .into_iter()
+            .collect();
+        trial.add(
+            0,
+            after_ms,
+            &build!(Context { attributes }),
+            Body::Outcome {
+                metric: "buy",
+                value: 1.0,
+            },
+        );
+        for is_per_unit in [false, true] {
+            trial.query.is_per_unit = is_per_unit;
+            assert_eq!(trial.means(), expected.map(Some), "{named:?} {after_ms}");
         }
     }
-    let metric = &trial.results().variants[0].metrics[0];
-    assert_eq!((metric.sum, metric.matured), (2.0, Some(1)));
-    trial.query.is_for_guard = true;
-    assert_eq!(trial.summed().sums.cohorts[0].moments[0][0], 2.0);
+}
+
+#[test]
+fn the_planned_sample_is_a_tenth_above_that_of_a_fixed_test() {
+    let mut trial = without_effect(0.1);
+    trial.phase.started_ms = START_MS;
+    trial.config.auto_end = true;
+    trial.config.stop_early = true;
+    // 1.1 · 4 · 0.16 · (1.96 + 0.84)² / (0.02 / 1.05)², at 400 a day.
+    let plan = trial.results().plan.unwrap();
+    assert_eq!(plan.units_needed, Some(15_230));
+    assert_eq!(plan.due_at, Some(time(START_MS + 42 * DAY_MS)));
+}
+
+#[test]
+fn harm_decides_before_the_end_only_if_the_test_may_stop_early() {
+    let mut trial = faster_but_worse(13);
+    trial.phase.number = 1;
+    trial.config.until_ms = Some(START_MS + 28 * DAY_MS);
+    assert_eq!(trial.results().verdict.winner, None);
+    assert!(trial.results().plan.unwrap().detectable_at_end.is_some());
+    trial.config.stop_early = true;
+    assert_eq!(trial.results().verdict.winner.as_deref(), Some("off"));
 }
 
 /// Every subject reports 0 or 1. The control has 30% ones, and the variant 10%.
@@ -559,7 +701,7 @@ fn the_lift_of_a_fixed_length_test_allows_for_the_error_of_the_control() {
 }
 
 /// 400 subjects a day for 30 days, of which 20% convert in both variants.
-fn no_effect(target: f64) -> ExperimentResults {
+fn without_effect(target: f64) -> Trial {
     let mut trial = conversion();
     trial.config.target_effect = Some(target);
     for subject in 0..12_000 {
@@ -569,14 +711,18 @@ fn no_effect(target: f64) -> ExperimentResults {
             trial.track(subject, at_ms as i64, "buy", 1.0);
         }
     }
-    trial.results()
+    trial
+}
+
+fn no_effect(target: f64) -> ExperimentResults {
+    without_effect(target).results()
 }
 
 #[test]
 fn an_interval_within_the_target_effect_ends_the_question() {
     let verdict = no_effect(0.2).verdict;
     assert!(
-        verdict.text.starts_with("No effect above 11.3% on buy"),
+        verdict.text.starts_with("No effect above 12% on buy"),
         "{}",
         verdict.text
     );

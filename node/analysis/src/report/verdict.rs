@@ -5,11 +5,15 @@ use pennon_client::api::{Comparison, ExperimentResults, Verdict};
 use super::Report;
 use crate::sums::time;
 
+/// Pauses dilute an effect. Above this share of the time, the interval is no bound on it.
+const PAUSED_SHARE_MAX: f64 = 0.1;
+
 pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let mut verdict = conclude(report, results);
     if report.is_exploratory {
         verdict.text.insert_str(0, "Exploratory. ");
     }
+    verdict.provisional = results.final_at.as_ref().map(|_| true);
     if results.incomplete {
         verdict.text += " The data is incomplete.";
     }
@@ -48,7 +52,10 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
                     (sample ratio mismatch).";
         return new("invalid", None, text.into());
     }
-    if let Some(ms) = report.decides_ms().filter(|_| !report.is_decided()) {
+    if let Some(ms) = report
+        .decides_ms()
+        .filter(|_| !report.is_decided() && !report.config.stop_early)
+    {
         let text = format!(
             "No verdict before {}: this is a fixed-length test. Stopping earlier uses the sequential interval.",
             time(ms)
@@ -65,13 +72,9 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         return inconclusive(report, metric, primary);
     };
     let variant = &best.variant;
-    let lift = best.relative_interval.map_or(String::new(), |[low, high]| {
-        let estimate = best.relative.as_ref().map(|lift| lift.estimate);
-        format!(
-            " ({:+.2}%)",
-            100.0 * estimate.unwrap_or(f64::midpoint(low, high))
-        )
-    });
+    let lift = best
+        .lift()
+        .map_or(String::new(), |lift| format!(" ({:+.2}%)", 100.0 * lift));
     let harmed = secondary
         .iter()
         .filter(|one| one.variant == *variant && one.outcome == "worse");
@@ -91,6 +94,7 @@ fn inconclusive(report: Report<'_>, metric: &str, primary: &[Comparison]) -> Ver
         let [low, high] = one.relative_interval?;
         Some(bound.max(-low).max(high))
     });
+    let bound = bound.filter(|_| report.paused_share() <= Some(PAUSED_SHARE_MAX));
     // Rounded up, so that the statement stays true.
     let percent = |bound: f64| (bound * 1e3).ceil() / 10.0;
     let text = match (bound, report.config.target_effect) {

@@ -88,8 +88,9 @@ fn about_pauses(report: Report<'_>) -> Option<Warning> {
         1 => ", and once before".into(),
         times => format!(", and {times} times before"),
     };
+    let percent = 100.0 * report.paused_share().unwrap_or(0.0);
     Some(Code::Paused.warning(format!(
-        "{when}{more}; outcomes in a pause do not count, and subjects who lost over a tenth of their window are left out"
+        "{when}{more}; pauses took {percent:.1}% of the time, and can make an effect look smaller"
     )))
 }
 

@@ -2,7 +2,7 @@
 
 use pennon_client::api::{Breakdown, Comparison, ExperimentResults, MetricResult, VariantResult};
 
-use super::terminal::{Cell, Paint, Terminal, or_dash, shown};
+use super::terminal::{Cell, Paint, Terminal, age, or_dash, shown};
 
 /// The columns of an interval plot on each side of zero.
 const HALF_WIDTH: usize = 8;
@@ -40,12 +40,20 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         terminal.paint(shown(&verdict.text), Paint::Bold)
     ));
     lines.extend(plan(results));
-    lines.extend(
-        results
-            .final_at
-            .as_deref()
-            .map(|time| format!("The results are not final before {}.", shown(time))),
-    );
+    lines.extend(schedule(results).as_deref().map(shown));
+    lines.extend(results.final_at.as_deref().map(|time| {
+        format!(
+            "Provisional: the results are not final before {}.",
+            shown(time)
+        )
+    }));
+    for earlier in results.earlier_phases.iter().flatten() {
+        let mark = earlier.verdict.provisional.map_or("", |_| " (provisional)");
+        lines.push(shown(&format!(
+            "Phase {}{mark}: {}",
+            earlier.phase, earlier.verdict.text
+        )));
+    }
     lines.extend(
         results
             .warnings
@@ -63,7 +71,8 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
             Some(denominator) => format!("{} per {denominator}", metric.kind),
             None => metric.kind.clone(),
         };
-        let title = shown(&format!("{} ({kind})", metric.metric));
+        let mark = metric.exploratory.map_or("", |_| ", exploratory");
+        let title = shown(&format!("{} ({kind}{mark})", metric.metric));
         lines.push(format!("\n{}", terminal.paint(title, Paint::Bold)));
         let scale = scale(results.comparisons.iter(), &metric.metric);
         lines.push(terminal.table(
@@ -82,13 +91,19 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
     if results.backend == "clickhouse" {
         lines.push(terminal.paint("\nSummed in ClickHouse.", Paint::Dim));
     }
+    if let Some(seconds) = results.age_seconds {
+        lines.push(terminal.paint(
+            format!("\nComputed {} ago.", age((1e3 * seconds) as u64)),
+            Paint::Dim,
+        ));
+    }
     let intervals = match results
         .decides_at
         .as_ref()
         .filter(|_| results.fixed_interval.is_some())
     {
         Some(time) => format!(
-            "\nIntervals (95%) are for the one look at {}. Later events do not count.",
+            "\nIntervals (95%) are for the end of the test at {}. Later events do not count.",
             shown(time)
         ),
         None => "\nIntervals are sequential (95%): they hold however often you look.".into(),
@@ -131,6 +146,35 @@ fn subjects(terminal: &Terminal, results: &ExperimentResults) -> Vec<String> {
     lines
 }
 
+/// When a test with an end has its answer.
+fn schedule(results: &ExperimentResults) -> Option<String> {
+    if results.fixed_interval.is_some() {
+        let text = "The test has ended. The experiment's rule stays until you ship or stop it.";
+        return (results.state == "running").then(|| text.into());
+    }
+    let plan = results.plan.as_ref();
+    let when = match (
+        &results.decides_by,
+        plan.and_then(|plan| plan.due_at.as_ref()),
+    ) {
+        (Some(latest), Some(due)) if due != latest => {
+            format!("is expected at {due}, and due by {latest}")
+        }
+        (Some(latest), _) => format!("is due by {latest}"),
+        (None, _) => format!("is due at {}", results.decides_at.as_ref()?),
+    };
+    let effect = plan.and_then(|plan| plan.detectable_at_end).map(|effect| {
+        format!(
+            " At the current rate, it can detect an effect of {:.1}%.",
+            100.0 * effect
+        )
+    });
+    Some(format!(
+        "The final answer {when}.{}",
+        effect.unwrap_or_default()
+    ))
+}
+
 fn plan(results: &ExperimentResults) -> Option<String> {
     let plan = results
         .plan
@@ -153,7 +197,7 @@ fn plan(results: &ExperimentResults) -> Option<String> {
     let needed = plan
         .units_needed
         .map_or("too many".into(), |needed| format!("about {needed}"));
-    let left = match plan.days_left {
+    let left = match plan.days_left.filter(|_| plan.due_at.is_none()) {
         Some(..1.0) => ": less than a day more at the current rate".into(),
         Some(days) => format!(
             ": {:.0} more days at the current rate",
@@ -312,7 +356,7 @@ fn figures(comparison: &Comparison, scale: f64) -> [String; 3] {
             format!("{} to {}", percent(low), percent(high)),
             plot([low, high], scale),
         ],
-        // The control's mean is 0.
+        // The control's mean is 0, or too uncertain for a share of it.
         (None, Some([low, high])) => [
             format!("{:+.4}", f64::midpoint(low, high)),
             format!("{low:+.4} to {high:+.4}"),
@@ -333,7 +377,7 @@ fn mean(metric: &MetricResult) -> Option<String> {
     };
     mean.map(|mean| match metric.kind.as_str() {
         "conversion" => format!("{:.2}%", 100.0 * mean),
-        _ if mean.abs() < 1.0 => format!("{mean:.4}"),
+        _ if mean != 0.0 && mean.abs() < 1.0 => format!("{mean:.4}"),
         _ => format!("{mean:.2}"),
     })
 }

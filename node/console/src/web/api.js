@@ -110,6 +110,7 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
   last.stalenessMs = Number(says.get('pennon-staleness-ms') ?? Infinity);
   last.node = says.get('pennon-node') ?? '';
   if (last.stalenessMs < performance.now() - foundStaleAt) last.stale = false;
+  if (answer.ok && query.format === 'csv') return text;
   let read;
   try {
     read = text === '' ? null : json.parse(text);

@@ -84,3 +84,10 @@ export const counted = (number, what) => `${number} ${what}${number === 1 ? '' :
 
 /** Milliseconds as seconds, for people. */
 export const seconds = (ms) => `${(ms / 1000).toFixed(ms < 10_000 ? 1 : 0)} s`;
+
+/** Saves a text as a file. @param {string} name @param {string} text */
+export function download(name, text) {
+  const href = URL.createObjectURL(new Blob([text]));
+  h('a', { href, download: name }).click();
+  URL.revokeObjectURL(href);
+}

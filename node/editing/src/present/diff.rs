@@ -139,7 +139,9 @@ fn phase(phase: &ExperimentPhase) -> String {
         format!("{percent}% {}", name(variant))
     });
     let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
-        (None, ..) => "running",
+        (None, None, _) => "running",
+        (None, _, None) => "running, with provisional results",
+        (None, ..) => "running, with final results",
         (_, None, _) => "ended",
         (_, _, None) => "ended, with provisional results",
         _ => "ended, with final results",

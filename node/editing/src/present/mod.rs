@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod explanation;
 pub mod flag;
+pub mod results_csv;
 pub mod title;
 pub mod words;
 

@@ -12,7 +12,7 @@ use smol_str::SmolStr;
 pub(crate) const SUBJECT_LEN_MAX: usize = 1_024;
 const ID_LEN_MAX: usize = 64;
 const AT_LEN_MAX: usize = 64;
-const ATTRIBUTES_MAX: usize = 3;
+pub const ATTRIBUTES_MAX: usize = 3;
 const ATTRIBUTE_LEN_MAX: usize = 64;
 /// How far a client's clock may be ahead.
 const AHEAD_MS_MAX: u64 = 300_000;
@@ -149,7 +149,6 @@ impl Parser {
                     &fields.version,
                     &fields.experiment,
                     &fields.unit,
-                    &fields.attributes,
                 ],
             ),
         };
@@ -158,7 +157,7 @@ impl Parser {
         {
             return Err(
                 "an event is either an exposure (flag, variant, version, experiment, unit, \
-                 attributes) or an outcome (metric, value)"
+                 attributes) or an outcome (metric, value, attributes)"
                     .into(),
             );
         }
@@ -170,7 +169,15 @@ impl Parser {
             corrects: None,
             body,
         };
-        let context = context(fields)?;
+        // The attributes of an outcome are its units.
+        let context = context(
+            fields,
+            if is_exposure {
+                ATTRIBUTE_LEN_MAX
+            } else {
+                SUBJECT_LEN_MAX
+            },
+        )?;
         if self.exposures_only && context != Context::default() {
             let why = "unknown field: only /events takes unit and attributes";
             return Err(EventRejection::new(Code::UnknownField, why));
@@ -205,7 +212,7 @@ fn unreadable(json: &str, why: &serde_json::Error) -> EventRejection {
     }
 }
 
-fn context(fields: &Fields) -> Result<Context, String> {
+fn context(fields: &Fields, len_max: usize) -> Result<Context, String> {
     let mut context = Context::default();
     context.unit = optional(&fields.unit, "unit", SUBJECT_LEN_MAX)?.map(Into::into);
     if fields.attributes.is_null() {
@@ -214,13 +221,12 @@ fn context(fields: &Fields) -> Result<Context, String> {
     let invalid = || {
         format!(
             "attributes must be an object with at most {ATTRIBUTES_MAX} strings of up to \
-             {ATTRIBUTE_LEN_MAX} bytes"
+             {len_max} bytes"
         )
     };
     context.attributes = Deserialize::deserialize(&fields.attributes).map_err(|_| invalid())?;
-    let fits = |(name, value): (&String, &String)| {
-        name.len() <= KEY_LEN_MAX && value.len() <= ATTRIBUTE_LEN_MAX
-    };
+    let fits =
+        |(name, value): (&String, &String)| name.len() <= KEY_LEN_MAX && value.len() <= len_max;
     match context.attributes.len() <= ATTRIBUTES_MAX && context.attributes.iter().all(fits) {
         true => Ok(context),
         false => Err(invalid()),

@@ -1,10 +1,12 @@
 //! Checks the names in events against the configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_editing::stored;
 use pennon_evaluator::state::FlagState;
-use pennon_evaluator::{EnvironmentKey, EvaluationState, StateKey};
+use pennon_evaluator::{
+    EnvironmentKey, EvaluationState, SUBJECT_KEY, StateKey, StateKind, TARGETING_KEY,
+};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
@@ -18,6 +20,26 @@ pub fn flag_state(view: &Machine, environment: &EnvironmentKey, flag: &str) -> O
         EvaluationState::Flag(state) => Some(state),
         EvaluationState::Segment(_) => None,
     }
+}
+
+/// The attributes other than the subject key that running experiments bucket by.
+pub fn unit_attributes(view: &Machine, environment: &EnvironmentKey) -> BTreeSet<String> {
+    let mut attributes = BTreeSet::new();
+    for (id, _) in view.objects_of(Kind::Experiment, Some(environment), None) {
+        let Ok(experiment) = StateKey::new(StateKind::Experiment, id.key()) else {
+            continue;
+        };
+        let flags = view.users_of(environment, &experiment);
+        for state in flags.filter_map(|flag| flag_state(view, environment, flag.key())) {
+            attributes.extend(
+                state
+                    .experiments()
+                    .map(|(_, one)| one.rollout.bucket_by.to_string()),
+            );
+        }
+    }
+    attributes.retain(|name| name != SUBJECT_KEY && name != TARGETING_KEY);
+    attributes
 }
 
 /// Whether a flag has this variant and this experiment.
@@ -46,6 +68,19 @@ pub(super) fn needs_by_event(view: &Machine) -> BTreeMap<String, bool> {
         }
     }
     needs
+}
+
+/// The names of the outcomes that have no value, although at least one metric reads it.
+pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event>) -> Vec<String> {
+    let mut names = BTreeSet::from_iter(events.filter_map(|event| match &event.body {
+        Body::Outcome { metric, value, .. } if value.is_nan() => Some(metric.as_str()),
+        _ => None,
+    }));
+    let metrics = view.objects_of(Kind::Metric, None, None);
+    Vec::from_iter(metrics.filter_map(|(id, object)| {
+        let metric = Metric::parse(&object.value).ok().filter(needs_value)?;
+        names.take(metric.event(id.key())).map(String::from)
+    }))
 }
 
 /// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.

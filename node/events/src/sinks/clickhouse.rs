@@ -1,13 +1,16 @@
 //! ClickHouse over HTTP, as a sink and as a backend for results. The SQL runs on versions from 18.16 on.
 
 mod results;
+mod select;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Request, Uri};
@@ -19,6 +22,7 @@ use serde::Deserialize;
 
 use super::SinkError;
 
+const KILL_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_LEN_MAX: usize = 64 << 20;
 
 /// Of the rows with one sort key, merges and `FINAL` keep the highest precedence: the earliest time.
@@ -164,26 +168,42 @@ impl ClickHouse {
         )
     }
 
-    async fn post(&self, sql: Bytes) -> Result<String, SinkError> {
+    /// `parameters` continue the query string.
+    fn request(&self, sql: Bytes, parameters: &str) -> Result<Request<Bytes>, SinkError> {
         let mut password =
             HeaderValue::try_from(outbound::password(self.config.password_file.as_ref())?)?;
         password.set_sensitive(true);
-        // Many erasures make a long query.
-        let url = match sql.len() >= STATEMENT_LEN_MAX && sql.starts_with(b"SELECT") {
-            true => format!("{}&max_query_size={}", self.url, 2 * sql.len()).parse()?,
-            false => self.url.clone(),
-        };
-        let request = Request::post(url)
+        let request = Request::post(format!("{}{parameters}", self.url))
             .header(
                 "X-ClickHouse-User",
                 self.config.user.as_deref().unwrap_or("default"),
             )
             .header("X-ClickHouse-Key", password);
-        let (head, body) = self
+        Ok(request.body(sql)?)
+    }
+
+    async fn post(&self, sql: Bytes) -> Result<String, SinkError> {
+        let mut running = RunningQuery {
+            server: self,
+            id: None,
+        };
+        let mut parameters = String::new();
+        if sql.starts_with(b"SELECT") {
+            let id = running
+                .id
+                .insert(format!("pennon-{:016x}", RandomState::new().hash_one(0)));
+            parameters += &format!("&query_id={id}");
+            // Many erasures make a long query.
+            if sql.len() >= STATEMENT_LEN_MAX {
+                parameters += &format!("&max_query_size={}", 2 * sql.len());
+            }
+        }
+        let response = self
             .sender
-            .send(request.body(sql)?, RESPONSE_LEN_MAX)
-            .await?
-            .into_parts();
+            .send(self.request(sql, &parameters)?, RESPONSE_LEN_MAX)
+            .await?;
+        running.id = None;
+        let (head, body) = response.into_parts();
         match head.status.is_success() {
             true => Ok(String::from_utf8_lossy(&body).into_owned()),
             false => Err(Box::new(Refusal {
@@ -273,6 +293,35 @@ impl ClickHouse {
             .await?;
         }
         Ok(())
+    }
+}
+
+/// Cancels a query whose response is no longer awaited. ClickHouse does not do so when the connection closes.
+struct RunningQuery<'a> {
+    server: &'a ClickHouse,
+    id: Option<String>,
+}
+
+impl Drop for RunningQuery<'_> {
+    fn drop(&mut self) {
+        let (Some(id), Ok(runtime)) = (&self.id, tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        let cluster = self.server.config.cluster.as_ref();
+        let on_cluster = cluster.map_or(String::new(), |name| format!(" ON CLUSTER `{name}`"));
+        let sql = format!("KILL QUERY{on_cluster} WHERE query_id = '{id}' ASYNC");
+        let request = self.server.request(sql.into(), "");
+        let sender = self.server.sender.clone();
+        runtime.spawn(async move {
+            let kill = async { sender.send(request?, RESPONSE_LEN_MAX).await };
+            // A server that does not answer is reported by the sink's status.
+            if let Ok(response) = outbound::attempt(KILL_MAX, kill).await
+                && !response.status().is_success()
+            {
+                let why = outbound::excerpt(response.body());
+                tracing::warn!(why, "cannot cancel a ClickHouse query");
+            }
+        });
     }
 }
 

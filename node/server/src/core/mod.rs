@@ -42,6 +42,8 @@ use crate::webhook_queues::WebhookQueues;
 mod lost_kill_switches;
 mod peer_handler;
 pub(crate) mod results;
+pub(crate) mod results_cache;
+pub(crate) mod results_job;
 
 /// A facade over a node's services, none of which depends on it.
 pub struct Core {
@@ -69,6 +71,7 @@ pub struct Core {
     pub(crate) sinks: Arc<Sinks>,
     pub(crate) webhook_queues: Arc<WebhookQueues>,
     pub(crate) indexes: Arc<tokio::sync::Mutex<Indexes>>,
+    pub(crate) results: results_cache::ResultsCache<results_job::JobOutcome>,
     /// Cancelled when the node drains: open streams say goodbye, readiness goes red.
     pub(crate) draining: CancellationToken,
     /// The first thing that this node found wrong with itself (I4).

@@ -14,13 +14,15 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::level::{ANALYSIS, PAUSES};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, PhaseSums};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PhaseSums};
 use tokio::time::Instant;
 
 use super::Core;
 
-/// How long final sums wait for ClickHouse when it is behind or unreachable.
+/// How long final sums wait for ClickHouse when it is behind.
 const PATIENCE_MS: u64 = 86_400_000;
+/// How long ClickHouse may take for all phases of an experiment.
+pub(crate) const SUMS_MAX: Duration = Duration::from_secs(900);
 
 /// Where sums come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,20 +119,28 @@ impl Core {
             .map_err(SumsError::ClickHouse)
     }
 
-    /// This node's sums, or those of ClickHouse once this node has evicted some of their events.
-    async fn best_sums(
+    /// The sums of a backend. By default they are this node's, or those of ClickHouse once it has evicted some of their events.
+    pub(crate) async fn sums(
         &self,
         query: Arc<Query>,
+        backend: Option<Backend>,
         deadline: Instant,
     ) -> Result<(Backend, Summed), SumsError> {
+        if backend == Some(Backend::ClickHouse) {
+            return Ok((
+                Backend::ClickHouse,
+                self.clickhouse_sums(&query, deadline).await?,
+            ));
+        }
         let mut local = self.local_sums(query.clone()).await?;
-        if local.lacks_events || local.lacks_history {
+        if backend.is_none() && (local.lacks_events || local.lacks_history) {
             match self.clickhouse_sums(&query, deadline).await {
                 Ok(summed) if local.lacks_events || summed.sums.incomplete.is_empty() => {
                     return Ok((Backend::ClickHouse, summed));
                 }
                 Err(SumsError::ClickHouse(why)) if local.lacks_events => {
                     local.awaits_clickhouse = true;
+                    local.is_partial = true;
                     local
                         .sums
                         .incomplete
@@ -160,18 +170,10 @@ impl Core {
             selection: selection.cloned(),
             ..query.map_err(SumsError::Missing)?
         });
-        let (used, summed) = match backend {
-            Some(Backend::ClickHouse) => {
-                return Ok((
-                    Backend::ClickHouse,
-                    self.clickhouse_sums(&query, deadline).await?,
-                ));
-            }
-            Some(_) => return Ok((Backend::Local, self.local_sums(query).await?)),
-            None => self.best_sums(query, deadline).await?,
-        };
+        let (used, summed) = self.sums(query, backend, deadline).await?;
         let kept = config.phases[at].sums.as_ref().filter(|kept| {
             selection.is_none()
+                && backend.is_none()
                 && kept.incomplete.is_empty()
                 && !kept.predate_stop()
                 && !summed.sums.incomplete.is_empty()
@@ -189,21 +191,22 @@ impl Core {
             Backend::Provisional,
             Summed {
                 sums: kept,
+                is_partial: false,
                 ..summed
             },
         ))
     }
 
-    /// The experiment with new sums in each phase that has no final ones. A running one ends now. The caller has caught up.
+    /// The experiment with new sums in each phase that is due and has no final ones. The caller has caught up.
     pub(crate) async fn with_sums(
         &self,
         experiment: Experiment<'_>,
         backend: Option<Backend>,
+        is_due: impl Fn(&ExperimentPhase) -> bool,
     ) -> Result<ExperimentConfig, SumsError> {
         let (mut config, now_ms) = (experiment.config.clone(), self.sharing.time_ms());
-        let ended_ms = config.phases.last().and_then(|phase| phase.ended_ms);
         for (at, phase) in config.phases.iter_mut().enumerate() {
-            if phase.final_sums().is_some() {
+            if phase.final_sums().is_some() || !is_due(phase) {
                 continue;
             }
             let (used, summed) = self.phase_sums(experiment, at, backend).await?;
@@ -214,8 +217,9 @@ impl Core {
             };
             let mut sums = summed.sums;
             // The end of a running experiment may still wait for its time or for an approval.
-            let is_final = ended_ms
-                .is_some_and(|ms| final_ms(experiment.config, &sums, ms) + patience_ms <= now_ms);
+            let is_final = !summed.is_partial
+                && final_ms(experiment.config, phase, &sums)
+                    .is_some_and(|ms| ms + patience_ms <= now_ms);
             match (is_final, used) {
                 (true, _) => sums.provisional_at_ms = None,
                 (false, Backend::Provisional) => continue,

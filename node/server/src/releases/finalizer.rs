@@ -1,71 +1,88 @@
-//! On the leader: stores the final sums of stopped experiments, once late events have had their time.
+//! On the leader: chooses the automatic ends of tests, and stores the sums of phases at their end and again once late
+//! events have had their time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_analysis::query::final_ms;
+use pennon_analysis::query::{Query, final_ms, possible_ends_ms};
+use pennon_analysis::report::Report;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::machine::{Machine, Object};
+use pennon_raft_store::level::PLANNED_TESTS;
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::raft::Leader;
-use pennon_raft_store::values::{ExperimentConfig, PendingChange, PhaseSums, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PendingChange, StoredValue};
 use tokio::time::{Instant, sleep};
 
 use super::scheduler::{origin, write};
 use crate::core::Core;
-use crate::core::results::{Experiment, SumsError};
+use crate::core::results::{Experiment, SUMS_MAX, SumsError};
 
 const TICK: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
-/// Enough for every phase of an experiment.
-const SUMS_MAX: Duration = Duration::from_secs(300);
 const RETRY_MS: u64 = 30_000;
 
+/// What the leader remembers of an experiment.
+#[derive(Default)]
+struct Agenda {
+    /// The version and feature level for which `due_ms` holds.
+    read: Option<(Version, u32)>,
+    due_ms: Option<u64>,
+    /// The possible ends up to this time had too small a sample.
+    checked_ms: u64,
+}
+
 pub(crate) async fn run(core: Arc<Core>) {
-    // For each experiment: the version that was read, and when to sum it.
-    let mut due = BTreeMap::<ObjectId, (Version, Option<u64>)>::new();
+    let mut agendas = BTreeMap::<ObjectId, Agenda>::new();
     loop {
         sleep(TICK).await;
         core.drop_idle_indexes();
         if !matches!(core.raft.leader(), Leader::Here) {
             continue;
         }
-        let (view, now_ms) = (core.view(), core.sharing.time_ms());
-        let mut known = std::mem::take(&mut due);
+        let view = core.view();
+        agendas.retain(|id, _| view.object(id).is_some());
         for environment in view.environments() {
             for (id, object) in view.objects_of(Kind::Experiment, Some(environment), None) {
-                let read = known
-                    .remove(id)
-                    .filter(|(version, _)| *version == object.version);
-                let mut at_ms = read.map_or_else(|| due_ms(object), |(_, at_ms)| at_ms);
-                // A write would void the approval of a change that waits, such as a ship.
-                if at_ms.is_some_and(|at_ms| at_ms <= now_ms)
-                    && view.pending_on(id).next().is_none()
+                let agenda = agendas.entry(id.clone()).or_default();
+                let read = Some((object.version, view.level()));
+                if agenda.read == read && agenda.due_ms.is_none_or(|ms| ms > core.sharing.time_ms())
                 {
-                    if let Err(why) = sum(&core, &view, id, object).await {
-                        tracing::warn!(experiment = %id, %why, "cannot store the results; retrying");
-                    }
-                    at_ms = Some(now_ms + RETRY_MS);
+                    continue;
                 }
-                due.insert(id.clone(), (object.version, at_ms));
+                agenda.read = read;
+                // The planner stores no other value.
+                let Ok(config) = ExperimentConfig::parse(&object.value) else {
+                    continue;
+                };
+                let experiment = Experiment {
+                    view: &view,
+                    object: id,
+                    config: &config,
+                    selection: None,
+                    deadline: Instant::now() + SUMS_MAX,
+                };
+                if let Err(why) = attend(&core, experiment, object.version, agenda).await {
+                    tracing::warn!(experiment = %id, %why, "cannot store the results; retrying");
+                }
             }
         }
     }
 }
 
-/// When a stopped experiment is summed again; `None` unless its sums are provisional.
-fn due_ms(object: &Object) -> Option<u64> {
-    let config = ExperimentConfig::parse(&object.value).ok()?;
-    let phase = config.phases.last()?;
-    let sums = phase
-        .sums
-        .as_ref()
-        .filter(|sums| sums.provisional_at_ms.is_some())?;
+/// When the sums of a phase are stored next.
+fn sums_due_ms(view: &Machine, config: &ExperimentConfig, phase: &ExperimentPhase) -> Option<u64> {
+    let Some(sums) = &phase.sums else {
+        return config
+            .fixed_end_ms(phase)
+            .filter(|_| view.level() >= PLANNED_TESTS);
+    };
+    sums.provisional_at_ms?;
     match sums.predate_stop() {
         true => phase.ended_ms,
-        false => Some(final_ms(&config, sums, phase.ended_ms?)),
+        false => final_ms(config, phase, sums),
     }
 }
 
@@ -79,41 +96,57 @@ enum FinalizeError {
     Sums(#[from] SumsError),
 }
 
-async fn sum(
+/// Does what is due, and notes when to look again.
+async fn attend(
     core: &Core,
-    view: &Machine,
-    id: &ObjectId,
-    object: &Object,
+    experiment: Experiment<'_>,
+    version: Version,
+    agenda: &mut Agenda,
 ) -> Result<(), FinalizeError> {
-    let Ok(config) = ExperimentConfig::parse(&object.value) else {
+    let Experiment {
+        view,
+        object,
+        config,
+        ..
+    } = experiment;
+    let now_ms = core.sharing.time_ms();
+    let next_end = config.phases.iter().enumerate().find_map(|(at, phase)| {
+        let mut ends = possible_ends_ms(config, phase).into_iter();
+        Some((at, ends.find(|end_ms| *end_ms > agenda.checked_ms)?))
+    });
+    let sums_ms = config
+        .phases
+        .iter()
+        .filter_map(|phase| sums_due_ms(view, config, phase));
+    agenda.due_ms = sums_ms.chain(next_end.map(|(_, end_ms)| end_ms)).min();
+    let due_end = next_end.filter(|(_, end_ms)| *end_ms <= now_ms);
+    // New sums would conflict with those of a stop that waits.
+    let is_blocked = due_end.is_none() && view.pending_on(object).next().is_some();
+    if agenda.due_ms.is_none_or(|ms| ms > now_ms) || is_blocked {
         return Ok(());
-    };
+    }
+    agenda.due_ms = Some(now_ms + RETRY_MS);
     if !core.sharing.catch_up(CATCH_UP_MAX).await {
         return Err(FinalizeError::Behind);
     }
-    let experiment = Experiment {
-        view,
-        object: id,
-        config: &config,
-        selection: None,
-        deadline: Instant::now() + SUMS_MAX,
+    let (next, reason) = match due_end {
+        Some((at, end_ms)) if ends_at(core, experiment, at, end_ms).await? => {
+            let mut next = config.clone();
+            next.auto_ends_ms.push(end_ms);
+            (next, "end the test as planned")
+        }
+        Some((_, end_ms)) => {
+            agenda.checked_ms = end_ms;
+            agenda.due_ms = Some(now_ms);
+            return Ok(());
+        }
+        None => with_due_sums(core, experiment, now_ms).await?,
     };
-    let summed = core.with_sums(experiment, None).await?;
-    let was_requested = config
-        .phases
-        .iter()
-        .flat_map(|phase| &phase.sums)
-        .any(PhaseSums::predate_stop);
-    let reason = match (summed.is_final(), was_requested) {
-        (true, _) => "store the final results",
-        (false, true) => "store the results at the stop",
-        (false, false) => return Err(FinalizeError::ClickHouse),
-    };
-    let put = Operation::Put(serde_json::json!(summed).to_string().into());
+    let put = Operation::Put(serde_json::json!(next).to_string().into());
     let writes = vec![RequestedWrite::new(
-        id.clone(),
+        object.clone(),
         put,
-        Expected::At(object.version),
+        Expected::At(version),
     )];
     write(
         core,
@@ -122,4 +155,60 @@ async fn sum(
     )
     .await;
     Ok(())
+}
+
+/// Whether the phase at index `at` had its sample at this time.
+async fn ends_at(
+    core: &Core,
+    experiment: Experiment<'_>,
+    at: usize,
+    end_ms: u64,
+) -> Result<bool, FinalizeError> {
+    let mut config = experiment.config.clone();
+    config.auto_ends_ms.push(end_ms);
+    let query = Query::of(experiment.view, experiment.object, &config, at, end_ms);
+    let query = Arc::new(query.map_err(SumsError::Missing)?);
+    let (_, summed) = core.sums(query.clone(), None, experiment.deadline).await?;
+    if summed.is_partial {
+        return Err(FinalizeError::ClickHouse);
+    }
+    let report = Report {
+        config: &config,
+        phase: &config.phases[at],
+        design: &query.design,
+        summed: &summed,
+        pauses: &[],
+        is_exploratory: false,
+        now_ms: end_ms,
+    };
+    Ok(report.ends_now())
+}
+
+/// The experiment with the sums that are due, and the reason of its write.
+async fn with_due_sums(
+    core: &Core,
+    experiment: Experiment<'_>,
+    now_ms: u64,
+) -> Result<(ExperimentConfig, &'static str), FinalizeError> {
+    let Experiment { view, config, .. } = experiment;
+    let due_ms = |phase: &ExperimentPhase| sums_due_ms(view, config, phase);
+    let stage = |phase: &ExperimentPhase| {
+        phase
+            .sums
+            .as_ref()
+            .map(|sums| (sums.predate_stop(), due_ms(phase)))
+    };
+    let next = core
+        .with_sums(experiment, None, |phase| {
+            due_ms(phase).is_some_and(|ms| ms <= now_ms)
+        })
+        .await?;
+    let mut pairs = next.phases.iter().zip(&config.phases);
+    let reason = match pairs.rfind(|(after, before)| stage(after) != stage(before)) {
+        None => return Err(FinalizeError::ClickHouse),
+        Some((after, _)) if after.final_sums().is_some() => "store the final results",
+        Some((_, before)) if before.sums.is_some() => "store the results at the stop",
+        Some(_) => "store the results at the end of the test",
+    };
+    Ok((next, reason))
 }

@@ -690,6 +690,7 @@ impl Shared {
             recorder,
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             indexes: Arc::default(),
+            results: crate::core::results_cache::ResultsCache::new(stop()),
             webhook_queues: Arc::new(WebhookQueues::open(
                 sharing.clone(),
                 self.store.disk.clone(),

@@ -53,6 +53,19 @@ pub struct ExperimentConfig {
     /// Makes it a fixed-length test, which is decided once at this time, in Unix milliseconds. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
+    /// Whether the sequential interval can decide before the end. It cannot change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
+    pub stop_early: bool,
+    /// Whether each phase ends when it has the sample that the target effect needs. It cannot change.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
+    pub auto_end: bool,
+    /// Those ends, in Unix milliseconds. Maintained by the cluster.
+    // They are outside `phases`, so that a new one does not conflict with a scheduled stop.
+    #[serde(default, skip_serializing_if = "is_default")]
+    #[doc(hidden)]
+    pub auto_ends_ms: Vec<u64>,
     /// Whether the first phase leaves out the exposures of an earlier experiment with this key. Read only at creation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub excludes_history: bool,
@@ -100,7 +113,7 @@ pub struct ExperimentPhase {
     /// Recorded from feature level 9 on.
     #[serde(default, skip_serializing_if = "is_default")]
     pub design: ExperimentDesign,
-    /// The sums, once the experiment is stopped.
+    /// The sums, once the experiment is stopped or its test has ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sums: Option<PhaseSums>,
 }
@@ -174,14 +187,24 @@ impl ExperimentConfig {
 
     /// Whether it was stopped, although its sums may still be provisional.
     pub fn is_stopped(&self) -> bool {
-        self.phases.last().is_some_and(|phase| phase.sums.is_some())
+        let last = self.phases.last();
+        // A test that has reached its end has sums while its rule is still served.
+        last.filter(|phase| phase.ended_ms.is_some() || self.fixed_end_ms(phase).is_none())
+            .is_some_and(|phase| phase.sums.is_some())
     }
 
-    /// When a phase is decided as a fixed-length test. Only a first phase that lasts until then is.
+    /// When the test of a phase ends, if the phase lasts until then. `until_ms` applies only to the first phase.
     pub fn fixed_end_ms(&self, phase: &ExperimentPhase) -> Option<u64> {
         let lasts = |until_ms: &u64| phase.ended_ms.is_none_or(|ended_ms| ended_ms >= *until_ms);
+        let chosen = self
+            .auto_ends_ms
+            .iter()
+            .copied()
+            .filter(|end_ms| *end_ms > phase.started_ms);
         self.until_ms
-            .filter(|until_ms| phase.number == 1 && lasts(until_ms))
+            .filter(|_| phase.number == 1)
+            .or(chosen.min())
+            .filter(lasts)
     }
 
     /// `running`, `stopped`, `shipped`, or `ended` if the rule was removed without stopping the experiment.
@@ -218,6 +241,16 @@ impl StoredValue for ExperimentConfig {
                 .is_none_or(|effect| effect > 0.0 && effect <= 1.0),
             "/target_effect",
             "must be above 0 and at most 1, which is 100%",
+        )?;
+        require(
+            !self.auto_end || self.target_effect.is_some(),
+            "/target_effect",
+            "is required for an automatic end, because it determines the sample",
+        )?;
+        require(
+            !self.stop_early || self.auto_end || self.until_ms.is_some(),
+            "/stop_early",
+            "needs an end; a test without one can always decide early",
         )?;
         require(
             self.phases.len() <= PHASES_MAX

@@ -1,5 +1,7 @@
 //! `pennon experiment start`, `stop`, `ship` and `results`.
 
+mod results;
+
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -14,8 +16,7 @@ use crate::commands::live::LiveWaitArgs;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
-use crate::input::values::{EnvArgs, future_time, past_moment, percent, seconds};
-use crate::output::results;
+use crate::input::values::{EnvArgs, future_time, percent, seconds};
 use crate::output::terminal::{brief, shown};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
@@ -41,20 +42,7 @@ pub enum ExperimentVerb {
         yes: bool,
     },
     /// Show the verdict, lift and intervals of an experiment
-    Results {
-        #[command(flatten)]
-        target: Target,
-        /// The phase, from 1 [default: the latest]
-        #[arg(long, value_name = "N")]
-        phase: Option<u32>,
-        /// Plan for this lift, such as 5% [default: the experiment's]
-        #[arg(long, value_name = "PERCENT", value_parser = percentage)]
-        target_effect: Option<f64>,
-        #[command(flatten)]
-        backend: Backend,
-        #[command(flatten)]
-        selection: Selection,
-    },
+    Results(results::Results),
 }
 
 #[derive(Args, Debug)]
@@ -82,24 +70,7 @@ pub struct Edit {
 }
 
 #[derive(Args, Debug)]
-#[command(next_help_heading = "Exploratory results")]
-pub struct Selection {
-    /// Only the subjects that were first exposed at this time or later
-    #[arg(long, value_name = "TIME", value_parser = past_moment)]
-    since: Option<String>,
-    /// Only the subjects that were first exposed before this time
-    #[arg(long, value_name = "TIME", value_parser = past_moment)]
-    until: Option<String>,
-    /// Leave out these subject keys
-    #[arg(long, value_name = "KEY,...")]
-    exclude: Vec<String>,
-    /// Leave out the members of a segment
-    #[arg(long, value_name = "SEGMENT")]
-    exclude_segment: Option<String>,
-}
-
-#[derive(Args, Debug)]
-pub struct Target {
+struct Target {
     /// Key of the experiment
     key: String,
     #[command(flatten)]
@@ -107,7 +78,7 @@ pub struct Target {
 }
 
 #[derive(Args, Debug)]
-pub struct Backend {
+struct Backend {
     /// Where to sum the events [default: local, or clickhouse after an eviction]
     #[arg(long, value_parser = ["local", "clickhouse"])]
     backend: Option<String>,
@@ -132,7 +103,7 @@ pub struct Ending {
 #[derive(Args, Debug)]
 #[command(after_help = "Example:
   pennon experiment start one-page --flag checkout.new-ui --env production --control off \\
-      --metric purchase --metric revenue --traffic 20
+      --metric purchase --metric revenue --until auto --target-effect 5%
 
 The experiment becomes a rule of the flag's policy, after the rules that target particular subjects.")]
 pub struct Start {
@@ -153,9 +124,15 @@ pub struct Start {
     /// Only subjects that match this condition take part, as in pennon rule add. If repeated, all must match
     #[arg(long, value_name = "CONDITION")]
     when: Vec<String>,
-    /// Make it a fixed-length test, which is decided once at this time
-    #[arg(long, value_name = "TIME", value_parser = future_time)]
+    /// When the test ends: a time, or auto for the first whole week with enough subjects for --target-effect
+    #[arg(long, value_name = "TIME|auto", value_parser = end)]
     until: Option<String>,
+    /// Let harm or a large effect decide before --until, as it does with auto
+    #[arg(long, requires = "until")]
+    stop_early: bool,
+    /// How long to wait for late events after the end, before the results become final [default: 2d]
+    #[arg(long, value_name = "DURATION", value_parser = pennon_editing::duration::parse)]
+    late: Option<Duration>,
     /// The variant acts once, as an email does, so windows stay open after a stop
     #[arg(long)]
     one_time: bool,
@@ -212,6 +189,13 @@ fn weight(text: &str) -> Result<Weight, &'static str> {
     parsed.ok_or("expected a variant and a whole number, such as on=20")
 }
 
+fn end(text: &str) -> Result<String, String> {
+    match text {
+        "auto" => Ok(text.into()),
+        _ => future_time(text),
+    }
+}
+
 fn percentage(text: &str) -> Result<f64, &'static str> {
     percent(text)
         .ok()
@@ -259,9 +243,14 @@ impl ExperimentVerb {
         match self {
             Self::Start(start) => {
                 let when = read_conditions(asking, &start.when)?;
+                let late_seconds = start
+                    .late
+                    .map(|late| late.as_secs().try_into().unwrap_or(u32::MAX));
                 let body = build!(ExperimentStart {
                     when: Some(when).filter(|when| !when.is_empty()),
                     until: start.until,
+                    stop_early: start.stop_early.then_some(true),
+                    late_seconds,
                     one_time: start.one_time.then_some(true),
                     per_unit: start.per_unit.then_some(true),
                     flag: start.flag,
@@ -343,25 +332,7 @@ impl ExperimentVerb {
                     )
                     .await
             }
-            Self::Results {
-                target,
-                phase,
-                target_effect,
-                backend,
-                selection,
-            } => {
-                let exclude = Some(selection.exclude.join(",")).filter(|keys| !keys.is_empty());
-                let get = ops::GetExperimentResults::new(&target.env.env, &target.key)
-                    .backend(backend.backend.as_deref())
-                    .phase(phase)
-                    .exposed_since(selection.since.as_deref())
-                    .exposed_until(selection.until.as_deref())
-                    .exclude(exclude.as_deref())
-                    .exclude_segment(selection.exclude_segment.as_deref())
-                    .effect(target_effect.map(|percent| percent / 100.0));
-                let body = hints::at(asking, &target.place(), asking.call(get).await).await?;
-                asking.print(&body, results::render(&asking.terminal, &body))
-            }
+            Self::Results(results) => results.run(asking).await,
         }
     }
 }

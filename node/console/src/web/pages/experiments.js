@@ -3,7 +3,7 @@
 
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { fill, h } from '../dom.js';
+import { download, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, field, form, numberField, option, select, submit } from '../ui/controls.js';
@@ -12,16 +12,21 @@ import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notic
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
-import { figures, outlook } from './results.js';
+import { figures, outlook, recency } from './results.js';
 /** @import { ExperimentConfig, ExperimentResults, FlagConfig } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
 
+const POLL_MS = 1000;
+/** Opening the page does not compute results again that are this recent. */
+const RECENT_MS = 10_000;
+
 /** @param {ExperimentConfig} value */
 const stateOf = ({ shipped, phases = [] }) => {
   if (shipped) return `shipped ${shipped}`;
-  if (phases.at(-1)?.sums) return 'stopped';
-  return phases.length > 0 && !phases.at(-1)?.ended_ms ? 'running' : 'ended';
+  const last = phases.at(-1);
+  if (last && !last.ended_ms) return last.sums ? 'decided' : 'running';
+  return last?.sums ? 'stopped' : 'ended';
 };
 
 /** @param {Page} page */
@@ -62,6 +67,26 @@ function variantsCard(page, values, flags, keys) {
   return card('Variants', row(picker('Flag', values.flag, keys, choose, { whyNot, owner: values })), choose(values.flag));
 }
 
+const LENGTHS = ['When it has enough subjects', 'At a set time', 'When I stop it'];
+const LENGTH_HINTS = [
+  'The test ends after the first whole week with enough subjects, and after eight weeks at most. Harm and large effects show earlier.',
+  'The end cannot change later. Harm and large effects show before it.',
+  'A test without an end needs about twice the subjects.',
+];
+
+/** @param {Json} values */
+function lengthCard(values) {
+  const details = h('div');
+  const choose = (/** @type {string} */ length) => {
+    values.length = length;
+    return fill(details, hint(LENGTH_HINTS[LENGTHS.indexOf(length)]), row(
+      length === LENGTHS[1] && field('End', values, 'ends', { type: 'datetime-local', required: true }),
+      numberField('Target effect %', values, 'target', { min: 0, max: 100, required: length === LENGTHS[0] }),
+    ), hint('The target effect is the smallest lift of the primary metric that matters. Half the effect needs four times the subjects.'));
+  };
+  return card('Length', row(select('The test ends', values.length, LENGTHS, choose)), choose(values.length ?? LENGTHS[0]));
+}
+
 /** @param {Page} page */
 async function creation(page) {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
@@ -70,7 +95,7 @@ async function creation(page) {
   if (keys.length === 0 || metrics.size === 0) {
     return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }
-  const initial = { primary: sorted(metrics)[0].key, metrics: [], ...armsOf(keys[0], flags) };
+  const initial = { primary: sorted(metrics)[0].key, metrics: [], length: LENGTHS[0], target: 5, ...armsOf(keys[0], flags) };
   return keptForm(page.link('experiments', '+'), initial, (kept) => (
     creationForm(page, kept, variantsCard(page, kept.values, flags, keys), [...metrics.keys()], [...segments.keys()])
   ));
@@ -79,8 +104,9 @@ async function creation(page) {
 /** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {string[]} metrics @param {string[]} segments */
 function creationForm(page, { values, reset }, variants, metrics, segments) {
   const start = async () => {
-    const { key, primary, weights, target, cupedDays, attributes, ends, ...body } = values;
-    body.until = ends && new Date(ends).toISOString();
+    const { key, primary, weights, target, cupedDays, attributes, length, ends, ...body } = values;
+    if (length === LENGTHS[0]) body.until = 'auto';
+    if (length === LENGTHS[1]) Object.assign(body, { until: new Date(ends).toISOString(), stop_early: true });
     body.target_effect = target && target / 100;
     body.cuped_seconds = cupedDays && Math.round(cupedDays * 86_400);
     body.breakdowns = attributes?.split(',').map((/** @type {string} */ name) => name.trim()).filter(Boolean);
@@ -99,15 +125,16 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
       'Metrics', row(select('Primary metric', values.primary, metrics, (key) => { values.primary = key; })),
       choices('Also measure', metrics, values.metrics),
     ),
+    lengthCard(values),
     card('Audience', row(
       numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
       picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values }),
     )),
     card('Analysis', row(
       field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),
-      numberField('Target effect %', values, 'target', { min: 0, max: 100 }), numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'Off' }),
+      numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'Off' }),
     ), row(
-      field('Fixed length until', values, 'ends', { type: 'datetime-local' }), option('Means per bucketing value', values, 'per_unit'),
+      option('Means per bucketing value', values, 'per_unit'),
       option('One-time treatment, such as an email', values, 'one_time'),
     ), hint('Exposures carry the values of the bucketing attribute and of up to three breakdowns.')),
     row(submit('Start experiment'), button('Discard', reset)),
@@ -115,8 +142,8 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
 }
 
 /** @param {Page} page @param {string} where @param {ExperimentResults} results */
-function decision(page, where, { state, verdict, control, variants, flag }) {
-  const body = { variant: verdict.winner ?? control };
+function decision(page, where, { state, verdict, control, variants, flag, earlier_phases: earlier = [] }) {
+  const body = { variant: verdict.winner ?? earlier.map((one) => one.verdict.winner).filter(Boolean).at(-1) ?? control };
   return ['running', 'stopped'].includes(state) && row(
     select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
     button('Ship', async () => act(page, page.env, `${where}:ship`, {
@@ -137,18 +164,51 @@ export async function experimentPage(page, key) {
   const experiments = await page.store.list('experiment', page.env);
   const lacked = await lackedRole(page, { kind: 'experiment', environment: page.env, key });
   let shown = experiments.get(key);
-  const draw = (/** @type {ExperimentResults} */ results) => [
-    hint(badge(results.paused && results.state === 'running' ? 'paused' : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
-    results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
-    [...results.warnings].map((text) => notice(text)),
-    card('Verdict', h('p', null, results.verdict.text), outlook(results), lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results)),
-    figures(results),
-  ];
-  const load = async () => {
-    shown = experiments.get(key);
-    refill(element, await read(path('environments', page.env, 'experiments', key, 'results')).then((found) => draw(withPlainNumbers(found)), problem));
+  const metrics = await page.store.list('metric');
+  const source = path('environments', page.env, 'experiments', key, 'results');
+  const status = h('p', { class: 'about', role: 'status' });
+  /** @type {{phase?: number, metric?: string}} */
+  const query = {};
+  const show = (/** @type {typeof query} */ change) => Object.assign(query, change) && load();
+  const saveCsv = async () => download(`${key}.csv`, String(await read(source, { ...query, format: 'csv', max_age: '1d' })));
+  const draw = (/** @type {ExperimentResults} */ results) => {
+    const hasData = !results.computing || results.age_seconds !== undefined;
+    const others = [...metrics.keys()].filter((metric) => !shown?.value.metrics.includes(metric));
+    return [
+      hint(badge(results.paused && results.state === 'running' ? 'paused' : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
+      results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
+      hasData && [...results.warnings].map((text) => notice(text)),
+      card(
+        'Verdict', h('p', null, results.verdict.text), outlook(results),
+        results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.text)),
+        lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results),
+      ),
+      row(
+        Number(shown?.value.phases?.length) > 1
+          && select('Phase', String(results.phase), shown?.value.phases?.map((one) => String(one.number)) ?? [], (phase) => show({ phase: Number(phase) })),
+        others.length > 0 && select('Exploratory metric', query.metric ?? '', ['', ...others], (metric) => show({ metric })),
+        hasData && button('Download CSV', saveCsv),
+      ),
+      hasData && figures(results),
+    ];
   };
-  await load();
+  let loads = 0;
+  /** Shows the node's latest results at once, and then new ones if those are older than this. */
+  const load = async (oldestMs = 0) => {
+    const number = ++loads;
+    const began = performance.now();
+    shown = experiments.get(key);
+    for (let maxAge = oldestMs; !page.signal.aborted; maxAge = oldestMs + Math.ceil(performance.now() - began) + POLL_MS) {
+      const found = await read(source, { ...query, max_age: `${maxAge}ms` }).then(withPlainNumbers, (why) => ({ why }));
+      if (number !== loads) return;
+      if ('why' in found) refill(element, problem(found.why));
+      else if (maxAge === oldestMs || !found.computing) refill(element, draw(found));
+      fill(status, !('why' in found) && recency(found));
+      if ('why' in found || !found.computing) return;
+      await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
+    }
+  };
+  load(RECENT_MS);
   page.onChange(() => shown !== experiments.get(key) && load());
-  return [heading(key, environmentBadge(page, page.env), button('Refresh', load)), element];
+  return [heading(key, environmentBadge(page, page.env), button('Refresh', () => load())), status, element];
 }

@@ -3,7 +3,7 @@
 
 import { read } from '../api.js';
 import { problem } from '../change.js';
-import { address, counted, fill, h, inLocalTime } from '../dom.js';
+import { download, address, counted, fill, h, inLocalTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
@@ -82,11 +82,7 @@ const stateLink = ({ key, value }, env, policy) => {
 };
 
 /** The input of the OpenFeature CLI. It needs the token, so a plain link would not do. */
-async function downloadManifest() {
-  const href = URL.createObjectURL(new Blob([pretty(await read('v1/manifest'))], { type: 'application/json' }));
-  h('a', { href, download: 'flags.json' }).click();
-  URL.revokeObjectURL(href);
-}
+const downloadManifest = async () => download('flags.json', pretty(await read('v1/manifest')));
 
 /** @param {Page} page */
 export async function flagsPage(page) {

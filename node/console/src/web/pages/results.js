@@ -26,11 +26,29 @@ function judged(comparison, limit) {
   return [figures, lift && intervalPlot(lift, limit, tone), [badge(outcome.replaceAll('_', ' '), tone), hint(detail ?? cuped)]];
 }
 
+/** @param {number} effect */
+const percent = (effect) => `${Number((100 * effect).toFixed(1))}%`;
+
+/** When a test with an end has its answer. @param {ExperimentResults} results */
+function schedule({ plan, state, decides_at: end, decides_by: latest, fixed_interval: hasEnded }) {
+  if (hasEnded) return state === 'running' && hint('The test has ended. The experiment\'s rule stays until you ship or stop it.');
+  const effect = plan?.detectable_at_end !== undefined && ` At the current rate, it can detect an effect of ${percent(plan.detectable_at_end)}.`;
+  if (end) return hint(`The final answer is due at ${shortTime(end)}.`, effect);
+  const expected = plan?.due_at && plan.due_at !== latest ? `expected at ${shortTime(plan.due_at)}, and ` : '';
+  return latest && hint(`The final answer is ${expected}due by ${shortTime(latest)}.`, effect);
+}
+
+/** How old the results are, and the progress of newer ones. @param {ExperimentResults} results */
+export const recency = ({ age_seconds: age, computing }) => [
+  age !== undefined && `Computed at ${new Date(Date.now() - 1000 * age).toLocaleString()}. `,
+  computing && `Computing${age === undefined ? '' : ' newer results'}: ${computing.seconds} s${computing.expected_seconds ? ` of about ${computing.expected_seconds} s` : ' so far'}.`,
+];
+
 /** What the data can show, and when the results become final. @param {ExperimentResults} results */
-export function outlook({ plan, verdict, unit, final_at: finalAt }) {
-  const percent = (/** @type {number} */ effect) => `${Number((100 * effect).toFixed(1))}%`;
+export function outlook(results) {
+  const { plan, verdict, unit, final_at: finalAt } = results;
   const isOpen = plan && verdict.outcome === 'inconclusive';
-  const left = plan?.days_left;
+  const left = plan?.due_at ? undefined : plan?.days_left;
   const days = left === undefined ? '' : `: ${left <= 1 ? 'less than a day more' : `${Math.ceil(left)} more days`} at the current rate`;
   return [
     isOpen && hint(
@@ -38,7 +56,8 @@ export function outlook({ plan, verdict, unit, final_at: finalAt }) {
       plan.units_needed && plan.target_effect !== undefined && plan.target_effect < plan.detectable_effect
         && ` One of ${percent(plan.target_effect)} needs about ${grouped(plan.units_needed)} ${unit ? `values of ${unit}` : 'subjects'}${days}.`,
     ),
-    finalAt && hint(`The results are not final before ${shortTime(finalAt)}.`),
+    schedule(results),
+    finalAt && hint(`Provisional: the results are not final before ${shortTime(finalAt)}.`),
   ];
 }
 
@@ -85,17 +104,18 @@ const outcomeCard = (outcomes) => card('Outcomes', table(
 export function figures(results) {
   const { comparisons, daily, breakdowns = [], outcomes } = results;
   const limit = limitOf(comparisons);
+  const named = (/** @type {string} */ key) => [key, results.variants[0].metrics.some((one) => one.metric === key && one.exploratory) && hint('Exploratory')];
   const timelines = comparisons.map(({ metric, variant }, at) => {
     const days = daily.flatMap(({ date, comparisons: all }) => {
-      const lift = liftOf(all[at]);
+      const lift = all[at] && liftOf(all[at]);
       return lift ? [{ date, lift }] : [];
     });
     return days.length > 0 && card(`${metric}: ${variant} over time`, timePlot(days));
   });
   return [
     variantTable(results),
-    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [one.metric, one.variant, ...judged(one, limit)])),
-    hint(results.fixed_interval ? `Intervals are for the one look at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they hold however often you look.'),
+    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), one.variant, ...judged(one, limit)])),
+    hint(results.fixed_interval ? `Intervals are for the end of the test at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they hold however often you look.'),
     h('div', { class: 'columns' }, timelines), breakdowns.map(breakdownCard), outcomes && outcomeCard(outcomes),
   ];
 }

@@ -132,6 +132,8 @@ pub(crate) enum Gives {
     Json { schema: &'static str, etag: bool },
     /// JSON of a component schema, or its items one a line.
     Lines { schema: &'static str },
+    /// JSON of a component schema, or its figures as CSV.
+    Table { schema: &'static str },
     /// JSON of a ConfigSnapshot with an entity tag, and which cluster its version is of; `newest`: with
     /// the staleness bound.
     Snapshot { schema: &'static str, newest: bool },

@@ -1,31 +1,30 @@
-//! Starts, stops and ships experiments, and serves their results.
+//! Starts, stops and ships experiments.
 //!
 //! Each action is one change set, conditional on the versions of the experiment and the policy that it read.
 
-use std::collections::BTreeSet;
+mod results;
+
 use std::time::Duration;
 
-use pennon_analysis::query::{self, Selection};
-use pennon_analysis::report::Report;
+use pennon_analysis::query::{self, AUTO_MAX_MS};
 use pennon_analysis::sums::time;
 use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
-use pennon_evaluator::document::{Document, Flag, Segment};
+use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::{
-    ExperimentConfig, ExperimentDesign, LATE_SECONDS, PhaseSums, StoredValue,
-};
+use pennon_raft_store::values::{ExperimentConfig, LATE_SECONDS, PhaseSums, StoredValue};
 use pennon_raft_store::window::Known;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use super::ingest;
+pub(crate) use self::results::results;
 use super::write::{self, Submitted};
+use super::{ingest, pending};
 use crate::core::results::{Backend, Experiment, SumsError};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -38,8 +37,7 @@ use crate::http::framework::route::WAIT_DEFAULT;
 /// How long a typical experiment runs.
 const RUNS_FOR: Duration = Duration::from_secs(14 * 86_400);
 
-/// How long results wait for ClickHouse, and how long a stop does. The final results add what a stop could not get.
-const RESULTS_WAIT: Duration = Duration::from_secs(80);
+/// How long a stop waits for ClickHouse. The final results add what a stop could not get.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
 /// A request about one experiment, and the state that it read.
@@ -170,62 +168,6 @@ impl Request {
         })
     }
 
-    fn selection(&self) -> Result<Option<Selection>, Problem> {
-        let param = |name| self.call.param(name);
-        if [
-            "exposed_since",
-            "exposed_until",
-            "exclude",
-            "exclude_segment",
-        ]
-        .map(param)
-            == [None; 4]
-        {
-            return Ok(None);
-        }
-        let time_ms = |name, default| {
-            param(name)
-                .map_or(Ok(default), moment)
-                .map_err(|why| Problem::parameter(name, why))
-        };
-        let first_ms = time_ms("exposed_since", 0)?..time_ms("exposed_until", u64::MAX)?;
-        if first_ms.is_empty() {
-            return Err(Problem::parameter(
-                "exposed_until",
-                "must be after the start of the selection",
-            ));
-        }
-        let keys = param("exclude")
-            .into_iter()
-            .flat_map(|keys| keys.split(','));
-        let mut excluded_keys: BTreeSet<String> = keys.map(Into::into).collect();
-        if let Some(key) = param("exclude_segment") {
-            let segment = Segment::parse(
-                &self
-                    .find(&ObjectId::segment(self.read.key.clone(), key))?
-                    .value,
-            );
-            let segment = segment.map_err(|faults| Problem::faults(&faults))?;
-            if !segment.rules.is_empty() {
-                return Err(Problem::parameter(
-                    "exclude_segment",
-                    "must list its members, because events have no attributes for its rules",
-                ));
-            }
-            let outside = BTreeSet::from_iter(segment.excluded);
-            excluded_keys.extend(
-                segment
-                    .included
-                    .into_iter()
-                    .filter(|key| !outside.contains(key)),
-            );
-        }
-        Ok(Some(Selection {
-            first_ms,
-            excluded_keys,
-        }))
-    }
-
     fn check_per_unit(&self, config: &ExperimentConfig, edit: &Edit<'_>) -> Result<(), Problem> {
         let has_unit = edit.design().unit.is_some()
             || config
@@ -259,26 +201,15 @@ impl Request {
         Ok(late.map(|late| late.as_secs().try_into().unwrap_or(u32::MAX)))
     }
 
-    fn target_effect(&self) -> Result<Option<f64>, Problem> {
-        let parse = |text: &str| {
-            let effect = text
-                .parse()
-                .ok()
-                .filter(|effect| *effect > 0.0 && *effect <= 1.0);
-            effect.ok_or_else(|| {
-                Problem::parameter("effect", "must be a fraction above 0 and at most 1")
-            })
-        };
-        self.call.param("effect").map(parse).transpose()
-    }
-
-    fn no_sums(&self, why: SumsError) -> Problem {
+    fn no_sums(&self, why: &SumsError) -> Problem {
         match why {
-            SumsError::Missing(object) => Problem::missing(&object).decided(self.read.decided),
-            SumsError::Store(why) => ingest::refused(&why),
+            SumsError::Missing(object) => Problem::missing(object).decided(self.read.decided),
+            SumsError::Store(why) => ingest::refused(why),
             SumsError::NoClickHouse => Problem::parameter("backend", why.to_string()),
-            SumsError::ClickHouse(why) => Problem::not_ready("results from ClickHouse", vec![why]),
-            SumsError::Reading(why) => Problem::internal(&why),
+            SumsError::ClickHouse(why) => {
+                Problem::not_ready("results from ClickHouse", vec![why.clone()])
+            }
+            SumsError::Reading(why) => Problem::internal(why),
         }
     }
 
@@ -298,6 +229,49 @@ impl Request {
         }))
     }
 
+    /// Refuses an end by which no subject can mature, and otherwise says until when they can enroll.
+    fn check_end(
+        &self,
+        config: &ExperimentConfig,
+        is_new: bool,
+    ) -> Result<Option<String>, Problem> {
+        let start_ms =
+            pending::scheduled_ms(&self.call)?.unwrap_or(self.call.core()?.sharing.time_ms());
+        let Some(end_ms) = config
+            .until_ms
+            .or(config.auto_end.then_some(start_ms + AUTO_MAX_MS))
+        else {
+            return Ok(None);
+        };
+        let refusal = |why: String| Err(Problem::faults(&[Fault::new("/until", why)]));
+        if end_ms <= start_ms {
+            return refusal("must be in the future, and after the start".into());
+        }
+        let find = |key: &str| pennon_editing::stored::metric(&self.read.view, key);
+        let key = config.metrics.first().map_or("", String::as_str);
+        let metric = find(key).filter(|_| !config.one_time);
+        let wait_ms = metric.map_or(0, |metric| query::ratio_wait_ms(&metric, find));
+        let last_ms = end_ms.saturating_sub(wait_ms);
+        // An experiment that the policy already had also counts its earlier subjects.
+        if is_new && last_ms <= start_ms {
+            return refusal(format!(
+                "no subject would count, because the first window of {key} closes at {}; \
+                 choose a time well after that, or a shorter window",
+                time(start_ms + wait_ms)
+            ));
+        }
+        let latest = if config.auto_end {
+            " at the latest"
+        } else {
+            ""
+        };
+        Ok(Some(format!(
+            "the test ends at {}{latest}; subjects count for {key} if they enroll by {}{latest}",
+            time(end_ms),
+            time(last_ms)
+        )))
+    }
+
     /// Says so if the experiment's first events will be evicted before it is likely to end.
     fn retention_warning(&self, config: &ExperimentConfig) -> Result<Option<Warning>, Problem> {
         let environment = self.read.key.as_str();
@@ -306,7 +280,12 @@ impl Request {
             .iter()
             .filter_map(|key| pennon_editing::stored::metric(&self.read.view, key));
         let wait_ms = metrics.map(|metric| query::wait_ms(&metric)).max();
-        let needed = RUNS_FOR + Duration::from_millis(wait_ms.unwrap_or_default());
+        let now_ms = self.call.core()?.sharing.time_ms();
+        let planned_ms = config.until_ms.map(|end_ms| end_ms.saturating_sub(now_ms));
+        let needed = match planned_ms.or(config.auto_end.then_some(AUTO_MAX_MS)) {
+            Some(length_ms) => Duration::from_millis(length_ms),
+            None => RUNS_FOR + Duration::from_millis(wait_ms.unwrap_or_default()),
+        };
         let kept = self.call.core()?.retention_at_rate(environment);
         Ok(kept.filter(|kept| *kept < needed).map(|kept| {
             let kept = match kept.as_secs() {
@@ -327,10 +306,19 @@ impl Request {
 pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     let request = Request::new(call).await?;
     let body: api::ExperimentStart = request.body()?;
-    let until_ms = body.until.as_deref().map(moment).transpose();
+    let auto_end = body.until.as_deref() == Some("auto");
+    let until_ms = body
+        .until
+        .as_deref()
+        .filter(|_| !auto_end)
+        .map(moment)
+        .transpose();
     let until_ms = until_ms.map_err(|why| Problem::faults(&[Fault::new("/until", why)]))?;
     let mut config = build!(ExperimentConfig {
         until_ms,
+        auto_end,
+        stop_early: auto_end || body.stop_early == Some(true),
+        late_seconds: body.late_seconds,
         one_time: body.one_time == Some(true),
         per_unit: body.per_unit == Some(true),
         flag: body.flag.clone(),
@@ -362,12 +350,8 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
         return Err(Problem::faults(&[Fault::new("/bucket_by", why)]));
     }
     request.check_per_unit(&config, &edit)?;
-    let now_ms = request.call.core()?.sharing.time_ms();
-    if until_ms.is_some_and(|until_ms| until_ms <= now_ms) {
-        return Err(Problem::faults(&[Fault::new(
-            "/until",
-            "must be in the future",
-        )]));
+    if let Some(note) = request.check_end(&config, is_new)? {
+        edit.note(Code::Note.warning(note));
     }
     if let Some(warning) = request.retention_warning(&config)? {
         edit.note(warning);
@@ -384,7 +368,8 @@ pub(crate) async fn edit(call: Call) -> Result<Answer, Problem> {
     if request.is_retry()? {
         return request.commit(&config, &edit, body.traffic.is_some()).await;
     }
-    if config.is_final() {
+    // A test that has ended still serves its rule, whose traffic can change.
+    if config.is_final() && (!config.is_running() || body.one_time.or(body.per_unit).is_some()) {
         return Err(invalid(format!(
             "the results of {} are final",
             request.object
@@ -439,6 +424,10 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     if config.is_running() {
         config.removed_rules = edit.stop().map_err(|fault| Problem::faults(&[fault]))?;
     }
+    let was_decided = config
+        .phases
+        .last()
+        .is_some_and(|phase| phase.sums.is_some());
     let late_seconds = request.late_seconds()?;
     if ship {
         let api::ExperimentShip { variant, .. } = request.body()?;
@@ -454,20 +443,18 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
             .map_err(|fault| Problem::faults(&[fault]))?;
         config.shipped = Some(variant);
     }
-    if config.is_final() {
-        if !ship || late_seconds.is_some() {
-            edit.note(
-                Code::Note.warning("the results are already final, and do not change".into()),
-            );
-        }
-    } else if request.read.view.level() >= ANALYSIS {
+    if config.is_final() && (!ship || late_seconds.is_some()) {
+        edit.note(Code::Note.warning("the results are already final, and do not change".into()));
+    }
+    let is_settled = config.is_final() && !config.is_running();
+    if !is_settled && request.read.view.level() >= ANALYSIS {
         config.late_seconds = late_seconds.or(config.late_seconds).or(Some(LATE_SECONDS));
-    } else {
+    } else if !is_settled {
         let message = "until all nodes are upgraded, the results are final at the stop, and later outcomes do not count";
         edit.note(Code::Note.warning(message.into()));
     }
     // A ship after a stop leaves the sums alone, so that it can wait for an approval while they change.
-    if !(config.is_final() || ship && config.is_stopped()) {
+    if !(is_settled || ship && config.is_stopped()) {
         if !request.catch_up().await? {
             return Err(Problem::not_ready(
                 "final results",
@@ -476,11 +463,12 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
                 ],
             ));
         }
-        let summed = request
-            .call
-            .core()?
-            .with_sums(request.experiment(&config, STOP_WAIT)?, request.backend());
-        config = summed.await.map_err(|why| request.no_sums(why))?;
+        let summed = request.call.core()?.with_sums(
+            request.experiment(&config, STOP_WAIT)?,
+            request.backend(),
+            |_| true,
+        );
+        config = summed.await.map_err(|why| request.no_sums(&why))?;
     }
     let latest = config.phases.last().and_then(|phase| phase.sums.as_ref());
     for reason in latest.iter().flat_map(|sums| &sums.incomplete) {
@@ -489,6 +477,7 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     }
     if let Some((sums, phase)) = latest.zip(config.phases.last())
         && config.is_running()
+        && !was_decided
         && !config.one_time
         && request.read.view.level() >= ANALYSIS
         && let Some(warning) = never_matured(sums, phase.design.unit.as_deref())
@@ -498,91 +487,4 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     request
         .commit(&config, &edit, ship || config.is_running())
         .await
-}
-
-pub(crate) async fn results(call: Call) -> Result<Answer, Problem> {
-    let request = Request::new(call).await?;
-    let (call, mut config) = (
-        &request.call,
-        request.stored::<ExperimentConfig>(&request.object)?,
-    );
-    let at = config.phases.iter().rposition(|phase| {
-        call.param("phase")
-            .is_none_or(|wanted| wanted.parse() == Ok(phase.number))
-    });
-    let at = at.ok_or_else(|| {
-        Problem::parameter(
-            "phase",
-            format!(
-                "does not exist; the latest is {}",
-                config.phases.last().map_or(0, |phase| phase.number)
-            ),
-        )
-    })?;
-    config.target_effect = request.target_effect()?.or(config.target_effect);
-    let (core, phase) = (call.core()?, &config.phases[at]);
-    let selection = request.selection()?;
-    let is_exploratory = selection.is_some();
-    let (backend, summed) = match (
-        request.backend(),
-        phase.final_sums().filter(|_| !is_exploratory),
-    ) {
-        (None, Some(sums)) => (Backend::Final, sums.clone().into()),
-        (backend, _) => {
-            let is_current = request.catch_up().await?;
-            let experiment = Experiment {
-                selection: selection.as_ref(),
-                ..request.experiment(&config, RESULTS_WAIT)?
-            };
-            let summed = core.phase_sums(experiment, at, backend).await;
-            let (backend, mut summed) = summed.map_err(|why| request.no_sums(why))?;
-            summed.sums.incomplete.extend(
-                (!is_current)
-                    .then(|| "this node could not copy the latest events from a majority".into()),
-            );
-            (backend, summed)
-        }
-    };
-    // Sums that were stored without moments read as they did then.
-    let design = match summed.sums.cohorts.first() {
-        Some(cohort) if cohort.moments.is_empty() => ExperimentDesign::default(),
-        _ => query::design(&request.read.view, &request.object, &config, at),
-    };
-    let provisional = phase.sums.as_ref().filter(|_| phase.final_sums().is_none());
-    let final_at = provisional
-        .zip(config.phases.last().and_then(|last| last.ended_ms))
-        .map(|(sums, ended_ms)| query::final_ms(&config, sums, ended_ms));
-    let delay = match request.read.view.pending_on(&request.object).next() {
-        Some((key, _)) => Some(format!("the pending change {key} has ended")),
-        None => summed
-            .awaits_clickhouse
-            .then(|| "ClickHouse has caught up, for up to a day".into()),
-    };
-    let pauses = query::pauses(&request.read.view, &request.object, &config, phase);
-    let (key, now_ms) = (request.object.key().into(), core.sharing.time_ms());
-    let text = core.compute(move || {
-        let report = Report {
-            config: &config,
-            phase: &config.phases[at],
-            design: &design,
-            summed: &summed,
-            pauses: &pauses,
-            is_exploratory,
-            now_ms,
-        };
-        let mut results = report.results();
-        results.experiment = key;
-        results.backend = backend.as_str().into();
-        results.final_at = final_at.map(time);
-        let delay = delay.filter(|_| final_at.is_some_and(|ms| ms <= now_ms));
-        if let Some(until) = delay {
-            let message = format!("the final results wait until {until}");
-            results.warn(Code::FinalResultsDelayed.warning(message));
-        }
-        json::text(&results)
-    });
-    Ok(Answer::json(
-        request.read.decided,
-        text.await.map_err(|why| Problem::internal(&why))?,
-    ))
 }

@@ -10,6 +10,7 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::limits::EVENTS_MAX;
 use pennon_evaluator::{Code, Decision, EnvironmentKey, Exposure, Fault, NOW, Snapshot, Subject};
+use pennon_events::exposures::json::ATTRIBUTES_MAX;
 use pennon_events::exposures::names;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::ObjectId;
@@ -46,6 +47,10 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let (subject, _) = openfeature::read_context(&call, body)?;
     let outcomes = report.events.iter().filter(|event| event.flag.is_none());
     let outcome_ids = Vec::from_iter(outcomes.map(|event| event.id.clone()));
+    let units = match outcome_ids.is_empty() {
+        true => Value::Null,
+        false => units(&call, &subject)?,
+    };
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
     let now_ms = call.core()?.sharing.time_ms();
     let plane = call.plane()?.clone();
@@ -63,7 +68,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let translate = move |asked: Asked<'_>| {
         // Once, however often the page says that it read a flag: anybody can have a browser token.
         asked.observe(&plane, &service, false, |flag| read_flags.contains(flag));
-        let (mut events, rejected) = translate(&asked, report.events, now_ms);
+        let (mut events, rejected) = translate(&asked, report.events, &units, now_ms);
         for (read, reader) in &earlier_reads {
             events.extend(carry_over(&asked, read, reader, now_ms));
         }
@@ -95,10 +100,20 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::text(StatusCode::OK, "application/json", text))
 }
 
+/// The attributes of an outcome that say on which device, or in which other unit, it happened.
+fn units(call: &Call, subject: &Subject) -> Result<Value, Problem> {
+    let attributes = names::unit_attributes(&call.core()?.view(), &call.environment()?);
+    let units = attributes
+        .iter()
+        .filter_map(|name| Some((name, subject.unit(name)?)));
+    Ok(units.take(ATTRIBUTES_MAX).collect())
+}
+
 /// Returns the events as `POST …/events` takes them, and the reads that are rejected.
 fn translate(
     asked: &Asked<'_>,
     sent: Vec<api::PageEvent>,
+    units: &Value,
     now_ms: u64,
 ) -> (Vec<Value>, Vec<api::ExposureResult>) {
     let (mut events, mut rejected) = (Vec::new(), Vec::new());
@@ -108,7 +123,7 @@ fn translate(
         let Some(flag) = event.flag else {
             events.push(json!({
                 "id": event.id, "at": time(at_ms), "subject_key": subject.key(),
-                "metric": event.metric, "value": event.value,
+                "metric": event.metric, "value": event.value, "attributes": units,
             }));
             continue;
         };

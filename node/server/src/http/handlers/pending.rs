@@ -222,7 +222,7 @@ fn author(call: &Call) -> Result<Author, Problem> {
 }
 
 /// The time in the parameter `at`.
-fn scheduled_ms(call: &Call) -> Result<Option<u64>, Problem> {
+pub(super) fn scheduled_ms(call: &Call) -> Result<Option<u64>, Problem> {
     let Some(text) = call.param("at") else {
         return Ok(None);
     };

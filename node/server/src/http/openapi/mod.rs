@@ -388,6 +388,10 @@ fn responses(route: &Route) -> Value {
             }
             json!({ "application/json": { "schema": reference(schema) } })
         }
+        Gives::Table { schema } => {
+            let text = json!({ "schema": { "type": "string" } });
+            json!({ "application/json": { "schema": reference(schema) }, "text/csv": text })
+        }
         Gives::Lines { schema } => {
             let line =
                 json!({ "description": "One item per line. Pennon-Next holds the next cursor." });

@@ -52,6 +52,26 @@ const SELECTION: &[Param] = &[
         about: "A segment without rules, whose members are left out.",
     },
 ];
+const RESULTS: &[Param] = &[
+    Param {
+        name: "metric",
+        kind: ParamKind::Text { max: 4_096 },
+        about: "Metrics to add as exploratory ones, separated by commas. They need the events.",
+    },
+    Param {
+        name: "max_age",
+        kind: ParamKind::Duration {
+            max: Duration::from_secs(7 * 86_400),
+        },
+        about: "Answer at once with the latest results, and compute new ones in the background if they are older than this.",
+    },
+    Param {
+        name: "format",
+        kind: ParamKind::Word(&["json", "csv"]),
+        about: "With csv, one row per metric and variant, in total and for each breakdown value.",
+    },
+];
+
 const PHASE: &[Param] = &[Param {
     name: "phase",
     kind: ParamKind::Integer {
@@ -181,7 +201,10 @@ pub(super) const ROUTES: &[Route] = &[
     },
     Route {
         tag: "experiments",
-        query: &[READ, BACKEND, PHASE, EFFECT, SELECTION],
+        query: &[READ, BACKEND, PHASE, EFFECT, SELECTION, RESULTS],
+        gives: Gives::Table {
+            schema: "ExperimentResults",
+        },
         conditions: Conditions::Nothing,
         errors: &[
             Slug::NotFound,

@@ -1,0 +1,538 @@
+//! The SQL that gives the same sums as [`pennon_analysis::local`]: from events to subjects, to units, to cells.
+//!
+//! Each step gives its columns new names, because an alias would hide the column that it is computed from.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use pennon_analysis::moments::pairs;
+use pennon_analysis::query::{GRACE_MS, JUST_EARLY_MS, Measure, Onset, Query, SKEW_MS};
+use pennon_analysis::sums::{DAY_MS, MULTIPLE, SAMPLES_MAX};
+use pennon_raft_store::values::MetricKind;
+
+use super::{RowCounts, counts_by_day, is_counted, is_here, is_not_erased, list, literal};
+use crate::sinks::expected::days;
+
+/// The largest cells of a breakdown that are fetched, of which the most frequent values are shown.
+const CELLS_MAX: usize = 10_000;
+/// In place of a variant's index.
+pub(super) const NOT_ENROLLED: i32 = -3;
+
+/// What becomes of an outcome. The first three are used.
+#[derive(Clone, Copy)]
+enum Fate {
+    Zero,
+    One,
+    OtherValue,
+    JustEarly,
+    Early,
+    Late,
+    Excluded,
+    Unmatched,
+}
+
+pub(super) struct Select<'a> {
+    pub(super) table: &'a str,
+    /// None if the table has only the columns of 0.2.0.
+    pub(super) epoch: Option<u64>,
+    pub(super) query: &'a Query,
+    pub(super) measures: Vec<Measure<'a>>,
+    pub(super) required: &'a RowCounts,
+    pub(super) onset: Onset,
+}
+
+impl Select<'_> {
+    /// The number of the event that a measure reads, from 1.
+    fn event(&self, measure: Measure<'_>) -> usize {
+        self.measures
+            .iter()
+            .take_while(|one| one.event != measure.event)
+            .count()
+            + 1
+    }
+
+    /// Continues a list of columns with one for each event's number.
+    fn per_event(&self, column: impl Fn(usize) -> String) -> String {
+        let numbers = BTreeSet::from_iter(self.measures.iter().map(|one| self.event(*one)));
+        numbers
+            .into_iter()
+            .map(|n| format!(", {}", column(n)))
+            .collect()
+    }
+
+    /// The same for each breakdown's number, from 1.
+    fn per_breakdown(&self, column: impl Fn(usize) -> String) -> String {
+        (1..=self.query.design.breakdowns.len())
+            .map(|n| format!(", {}", column(n)))
+            .collect()
+    }
+
+    fn is_exposure(&self) -> String {
+        let [experiment, flag] =
+            [&self.query.experiment, &self.query.flag].map(|text| literal(text));
+        format!("experiment = {experiment} AND flag = {flag}")
+    }
+
+    /// Continues a test of rows.
+    fn is_trusted(&self) -> &'static str {
+        match self.query.skips_browsers && self.epoch.is_some() {
+            true => " AND browser = 0",
+            false => "",
+        }
+    }
+
+    /// A column with the number of required rows that the table has. ClickHouse evaluates it before the query around it.
+    pub(super) fn held(&self) -> String {
+        if self.required.is_empty() {
+            return "0 AS held".into();
+        }
+        let (days, rows): (Vec<_>, Vec<_>) = self
+            .required
+            .iter()
+            .map(|(day, rows)| (day.to_string(), rows.to_string()))
+            .unzip();
+        format!(
+            "(SELECT sum(least(rows, toUInt64([{}][indexOf([{}], day)]))) FROM ({})) AS held",
+            rows.join(","),
+            days.join(","),
+            counts_by_day(
+                self.table,
+                &self.query.environment,
+                self.epoch,
+                self.required.keys().copied(),
+                &self.query.erased
+            )
+        )
+    }
+
+    /// Whether an exposure is of the phase.
+    fn is_in_phase(&self) -> String {
+        let Query {
+            times,
+            versions,
+            next_ms,
+            ..
+        } = self.query;
+        format!(
+            "time_ms >= {} AND time_ms <= {} AND version >= {} AND (version < {} OR time_ms + {SKEW_MS} < {next_ms})",
+            times.start(),
+            times.end(),
+            versions.start,
+            versions.end
+        )
+    }
+
+    /// One row with the [`Onset`]. The sort key bounds it, because imported history has no bound in time.
+    pub(super) fn onset(&self) -> String {
+        format!(
+            "SELECT arraySort(groupArray([day_ms, exposures])), minIf(phase_ms, phase_ms > 0), {} FROM (
+               SELECT min(time_ms) AS day_ms, count() AS exposures, minIf(time_ms, {}) AS phase_ms
+               FROM {} WHERE {} AND {} AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}
+               GROUP BY intDiv(time_ms, {DAY_MS})) FORMAT TabSeparated",
+            self.held(),
+            self.is_in_phase(),
+            self.table,
+            is_here(&self.query.environment, self.epoch),
+            self.is_exposure(),
+            self.query.first_version,
+            self.is_trusted(),
+            is_not_erased(&self.query.erased, 0)
+        )
+    }
+
+    fn attribute(&self, name: &str) -> String {
+        match self.epoch {
+            Some(_) => format!(
+                "attribute_values[indexOf(attribute_names, {})]",
+                literal(name)
+            ),
+            None => "''".into(),
+        }
+    }
+
+    /// The attribute that the experiment buckets by, if the table has units.
+    fn unit(&self) -> Option<&str> {
+        self.epoch.and(self.query.design.unit.as_deref())
+    }
+
+    /// A row for each exposure of the experiment, and each outcome of its metrics.
+    fn events(&self) -> String {
+        let query = self.query;
+        let reads = [days(query.reads(self.onset.begun_ms()))];
+        let events = list(self.measures.iter().map(|one| one.event));
+        let unit = self.unit().map_or(String::new(), |name| {
+            format!(
+                ", if(event = 0, unit, {}) AS named_unit",
+                self.attribute(name)
+            )
+        });
+        let labels = self.per_breakdown(|n| {
+            format!(
+                "{} AS label{n}",
+                self.attribute(&query.design.breakdowns[n - 1])
+            )
+        });
+        format!(
+            "SELECT subject_key, time_ms, value, cityHash64(id) AS id_hash, indexOf([{events}], metric) AS event,
+               indexOf([{variants}], variant) AS served, event = 0 AND {is_in_phase} AS is_exposed,
+               event = 0 AND version < {from} AS is_earlier,
+               is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated{unit}{labels}
+             FROM {table} FINAL
+             WHERE {is_counted}{is_trusted} AND (experiment = '' AND metric IN ({events}) OR {is_exposure})",
+            variants = list(query.variants.iter().map(String::as_str)),
+            is_in_phase = self.is_in_phase(),
+            from = query.versions.start,
+            late = query.started_ms + SKEW_MS,
+            until = query.times.end(),
+            table = self.table,
+            is_counted = is_counted(&query.environment, self.epoch, &reads, &query.erased),
+            is_trusted = self.is_trusted(),
+            is_exposure = self.is_exposure(),
+        )
+    }
+
+    /// The events, each with the unit that it counts for. A visit is an exposure with a unit, and the events that follow it.
+    ///
+    /// No step looks into an array from its own elements, so a key that many devices share takes linear time.
+    fn events_with_units(&self) -> String {
+        let keys = format!(
+            "SELECT subject_key, max(is_earlier) AS has_earlier,
+               arraySort(groupArray((time_ms, NOT (is_exposed AND named_unit != ''), named_unit,
+                 value, id_hash, event, served, is_exposed, is_outdated{}))) AS key_events,
+               arrayMap(k -> NOT k.2, key_events) AS begins_visit, arrayMap(k -> k.3, key_events) AS named_units,
+               arrayCumSum(begins_visit) AS visits,
+               arrayMap((of_unit, of_kind) -> of_unit > of_kind,
+                 arrayEnumerateUniq(named_units), arrayEnumerateUniq(named_units, begins_visit)) AS were_visited
+             FROM ({}) GROUP BY subject_key",
+            self.per_breakdown(|n| format!("label{n}")),
+            self.events()
+        );
+        let visits = format!(
+            "SELECT subject_key, has_earlier, maxIf(v.3, NOT v.2) AS visit_unit, groupArray((v, was_visited)) AS visit_events
+             FROM ({keys}) ARRAY JOIN key_events AS v, visits AS visit, were_visited AS was_visited
+             GROUP BY subject_key, has_earlier, greatest(visit, 1)"
+        );
+        format!(
+            "SELECT subject_key, has_earlier AS is_earlier, pair.1 AS e, if(pair.2, e.3, visit_unit) AS unit_name,
+               e.1 AS time_ms, e.4 AS value, e.5 AS id_hash, e.6 AS event, e.7 AS served,
+               e.8 AS is_exposed, e.9 AS is_outdated{}
+             FROM ({visits}) ARRAY JOIN visit_events AS pair",
+            self.per_breakdown(|n| format!("e.{} AS label{n}", 9 + n))
+        )
+    }
+
+    /// A row for each subject. Its outcomes are tuples of time, value and id.
+    fn subjects(&self) -> String {
+        let (events, unit, grouping) = match self.unit() {
+            Some(_) => (
+                self.events_with_units(),
+                "unit_name",
+                "subject_key, unit_name",
+            ),
+            None => (self.events(), "'' AS unit_name", "subject_key"),
+        };
+        let excluded = self
+            .query
+            .selection
+            .iter()
+            .flat_map(|selection| &selection.excluded_keys);
+        let is_chosen = match list(excluded.map(String::as_str)) {
+            keys if keys.is_empty() => String::new(),
+            keys => format!(" AND subject_key NOT IN ({keys})"),
+        };
+        let labels = self.per_breakdown(|n| {
+            format!("argMinIf(label{n}, (time_ms, label{n}), is_exposed) AS own_label{n}")
+        });
+        // An outcome that nodes of two releases have sent is in the table twice.
+        let outcomes = self.per_event(|n| {
+            format!(
+                "arrayFilter((o, nth) -> nth = 1, arraySort(groupArrayIf((time_ms, value, id_hash), event = {n})) AS sent{n},
+                   arrayEnumerateUniq(arrayMap(o -> o.3, sent{n}))) AS own_outcomes{n}"
+            )
+        });
+        format!(
+            "SELECT subject_key, {unit}, minIf(time_ms, is_exposed) AS own_ms, sum(is_outdated) AS own_outdated,
+               own_ms > 0 AND NOT ({skips} AND max(is_earlier)){is_chosen} AS enrolled,
+               minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest{labels}{outcomes}
+             FROM ({events}) GROUP BY {grouping}",
+            skips = u8::from(self.query.skips_earlier_subjects)
+        )
+    }
+
+    /// The subjects with their variants. With means per unit, those of a unit are one.
+    fn assigned(&self) -> String {
+        let is_merged = self.query.is_per_unit;
+        let over = |function, value: &str| aggregated(is_merged, function, value);
+        let labels = self.per_breakdown(|n| match is_merged {
+            true => format!("argMin(own_label{n}, (own_ms, own_label{n})) AS first_label{n}"),
+            false => format!("own_label{n} AS first_label{n}"),
+        });
+        let outcomes = self.per_event(|n| {
+            format!(
+                "{} AS outcomes{n}",
+                over("groupArrayArray", &format!("own_outcomes{n}"))
+            )
+        });
+        let times = self
+            .query
+            .selection
+            .as_ref()
+            .map(|selection| &selection.first_ms);
+        let Range { start, end } = times.unwrap_or(&(0..u64::MAX));
+        format!(
+            "SELECT {key} AS any_key, unit_name, {first_ms} AS first_ms, {outdated} AS outdated,
+               multiIf(NOT {enrolled} OR first_ms < {start} OR first_ms >= {end}, {NOT_ENROLLED},
+                 {lowest} = {highest}, toInt32({lowest}) - 1, {MULTIPLE}) AS arm{labels}{outcomes}
+             FROM ({subjects}){grouping}",
+            key = over("min", "subject_key"),
+            first_ms = over("min", "own_ms"),
+            outdated = over("sum", "own_outdated"),
+            enrolled = over("min", "enrolled"),
+            lowest = over("min", "lowest"),
+            highest = over("max", "highest"),
+            subjects = self.subjects(),
+            grouping = match is_merged {
+                true => " GROUP BY unit_name, if(enrolled AND unit_name != '', '', subject_key)",
+                false => "",
+            }
+        )
+    }
+
+    /// A time as [`Query::unpaused_ms`] gives it.
+    fn unpaused(&self, time: &str) -> String {
+        if self.query.pauses.is_empty() {
+            return format!("toInt64({time})");
+        }
+        let pauses = self
+            .query
+            .pauses
+            .iter()
+            .map(|Range { start, end }| format!("[{start}, {end}]"));
+        format!(
+            "(toInt64({time}) - arraySum(p -> least(greatest({time}, p[1]), p[2]) - p[1], [{}]))",
+            Vec::from_iter(pauses).join(",")
+        )
+    }
+
+    /// The subjects with the unpaused time from the first exposure to each outcome, and whether that was in a pause.
+    fn timed(&self) -> String {
+        let at_outcome = self.unpaused("o.1");
+        let just_after = self.unpaused("o.1 + 1");
+        let outcomes = self.per_event(|n| {
+            format!(
+                "outcomes{n}, arrayMap(o -> {at_outcome} - clock_ms, outcomes{n}) AS elapsed{n},
+                 arrayMap(o -> {at_outcome} = {just_after}, outcomes{n}) AS paused{n}"
+            )
+        });
+        format!(
+            "SELECT any_key, unit_name, first_ms, outdated, arm, {} AS clock_ms{}{outcomes} FROM ({})",
+            self.unpaused("first_ms"),
+            self.per_breakdown(|n| format!("first_label{n}")),
+            self.assigned()
+        )
+    }
+
+    /// The array of the [`Fate`] of each of a subject's outcomes.
+    fn fates(&self, measure: Measure<'_>) -> String {
+        let span = self.query.span(self.onset.phase_ms);
+        let is_early = format!(
+            "(o.1 + {GRACE_MS} < first_ms OR elapsed < {})",
+            measure.opens_ms
+        );
+        let is_just_before = format!("o.1 < first_ms AND first_ms <= o.1 + {JUST_EARLY_MS}");
+        let cases = [
+            (
+                format!("arm = {NOT_ENROLLED} AND o.1 < {}", span.start()),
+                Fate::Early,
+            ),
+            (
+                format!("arm = {NOT_ENROLLED} AND o.1 > {}", span.end()),
+                Fate::Late,
+            ),
+            (format!("arm = {NOT_ENROLLED}"), Fate::Unmatched),
+            ("arm < 0".into(), Fate::Excluded),
+            (format!("{is_early} AND {is_just_before}"), Fate::JustEarly),
+            (is_early, Fate::Early),
+            (
+                format!(
+                    "o.1 > {} OR elapsed > {}",
+                    measure.until_ms, measure.closes_ms
+                ),
+                Fate::Late,
+            ),
+            (
+                format!("paused > {}", u8::from(measure.counts_in_pauses)),
+                Fate::Excluded,
+            ),
+            ("o.2 = 0".into(), Fate::Zero),
+            ("o.2 = 1".into(), Fate::One),
+        ];
+        format!(
+            "arrayMap((o, elapsed, paused) -> multiIf({}{}), outcomes{n}, elapsed{n}, paused{n})",
+            String::from_iter(cases.map(|(test, fate)| format!("{test}, {}, ", fate as u8))),
+            Fate::OtherValue as u8,
+            n = self.event(measure)
+        )
+    }
+
+    /// The name of that array.
+    fn fates_name(&self, measure: Measure<'_>) -> String {
+        let at = self
+            .measures
+            .iter()
+            .take_while(|one| one.key != measure.key)
+            .count();
+        format!("fates{at}_{}", u8::from(measure.counts_in_pauses))
+    }
+
+    /// A subject's value from the outcomes that pass a test of `o` and `fate`.
+    fn value(&self, measure: Measure<'_>, test: &str) -> String {
+        let above = measure
+            .metric
+            .above
+            .map_or(String::new(), |above| format!(" AND o.2 > {above:?}"));
+        let amount = if measure.metric.kind == MetricKind::Sum {
+            "o.2"
+        } else {
+            "1"
+        };
+        let mut value = format!(
+            "toFloat64(arraySum((o, fate) -> if({test}{above}, {amount}, 0), outcomes{}, {}))",
+            self.event(measure),
+            self.fates_name(measure)
+        );
+        for (limit, function) in [
+            (measure.metric.minimum(), "greatest"),
+            (measure.metric.limit(), "least"),
+        ] {
+            if let Some(limit) = limit {
+                value = format!("{function}({value}, toFloat64({limit:?}))");
+            }
+        }
+        value
+    }
+
+    /// The subjects with their [values](pennon_analysis::moments::Values) of each metric, and the counts of each [`Fate`].
+    fn measured(&self) -> String {
+        let lookback = self
+            .query
+            .lookback(self.onset.trusted_ms(self.query))
+            .unwrap_or_default();
+        let after = |one| self.value(one, &format!("fate <= {}", Fate::OtherValue as u8));
+        let before = |one| {
+            self.value(
+                one,
+                &format!("o.1 >= {} AND o.1 < {}", lookback.start, lookback.end),
+            )
+        };
+        let mut fates = BTreeSet::new();
+        let mut values = String::new();
+        for (n, column) in self.query.columns().iter().enumerate() {
+            for one in [column.value].into_iter().chain(column.denominator) {
+                fates.insert(format!(", {} AS {}", self.fates(one), self.fates_name(one)));
+            }
+            let all = [
+                Some(after(column.value)),
+                column.denominator.map(after),
+                Some(before(column.value)),
+                column.denominator.map(before),
+            ];
+            for (at, value) in (1..).zip(&all[..column.width]) {
+                values += &format!(
+                    ", {} AS s{n}_{at}",
+                    value.as_deref().unwrap_or("toFloat64(1)")
+                );
+            }
+            values += &format!(", clock_ms <= {} AS matured{n}", column.matured_ms());
+        }
+        for (n, measure) in self.measures.iter().enumerate() {
+            for fate in 0..=Fate::Unmatched as u8 {
+                values += &format!(
+                    ", countEqual({}, {fate}) AS count{n}_{fate}",
+                    self.fates_name(*measure)
+                );
+            }
+        }
+        let kept = format!(
+            "any_key, unit_name, first_ms, outdated, arm{}",
+            self.per_breakdown(|n| format!("first_label{n}"))
+        );
+        format!(
+            "SELECT {kept}{values} FROM (SELECT {kept}, clock_ms{}{} FROM ({}))",
+            self.per_event(|n| format!("outcomes{n}")),
+            String::from_iter(fates),
+            self.timed()
+        )
+    }
+
+    /// The sums by day and variant, and by each breakdown's value and variant, in one pass over the events.
+    pub(super) fn cells(&self) -> String {
+        let is_clustered = self.query.design.unit.is_some();
+        let mut units = String::new();
+        // Adds a column to the units, and returns its name.
+        let mut of_unit = |function: &str, value: &str| {
+            let name = format!("unit{}", units.len());
+            units += &format!(", {} AS {name}", aggregated(is_clustered, function, value));
+            name
+        };
+        let unit_ms = of_unit("min", "first_ms");
+        let lacking = of_unit("sum", if is_clustered { "unit_name = ''" } else { "0" });
+        let subjects = of_unit("sum", "1");
+        let mut totals = format!("min({unit_ms}), sum({lacking}), sum({subjects}), count()");
+        for (n, column) in self.query.columns().iter().enumerate() {
+            let sum = of_unit("sumKahan", &format!("s{n}_1"));
+            let squares = of_unit("sumKahan", &format!("s{n}_1 * s{n}_1"));
+            totals += &format!(", sumKahan({sum}), sumKahan({squares})");
+            let mut values = vec![of_unit("max", &format!("toFloat64(matured{n})"))];
+            values.extend(
+                (1..=column.width)
+                    .map(|at| of_unit("sumKahan", &format!("matured{n} * s{n}_{at}"))),
+            );
+            for (row, column) in pairs(column.width) {
+                totals += &format!(", sumKahan({} * {})", values[row], values[column]);
+            }
+        }
+        let key = of_unit("min", "any_key");
+        let keys = |test: &str| {
+            format!(
+                "arrayStringConcat(arrayMap(k -> hex(k), groupArrayIf({SAMPLES_MAX})({key}, {test})), ',')"
+            )
+        };
+        totals += &format!(
+            ", sum({}), {}",
+            of_unit("sum", "outdated"),
+            keys(&format!("arm != {NOT_ENROLLED}"))
+        );
+        for n in 0..self.measures.len() {
+            let counts = Vec::from_iter(
+                (0..=Fate::Unmatched as u8).map(|fate| of_unit("sum", &format!("count{n}_{fate}"))),
+            );
+            totals.extend(counts.iter().map(|count| format!(", sum({count})")));
+            totals += &format!(
+                ", {}",
+                keys(&format!("{} > 0", counts[Fate::Unmatched as usize]))
+            );
+        }
+        format!(
+            "SELECT division, if(division = 0, intDiv({unit_ms}, {DAY_MS}), 0) AS cohort, hex(label), arm, {totals}, {held} FROM (
+               SELECT division, label, arm{units} FROM ({measured})
+               ARRAY JOIN [0{divisions}] AS division, [''{labels}] AS label
+               WHERE division = 0 OR arm >= 0{grouping})
+             GROUP BY division, cohort, label, arm
+             ORDER BY sum({subjects}) DESC LIMIT {CELLS_MAX} BY division, cohort FORMAT TabSeparated",
+            held = self.held(),
+            measured = self.measured(),
+            divisions = self.per_breakdown(|n| n.to_string()),
+            labels = self.per_breakdown(|n| format!("first_label{n}")),
+            grouping = match is_clustered {
+                true => " GROUP BY division, label, arm, unit_name, if(unit_name = '', any_key, '')",
+                false => "",
+            }
+        )
+    }
+}
+
+/// A value of a group of rows, or of one row where there is nothing to group.
+fn aggregated(is_grouped: bool, function: &str, value: &str) -> String {
+    format!("{}({value})", if is_grouped { function } else { "" })
+}
