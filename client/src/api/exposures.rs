@@ -53,6 +53,8 @@ api_types! {
         rejected: u64,
         /// One per event, in request order.
         results: Vec<ExposureResult>,
+        /// Only from `checkEvents`: the names of the outcomes without a value that a sum, or a metric with `above`, reads.
+        missing_values?: Vec<String>,
     }
 
     /// The result for one event.

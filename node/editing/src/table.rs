@@ -25,6 +25,8 @@ pub fn normalized(name: &str) -> String {
 pub struct Header<'a> {
     /// Whether a normalized name is one that the reader looks for.
     pub is_known: &'a dyn Fn(&str) -> bool,
+    /// The same for names that mark the header only if no row has a known one.
+    pub is_likely: fn(&str) -> bool,
     /// Whether the first row is the header if no row has such a name.
     pub is_required: bool,
 }
@@ -36,7 +38,12 @@ pub enum Table<'a> {
 
 impl<'a> Table<'a> {
     /// `is_json` is detected from the content unless it is given.
-    pub fn open(lines: Lines<'a>, is_json: Option<bool>, header: &Header<'_>) -> io::Result<Self> {
+    pub fn open(
+        mut lines: Lines<'a>,
+        is_json: Option<bool>,
+        header: &Header<'_>,
+    ) -> io::Result<Self> {
+        lines.skip_fence()?;
         Ok(
             match is_json.unwrap_or_else(|| json::begins(&lines.start)) {
                 true => Self::Json(Json::new(lines)),

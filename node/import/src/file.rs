@@ -1,6 +1,7 @@
 //! Splits the text of a file into documents: JSON, YAML or server-sent events.
 
 use pennon_evaluator::StrictJson;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use super::ReadError;
@@ -98,6 +99,14 @@ fn events(text: &str) -> Result<Vec<Value>, ReadError> {
 
 /// Parses YAML, without its empty documents. Refuses duplicate keys.
 pub fn yaml_documents(text: &str) -> Result<Vec<Value>, Box<serde_saphyr::Error>> {
+    let documents = yaml_documents_as(text)?;
+    Ok(documents.into_iter().map(|StrictJson(one)| one).collect())
+}
+
+/// The same for any type of document.
+pub fn yaml_documents_as<T: DeserializeOwned>(
+    text: &str,
+) -> Result<Vec<T>, Box<serde_saphyr::Error>> {
     let mut options = serde_saphyr::Options::default();
     // `on`, `off`, `NO`, `007` and `1_2` are variants, countries and ids.
     options.strict_booleans = true;
@@ -113,6 +122,5 @@ pub fn yaml_documents(text: &str) -> Result<Vec<Value>, Box<serde_saphyr::Error>
         budget.max_total_scalar_bytes = text.len() + ALIAS_BYTES_MAX;
         budget.max_depth = 128;
     }
-    let documents = serde_saphyr::from_multiple_with_options(text, options)?;
-    Ok(documents.into_iter().map(|StrictJson(one)| one).collect())
+    Ok(serde_saphyr::from_multiple_with_options(text, options)?)
 }

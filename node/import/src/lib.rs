@@ -40,7 +40,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use self::condition::Condition;
-pub use self::file::{VALUES_MAX, check_size, yaml_documents};
+pub use self::file::{VALUES_MAX, check_size, yaml_documents, yaml_documents_as};
 
 /// The variant that serves the caller's default.
 const CALLER_DEFAULT: &str = "caller-default";

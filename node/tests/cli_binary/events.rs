@@ -141,7 +141,7 @@ fn exposures_that_no_experiment_counts_get_a_warning() {
 #[test]
 fn a_dry_run_prints_the_events_and_records_nothing() {
     let node = node();
-    import(&node, "--dry-run", "id,subject_key,metric\na,s,revenue").exits(7);
+    import(&node, "--dry-run", "id,subject_key,metric\na,s,revenu").exits(7);
     let file = "id,subject_key,metric,value\na,s,revenue,t";
     let said = import(&node, "--dry-run", file).exits(0);
     assert_eq!(
@@ -168,4 +168,49 @@ fn a_csv_export_has_no_formula_after_a_semicolon_and_imports_unchanged() {
         import(&node, "--dry-run", &csv).json()["subject_key"],
         "x;=1+1"
     );
+}
+
+/// A conversion reads each event. A sum also reads `order`, and a threshold `load`.
+fn node_with_shared_events() -> Single {
+    let node = node();
+    for metric in [
+        "visit --kind conversion",
+        "order --kind conversion",
+        "total --kind sum --event order",
+        "loaded --kind conversion --event load",
+        "slow --kind conversion --event load --above 5",
+    ] {
+        node.run(&format!("metric create {metric}")).exits(0);
+    }
+    node
+}
+
+#[test]
+fn a_file_without_the_values_that_a_metric_reads_is_refused() {
+    let node = node_with_shared_events();
+    let admin = node.run("token create --kind admin").exits(0).out;
+    let create = format!("token create --kind server --env prod --token {admin}");
+    let token = format!("--token {}", node.run(&create).exits(0).out);
+    let csv = "id,subject_key,metric,total\na,s,visit,\nb,s,order,49";
+    let ndjson = r#"{"id":"c","subject_key":"s","metric":"load","total":7}"#;
+    for file in [csv, ndjson] {
+        for options in ["", "--dry-run", "--map value="] {
+            import(&node, &format!("{token} {options}"), file)
+                .exits(2)
+                .complains("--map value=COLUMN, or --set value=1")
+                .complains("Unused columns: total");
+        }
+    }
+    import(&node, &format!("{token} --map value=total"), csv).prints("2 accepted, 0 already");
+    import(&node, &format!("{token} --set value=1"), ndjson).prints("1 accepted, 0 already");
+}
+
+#[test]
+fn a_row_without_the_value_that_a_metric_reads_is_rejected() {
+    let node = node_with_shared_events();
+    let file = "id,subject_key,metric,value\na,s,order,\nb,s,order,NULL\nc,s,order\nd,s,order,0\ne,s,visit,";
+    import(&node, "", file)
+        .exits(7)
+        .complains("line 2: value is required")
+        .prints("2 accepted, 0 already recorded, 3 rejected");
 }

@@ -50,6 +50,10 @@ pub(crate) fn is_yaml(path: &Path) -> bool {
         .is_some_and(|end| end == "yaml" || end == "yml")
 }
 
+pub(crate) fn is_json(name: &str, text: &str) -> bool {
+    text.trim_start().starts_with(['{', '[']) && !is_yaml(Path::new(name))
+}
+
 /// Parses a document. Text that starts like JSON must be JSON unless `name` says YAML, because YAML
 /// would accept many typing errors in it with another meaning.
 pub(crate) fn parse(name: &str, text: &str) -> Result<Value, Failure> {
@@ -61,7 +65,9 @@ pub(crate) fn parse(name: &str, text: &str) -> Result<Value, Failure> {
     pennon_import::check_size(text, pennon_import::VALUES_MAX)
         .map_err(|why| Failure::usage(format!("{name}: {why}")))?;
     let text = without_heading(text);
-    if text.trim_start().starts_with(['{', '[']) && !is_yaml(Path::new(name)) {
+    let is_json = is_json(name, text);
+    super::size::check(name, text, is_json)?;
+    if is_json {
         return json(text).map_err(|why| Failure::usage(format!("{name} is not JSON: {why}")));
     }
     let why = match yaml(text) {

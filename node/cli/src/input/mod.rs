@@ -1,5 +1,6 @@
 //! Parses values from options, files and stdin.
 
 pub(crate) mod document;
+pub(crate) mod size;
 pub(crate) mod source;
 pub mod values;

@@ -11,8 +11,6 @@ use serde_json::{Value, json};
 use super::{EditError, invalid, note};
 use crate::table::{Delimited, Header, Lines, Table, cell, keys};
 
-/// Bounds memory. No segment can have as many.
-const IDS_MAX: usize = 2 * Limits::GREATEST.subjects_max;
 /// Column names, without case or punctuation, that are taken for a header.
 const ID_HEADERS: [&str; 11] = [
     "id",
@@ -28,10 +26,30 @@ const ID_HEADERS: [&str; 11] = [
     "email",
 ];
 
+/// Whether a name is that of an id column, in a table that has none of [`ID_HEADERS`].
+fn names_subjects(name: &str) -> bool {
+    const OWNERS: &str = "user member customer account subject device visitor client tenant org";
+    const KEYS: &str = "id uid uuid guid key email emailaddress identifier";
+    let name = plain(name);
+    let key = OWNERS
+        .split(' ')
+        .find_map(|owner| name.strip_prefix(owner))
+        .unwrap_or(&name);
+    name == "username"
+        || KEYS
+            .split(' ')
+            .any(|one| one == key.strip_suffix('s').unwrap_or(key) || one == key)
+}
+
 pub fn read_edit(edit: &MembersEdit, notes: &mut Vec<Warning>) -> Result<MemberEdit, EditError> {
     let mut ids = edit.ids.clone().unwrap_or_default();
     if let Some(text) = &edit.text {
-        ids.extend(read(text.as_bytes(), edit.column.as_deref(), notes)?);
+        ids.extend(read(
+            text.as_bytes(),
+            edit.column.as_deref(),
+            &edit.action,
+            notes,
+        )?);
     }
     if ids.is_empty() || ids.iter().any(String::is_empty) {
         return Err(invalid("expected at least one id, and no empty one"));
@@ -49,14 +67,18 @@ pub fn read_edit(edit: &MembersEdit, notes: &mut Vec<Warning>) -> Result<MemberE
 pub fn read(
     input: impl Read + Send,
     column: Option<&str>,
+    action: &str,
     notes: &mut Vec<Warning>,
 ) -> Result<Vec<String>, EditError> {
     let mut ids = Ids {
         column: column.map(plain),
+        // A removal applies to both lists of a segment.
+        max: Limits::GREATEST.subjects_max * if action == "remove" { 2 } else { 1 },
         ..Ids::default()
     };
     let header = Header {
         is_known: &|name| ids.is_wanted(name),
+        is_likely: |name| names_subjects(name) || name.ends_with("_id"),
         is_required: column.is_some(),
     };
     match Lines::new(input)
@@ -86,12 +108,17 @@ pub fn read(
         1 => notes.push(note("skipped 1 row without an id")),
         rows => notes.push(note(format!("skipped {rows} rows without an id"))),
     }
-    let damaged = ids
-        .all
-        .iter()
-        .find_map(|id| Some(format!("the id {id:?} {}", keys::damage(id)?)));
-    notes.extend(damaged.map(note));
+    notes.extend(damaged(&ids.all));
     Ok(ids.all)
+}
+
+/// One warning for each way in which a tool seems to have changed ids.
+pub fn damaged(ids: &[String]) -> Vec<Warning> {
+    let mut seen = HashSet::default();
+    Vec::from_iter(ids.iter().filter_map(|id| {
+        let problem = keys::damage(id).filter(|problem| seen.insert(*problem))?;
+        Some(note(format!("the id {id:?} {problem}")))
+    }))
 }
 
 fn unreadable(why: std::io::Error) -> EditError {
@@ -119,6 +146,7 @@ struct Ids {
     /// The column that was read.
     source: Option<String>,
     all: Vec<String>,
+    max: usize,
     seen: HashSet<u128>,
     /// The number of rows without an id.
     lacking: u64,
@@ -132,14 +160,19 @@ impl Ids {
         }
     }
 
-    /// The position of the one column that has the ids.
-    fn choose(&mut self, names: &[&str]) -> Result<usize, EditError> {
+    /// The position of the one column that has the ids. The only column of a header can have any name.
+    fn choose(&mut self, names: &[&str], is_header: bool) -> Result<usize, EditError> {
         let is_chosen = |at: &usize| {
             self.source
                 .as_ref()
                 .map_or_else(|| self.is_wanted(names[*at]), |source| source == names[*at])
         };
-        match Vec::from_iter((0..names.len()).filter(is_chosen))[..] {
+        let mut chosen = Vec::from_iter((0..names.len()).filter(is_chosen));
+        if chosen.is_empty() && self.source.is_none() && self.column.is_none() {
+            let is_only = |at: usize| is_header && names.concat() == names[at];
+            chosen.extend((0..names.len()).filter(|&at| is_only(at) || names_subjects(names[at])));
+        }
+        match chosen[..] {
             [at] => {
                 self.source.get_or_insert_with(|| names[at].into());
                 Ok(at)
@@ -165,8 +198,11 @@ impl Ids {
         } else if self.seen.insert(xxhash_rust::xxh3::xxh3_128(id.as_bytes())) {
             self.all.push(id.into());
         }
-        match self.all.len() > IDS_MAX {
-            true => Err(invalid(format!("limit exceeded: more than {IDS_MAX} ids"))),
+        match self.all.len() > self.max {
+            true => Err(invalid(format!(
+                "limit exceeded: more than {} ids",
+                self.max
+            ))),
             false => Ok(()),
         }
     }
@@ -175,7 +211,7 @@ impl Ids {
         let id = match value.as_object() {
             Some(fields) => {
                 let names = Vec::from_iter(fields.keys().map(String::as_str));
-                match self.choose(&names) {
+                match self.choose(&names, false) {
                     Ok(at) => &fields[names[at]],
                     Err(_) if self.source.is_some() => &Value::Null,
                     Err(why) => return Err(why),
@@ -195,7 +231,7 @@ impl Ids {
     }
 
     fn add_column(&mut self, table: &mut Delimited<'_>) -> Result<(), EditError> {
-        let at = self.choose(&Vec::from_iter(table.header_record.iter().map(clean)))?;
+        let at = self.choose(&Vec::from_iter(table.header_record.iter().map(clean)), true)?;
         while let Some((line, record)) = table.next_record().map_err(unreadable)? {
             table
                 .check(&record)
@@ -225,7 +261,7 @@ impl Ids {
 #[cfg(test)]
 mod tests {
     fn read(text: &str, column: Option<&str>) -> Result<Vec<String>, super::EditError> {
-        super::read(text.as_bytes(), column, &mut Vec::new())
+        super::read(text.as_bytes(), column, "add", &mut Vec::new())
     }
 
     #[test]
@@ -243,6 +279,23 @@ mod tests {
             "[{\"id\": \"007\"}, {\"name\": \"x\"}, {\"id\": \"auth0|b\"}]",
             "{\"userId\":\"007\",\"plan\":1}\n{\"userId\":\"auth0|b\"}\n",
             "{\n  \"id\": \"007\"\n}\n{\n  \"id\": \"auth0|b\"\n}\n",
+            "uid\n007\nauth0|b",
+            "id,note\n007,\"x\n| a |\n|---|\n\"\nauth0|b,y",
+            "Beta users\n\"\"\nuid\n007\nauth0|b",
+            "shop_id\n007\nauth0|b",
+            "name,memberId\nx,007\ny,auth0|b",
+            "member_id,id\n1,007\n2,auth0|b",
+            "Member IDs\nid\n007\nauth0|b",
+            "+---+\n| who |\n+---+\n| 007 |\n| auth0|b |\n+---+\n2 rows in set (0,00 sec)\n",
+            "+---+\n| 007 |\n| auth0|b |\n+---+\n",
+            "mysql> select n, uid from t;\n+--+--+\n| n | uid |\n+--+--+\n| a, b | 007 |\n| | auth0|b |\n+--+--+",
+            "  who\n-------\n 007\n auth0|b\n(2 rows)\n",
+            "| n | id |\n| :-- | --: |\n| x | 007 |\n| y | auth0\\|b |",
+            "|uid|\n|-|\n|007|\n|auth0\\|b|",
+            "007\n---\nauth0|b",
+            "```\nuid\n007\nauth0|b\n```",
+            "The list:\r\n\r\n```json\r\n[\"007\",\r\n\"auth0|b\"]\r\n```\r\n",
+            "~~~\n{\"uid\":\"007\"}\n{\"uid\":\"auth0|b\"}\n~~~",
             "distinct_id\n007\nauth0|b",
             "id|plan\n007|a\n\"auth0|b\"|b",
         ] {
@@ -258,6 +311,9 @@ mod tests {
             ["PAR1", "x"],
             ["total", "x"],
             ["x", "key"],
+            ["david", "x"],
+            ["user", "x"],
+            ["test-id", "x"],
             ["[a]", "x"],
         ] {
             assert_eq!(read(&ids.join("\n"), None).unwrap(), ids);
@@ -269,6 +325,7 @@ mod tests {
         for text in [
             "id,email\n1,a@b",
             "a,b\nc,d",
+            "order_id,buyer\n1,a",
             "1.23457E+17",
             "\"a\nb",
             "id\na,b",
@@ -285,9 +342,10 @@ mod tests {
     #[test]
     fn an_integer_that_became_a_float_is_named() {
         let mut notes = Vec::new();
-        super::read(&b"1001.0"[..], None, &mut notes).unwrap();
+        super::read(&b"NULL\n1001.0\n5517.00"[..], None, "add", &mut notes).unwrap();
+        assert_eq!(notes.len(), 2);
         assert!(
-            notes[0]
+            notes[1]
                 .message
                 .starts_with("the id \"1001.0\" looks like an integer")
         );

@@ -248,9 +248,22 @@ impl Editor {
         let written = stored::value(&self.view, &object);
         let mut segment = Segment::from_json(&written).unwrap_or_default();
         segment.edit_members(&edit);
+        self.check_members("included", segment.included.len())?;
+        self.check_members("excluded", segment.excluded.len())?;
         segment.project = moves_to.or(segment.project);
         let values = vec![(object, segment.to_json_like(&written))];
         self.review(Edited { values, notes })
+    }
+
+    /// The dry run checks this too, but only after the review has made several copies of the list.
+    fn check_members(&self, list: &str, len: usize) -> Result<(), EditError> {
+        let max = self.view.limits().subjects_max;
+        match len > max {
+            true => Err(invalid(format!(
+                "limit exceeded: {len} {list} subjects, maximum {max}"
+            ))),
+            false => Ok(()),
+        }
     }
 
     /// Reviews the edit of a large segment by the keys that change, without parsing it.
@@ -267,6 +280,11 @@ impl Editor {
             Some(state.encoded.with_members(edit, Version::ZERO)?.1)
         };
         let [included, excluded] = lists().ok_or_else(|| EditError::Missing(object.clone()))?;
+        for list in [&included, &excluded] {
+            if list.grows && !list.keys.is_empty() {
+                self.check_members(list.name, list.len)?;
+            }
+        }
         let mut sides = [Segment::default(), Segment::default()];
         let owned = |keys: Vec<&str>| keys.into_iter().map(Into::into).collect();
         sides[usize::from(included.grows)].included = owned(included.keys);

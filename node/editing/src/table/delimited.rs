@@ -6,7 +6,7 @@ use std::io::{self, Cursor, Read};
 use csv::StringRecord;
 use serde_json::Value;
 
-use super::lines::{Lines, ROW_BYTES_MAX};
+use super::lines::{Lines, ROW_BYTES_MAX, is_fence};
 use super::{Header, Row, cell, normalized};
 
 /// The header is looked for in so many lines.
@@ -25,6 +25,7 @@ struct Feed<'a> {
     /// The first line of the record that is being read, and its size so far.
     record: Option<(u64, usize)>,
     quotes: usize,
+    has_borders: bool,
 }
 
 impl Feed<'_> {
@@ -34,6 +35,13 @@ impl Feed<'_> {
             None => Ok(self
                 .lines
                 .next_line()?
+                .map(|line| {
+                    if self.has_borders {
+                        without_borders(&line).unwrap_or(line)
+                    } else {
+                        line
+                    }
+                })
                 .map(|line| (self.lines.number, line))),
         }
     }
@@ -58,6 +66,23 @@ impl Read for Feed<'_> {
         }
         self.line.read(out)
     }
+}
+
+/// Whether a line is a horizontal border, as psql, mysql or Markdown draws it.
+fn is_rule(line: &str) -> bool {
+    let line = line.trim();
+    line.len() >= 3 && line.contains(['-', '=']) && line.chars().all(|one| "-=+|: ".contains(one))
+}
+
+/// Turns a row such as `| a | b |` into cells with tabs between them.
+fn without_borders(line: &str) -> Option<String> {
+    let inner = line.trim().strip_prefix('|')?.strip_suffix('|')?;
+    // In a padded row, a bar without a space is part of an id, as in auth0|7.
+    let parts = inner.split("\\|").map(|part| match inner.starts_with(' ') {
+        true => part.replace(" |", "\t").replace("| ", "\t"),
+        false => part.replace('|', "\t"),
+    });
+    (!is_rule(line)).then(|| format!(" {}\n", Vec::from_iter(parts).join("|")))
 }
 
 fn reader<R: Read>(input: R, delimiter: u8) -> csv::Reader<R> {
@@ -100,19 +125,29 @@ fn names(line: &str, delimiter: u8) -> Vec<String> {
 }
 
 /// The position of the header among the first lines, and its delimiter.
-fn find_header(lines: &[&str], header: &Header<'_>) -> Option<(usize, Option<u8>)> {
+fn find_header(
+    lines: &[&str],
+    fixed: Option<u8>,
+    is_known: &dyn Fn(&str) -> bool,
+) -> Option<(usize, Option<u8>)> {
     lines.iter().enumerate().find_map(|(at, line)| {
-        let found = delimiter(line, b"|\t;,");
+        let found = fixed.or_else(|| delimiter(line, b"|\t;,"));
         let cells = names(line, found.unwrap_or(b','));
         let is_title = |above: &&str| match cells.len() {
+            _ if is_rule(above) => true,
             // A list of ids can have the id "key".
-            1 => above.trim().is_empty() || above.trim().contains([' ', '=']),
+            1 => names(above, b',').is_empty() || above.trim().contains([' ', '=']),
             len => names(above, found.unwrap_or(b',')).len() < len,
         };
-        let is_header =
-            cells.iter().any(|name| (header.is_known)(name)) && lines[..at].iter().all(is_title);
+        let is_header = cells.iter().any(|name| is_known(name)) && lines[..at].iter().all(is_title);
         is_header.then_some((at, found))
     })
+}
+
+/// The same for the header of a drawn table, whatever its names: the first padded row, if a rule follows it.
+fn find_underlined(lines: &[&str]) -> Option<(usize, Option<u8>)> {
+    let at = lines.iter().position(|line| line.starts_with(' '))?;
+    is_rule(lines.get(at + 1)?).then(|| (at, delimiter(lines[at], b"|")))
 }
 
 pub struct Delimited<'a> {
@@ -141,17 +176,29 @@ impl<'a> Delimited<'a> {
         }
         let declared = head.pop_front_if(|(_, line)| line.starts_with("sep="));
         let declared = declared.and_then(|(_, line)| delimiter(&line, b"|\t;,"));
+        // A quoted cell of a CSV file can hold a drawn table.
+        let has_borders = head
+            .iter()
+            .take_while(|(_, line)| line.matches('"').count().is_multiple_of(2))
+            .any(|(_, line)| is_rule(line) && line.trim().starts_with(['+', '|']));
+        for (_, line) in head.iter_mut().filter(|_| has_borders) {
+            *line = without_borders(line).unwrap_or_else(|| line.clone());
+        }
+        let fixed = has_borders.then_some(b'\t');
         let texts = Vec::from_iter(head.iter().map(|(_, line)| line.as_str()));
-        let found = find_header(&texts, header);
+        let found = find_header(&texts, fixed, header.is_known)
+            .or_else(|| find_underlined(&texts))
+            .or_else(|| find_header(&texts, fixed, &header.is_likely));
         // Without a header, `|` is more likely part of an id, as in auth0|7.
         let others = || texts.iter().find_map(|line| delimiter(line, b"\t;,"));
         let delimiter = declared
+            .or(fixed)
             .or(found.and_then(|(_, delimiter)| delimiter))
             .or_else(others)
             .unwrap_or(b',');
         let titles = head.drain(..found.map_or(0, |(at, _)| at));
         let skipped = titles
-            .filter(|(_, line)| !names(line, delimiter).is_empty())
+            .filter(|(_, line)| !is_rule(line) && !names(line, delimiter).is_empty())
             .map(|(number, line)| describe(number, &line))
             .collect();
         let feed = Feed {
@@ -160,6 +207,7 @@ impl<'a> Delimited<'a> {
             line: Cursor::default(),
             record: None,
             quotes: 0,
+            has_borders,
         };
         let mut table = Self {
             csv: reader(feed, delimiter),
@@ -187,10 +235,8 @@ impl<'a> Delimited<'a> {
         while self.csv.read_record(&mut record)? {
             let (line, _) = self.csv.get_mut().record.take().unwrap_or_default();
             let text = record.as_slice().trim();
-            // As psql draws it under the header, or Markdown around the table.
-            let is_rule = text.starts_with("```")
-                || text.starts_with("---") && text.trim_matches(['-', '+', ' ']).is_empty();
-            if !text.is_empty() && !is_rule && record != self.header_record {
+            if !text.is_empty() && !is_rule(text) && !is_fence(text) && record != self.header_record
+            {
                 return Ok(Some((line, record)));
             }
         }
@@ -256,7 +302,7 @@ impl<'a> Delimited<'a> {
     }
 }
 
-/// Whether a record reads like a spreadsheet's total, or like psql's `(2 rows)`.
+/// Whether a record reads like a spreadsheet's total, psql's `(2 rows)` or mysql's `2 rows in set`.
 fn is_footer(record: &StringRecord) -> bool {
     let first = normalized(
         record
@@ -266,6 +312,8 @@ fn is_footer(record: &StringRecord) -> bool {
     );
     TOTALS.contains(&first.trim_end_matches(':'))
         || first.starts_with('(') && first.contains("_row") && first.ends_with(')')
+        || first.contains("_row_in_set")
+        || first.contains("_rows_in_set")
 }
 
 fn describe(number: u64, line: &str) -> String {

@@ -15,6 +15,9 @@ pub fn damage(key: &str) -> Option<&'static str> {
         "None",
         "<NA>",
         "#N/A",
+        "#REF!",
+        "#VALUE!",
+        "#DIV/0!",
         "undefined",
     ]
     .contains(&key)
@@ -31,7 +34,9 @@ fn is_digits(text: &str) -> bool {
 }
 
 pub fn is_float(key: &str) -> bool {
-    let whole = key.strip_suffix(".0").or(key.strip_suffix(",0"));
+    let whole = [".0", ",0", ".00", ",00"]
+        .iter()
+        .find_map(|end| key.strip_suffix(end));
     whole.is_some_and(|whole| is_digits(whole.trim_start_matches('-')))
 }
 

@@ -22,6 +22,11 @@ fn split_start<'a>(
     Ok((start, Box::new(bytes)))
 }
 
+/// Whether a line opens or closes a Markdown code block.
+pub(super) fn is_fence(line: &str) -> bool {
+    matches!(line.trim_start().get(..3), Some("```" | "~~~"))
+}
+
 fn damaged(why: io::Error) -> io::Error {
     io::Error::other(format!("the file is damaged or incomplete: {why}"))
 }
@@ -111,6 +116,19 @@ impl<'a> Lines<'a> {
             utf8: Box::new(BufReader::new(Cursor::new(start).chain(rest))),
             number: 0,
         })
+    }
+
+    /// Skips an opening Markdown fence and the lines that introduce it, so that the contents decide the format.
+    pub(super) fn skip_fence(&mut self) -> io::Result<()> {
+        let is_intro =
+            |line: &str| line.is_empty() || line.ends_with(':') || line.starts_with("# ");
+        let first = self.start.lines().find(|line| !is_intro(line.trim()));
+        let mut is_before = first.is_some_and(is_fence);
+        while is_before && let Some(line) = self.next_line()? {
+            is_before = !is_fence(&line);
+            self.start = self.start.get(line.len()..).unwrap_or_default().into();
+        }
+        Ok(())
     }
 
     /// The next line with its LF, CRLF or CR.

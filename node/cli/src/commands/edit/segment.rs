@@ -65,9 +65,10 @@ impl SegmentVerb {
             Self::Exclude(members) => ("exclude", members),
             Self::Usage(named) => return usage(asking, &named.scope.env, &named.segment).await,
         };
-        let (mut ids, mut notes) = (args.ids, Vec::new());
+        let mut notes = ids::damaged(&args.ids);
+        let mut ids = args.ids;
         if let Some(file) = &args.from_file {
-            ids.extend(read_ids(file, args.column.as_deref(), &mut notes)?);
+            ids.extend(read_ids(file, args.column.as_deref(), action, &mut notes)?);
         }
         let members = Some(build!(MembersEdit {
             environment: args.named.scope.env,
@@ -85,15 +86,16 @@ impl SegmentVerb {
 fn read_ids(
     file: &Path,
     column: Option<&str>,
+    action: &str,
     notes: &mut Vec<Warning>,
 ) -> Result<Vec<String>, Failure> {
     let read = match file == Path::new("-") {
-        true => ids::read(std::io::stdin(), column, notes),
+        true => ids::read(std::io::stdin(), column, action, notes),
         false => {
             let opened = File::open(file).map_err(|why| {
                 Failure::usage(format!("{} cannot be read: {why}", file.display()))
             })?;
-            ids::read(opened, column, notes)
+            ids::read(opened, column, action, notes)
         }
     };
     read.map_err(|why| {

@@ -77,6 +77,8 @@ impl Import {
         // An empty batch finds a wrong environment or token before a large file is read.
         upload.send().await?;
         let exposed = reader.check().map_err(|why| self.unreadable(why))?;
+        let names = upload.needing_values(&reader.without_value).await?;
+        reader.require_values(names).map_err(Failure::usage)?;
         exposed.check(asking, &self.env.env, &report).await;
         report.print_warnings();
 

@@ -16,8 +16,8 @@ use crate::commands::switch::{DisableCommand, EnableCommand};
 use crate::commands::traffic::UsageCommand;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
-use crate::input::document;
 use crate::input::values::split;
+use crate::input::{document, size};
 use crate::output::terminal::{Terminal, shown};
 use crate::remote::connection::{Asking, decode};
 
@@ -102,11 +102,22 @@ impl FlagVerb {
 /// Reads a JSON Schema. The empty path means none.
 pub(crate) fn read_schema(file: &str) -> Result<Option<Value>, Failure> {
     let file = Some(Path::new(file)).filter(|_| !file.is_empty());
-    file.map(document::read_file).transpose()
+    file.map(|file| {
+        let (name, text) = document::read_text(file)?;
+        let len = size::check(&name, &text, document::is_json(&name, &text))?;
+        size::check_value(len).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+        document::parse(&name, &text)
+    })
+    .transpose()
 }
 
 fn read_value(file: &Path, value_type: &str) -> Result<Value, Failure> {
     let (name, text) = document::read_text(file)?;
+    let len = match value_type {
+        "string" => text.trim_end().len(),
+        _ => size::check(&name, &text, !document::is_yaml(file))?,
+    };
+    size::check_value(len).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
     match value_type {
         "string" => Ok(text.replace("\r\n", "\n").trim_end_matches('\n').into()),
         _ if document::is_yaml(file) => document::parse(&name, &text),

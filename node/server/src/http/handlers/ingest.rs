@@ -13,6 +13,7 @@ use pennon_evaluator::{Code, Fault, json_kind};
 use pennon_events::exposures::ExposureError;
 use pennon_events::exposures::catalog::Catalog;
 use pennon_events::exposures::json::{EventRejection, Parsed, Parser};
+use pennon_events::exposures::names;
 use pennon_events::exposures::reuse::{Reuse, Taken};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::{Body, Event, Stored};
@@ -125,6 +126,8 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
                 .map_err(|why| Problem::read(&why))?,
         );
     }
+    let events = parsed.iter().flat_map(|(_, event)| event);
+    let missing = (origin == Origin::DryRun).then(|| names::missing_values(&core.view(), events));
     let (mut valid, mut sent) = (Vec::with_capacity(len), Vec::with_capacity(len));
     for (id, event) in parsed {
         let checked = event.and_then(|mut event| {
@@ -136,11 +139,9 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
         sent.push((id, checked.err()));
     }
     if origin == Origin::DryRun {
-        return Ok(results(
-            sent,
-            &vec![Ok(Stored::New(0)); valid.len()],
-            from_browser,
-        ));
+        let mut checked = results(sent, &vec![Ok(Stored::New(0)); valid.len()], from_browser);
+        checked.missing_values = missing.filter(|names| !names.is_empty());
+        return Ok(checked);
     }
     let stored = core
         .sharing

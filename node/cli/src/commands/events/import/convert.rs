@@ -167,7 +167,7 @@ fn attributes(fields: &Fields) -> Result<Option<BTreeMap<String, String>>, Strin
         _ => return Err(r#"attributes must be a JSON object, such as {"country":"DE"}"#.into()),
     };
     for (field, value) in fields {
-        // In a file of both types, a plain column has values for outcomes too, and those have no attributes.
+        // In a file of both types, a plain column has values for outcomes too, but is meant for the exposures.
         if let Some(name) = field
             .strip_prefix(ATTRIBUTE)
             .filter(|_| !is_outcome(fields))

@@ -157,12 +157,14 @@ impl Mapping {
     /// Removes the fields of an outcome that only the name of a column has made a field of exposures.
     pub(super) fn keep_outcome(&self, fields: &mut Fields) {
         let is_mapped = self.explicit.contains_key("metric");
+        let is_exported = fields.get("type").is_some_and(|kind| kind == "outcome");
         // With the columns of an export, a row that has both a metric and a flag is a mistake.
         let is_foreign = |name: &str| {
             NOT_OF_OUTCOMES.contains(&name) && (is_mapped || !matches!(name, "type" | "flag"))
         };
         fields.retain(|name, _| {
             !is_foreign(name)
+                || is_exported && name == "attributes"
                 || self.explicit.contains_key(name)
                 || self.constants.contains_key(name)
         });
@@ -229,6 +231,11 @@ impl Mapping {
             )),
             None => Ok(()),
         }
+    }
+
+    pub(super) fn has_column(&self, field: &str) -> bool {
+        let column = self.columns.get(field);
+        column.is_some_and(|column| self.seen.contains(column))
     }
 
     /// The names of the columns that no field uses, if there are any.

@@ -1,5 +1,6 @@
 //! The passes over a file: one that checks it, one for its exposures and one for its outcomes.
 
+use std::collections::BTreeSet;
 use std::io;
 
 use clap::Args;
@@ -12,13 +13,16 @@ use super::experiments::Exposed;
 use super::ids::DerivedIds;
 use super::mapping::{Fields, Mapping, parse_condition, parse_pair};
 use super::number::{DecimalMark, Numbers};
-use super::report::Report;
+use super::report::{Report, quoted};
 use super::time::{DateOrder, parse_zone};
 use super::{Numbered, convert};
 use crate::commands::events::FileFormat;
 use crate::input::source::Source;
 
 const ROWS_PER_PROGRESS: u64 = 2_000;
+/// These bound the memory for event names. A node rejects a longer name.
+const NAMES_MAX: usize = 100_000;
+const NAME_LEN_MAX: usize = 512;
 
 #[derive(Args, Debug)]
 pub(super) struct ReadOptions {
@@ -65,6 +69,10 @@ pub(super) struct EventReader<'a> {
     /// In this pass.
     rows_read: u64,
     unselected: u64,
+    /// The event names that have a row without a value.
+    pub(super) without_value: BTreeSet<String>,
+    /// Those whose value a metric reads.
+    needing_value: Vec<String>,
 }
 
 impl<'a> EventReader<'a> {
@@ -94,6 +102,8 @@ impl<'a> EventReader<'a> {
             rows,
             rows_read: 0,
             unselected: 0,
+            without_value: BTreeSet::new(),
+            needing_value: Vec::new(),
         })
     }
 
@@ -107,8 +117,9 @@ impl<'a> EventReader<'a> {
                 continue;
             };
             has_exposures |= !convert::is_outcome(&fields);
-            if let Some(Value::String(value)) = fields.remove("value") {
-                self.numbers.observe(&value);
+            let value = fields.remove("value").unwrap_or_default();
+            if let Value::String(value) = &value {
+                self.numbers.observe(value);
             }
             let Ok(event) = convert::event(&fields, self.options, &self.numbers) else {
                 continue;
@@ -118,6 +129,11 @@ impl<'a> EventReader<'a> {
             }
             if event.id.is_empty() {
                 self.ids.observe(&event);
+            }
+            if (value.is_null() || value == "") && self.without_value.len() < NAMES_MAX {
+                let name = event.metric.clone();
+                self.without_value
+                    .extend(name.filter(|name| name.len() <= NAME_LEN_MAX));
             }
             exposed.observe(line, event);
         }
@@ -142,6 +158,21 @@ impl<'a> EventReader<'a> {
         Ok(exposed)
     }
 
+    /// Rejects the outcomes of these names that have no value, or the whole file if it has no such column. A node
+    /// could record them with the value 1, which cannot be corrected.
+    pub(super) fn require_values(&mut self, names: Vec<String>) -> Result<(), String> {
+        if let Some(name) = names.first().filter(|_| !self.mapping.has_column("value")) {
+            return Err(format!(
+                "a metric reads the value of {}, but the file has no value column; pass \
+                 --map value=COLUMN, or --set value=1 to give every row that value. Unused columns: {}",
+                quoted(name),
+                self.mapping.ignored().as_deref().unwrap_or("none")
+            ));
+        }
+        self.needing_value = names;
+        Ok(())
+    }
+
     /// After [`Self::check`], returns the exposures and then the outcomes.
     pub(super) fn next_event(&mut self) -> io::Result<Option<Numbered>> {
         loop {
@@ -164,6 +195,13 @@ impl<'a> EventReader<'a> {
 
     fn event(&mut self, line: u64, fields: &Fields) -> Result<Event, String> {
         let mut event = convert::event(fields, self.options, &self.numbers)?;
+        if let (Some(name), None) = (&event.metric, event.value)
+            && self.needing_value.contains(name)
+        {
+            return Err(format!(
+                "value is required by a metric that reads {name}; write 0 if there is no amount"
+            ));
+        }
         if event.id.is_empty() {
             let (id, is_repeat) = self.ids.derive(&event);
             event.id = id;
@@ -227,6 +265,7 @@ impl<'a> EventReader<'a> {
 fn open(source: &Source, options: &ReadOptions, mapping: &Mapping) -> io::Result<Table<'static>> {
     let header = Header {
         is_known: &|name| mapping.reads(name),
+        is_likely: |_| false,
         is_required: true,
     };
     Table::open(

@@ -363,6 +363,8 @@ fn an_export_imports_unchanged() {
             subject_key: text.into(),
             metric: Some("m".into()),
             value: Some(-1.234),
+            r#type: Some("outcome".into()),
+            attributes: Some([("a".into(), text.into())].into()),
         });
         let exported = [exposure, outcome];
         for format in [FileFormat::Csv, FileFormat::Ndjson] {
@@ -378,6 +380,7 @@ fn an_export_imports_unchanged() {
 fn every_form_of_a_table_gives_the_same_events() {
     let expected = json!([{"id": "a", "subject_key": "007", "metric": "m", "value": 1.0}]);
     for file in [
+        "| id | subject_key | value |\n|:--|--|--:|\n| a | 007 | 1 |\n",
         "Orders, March\n\nid,subject_key,value\na,=\"007\",TRUE\nTotal,,1\n",
         " id | subject_key | value\n----+-------------+------\n a  | 007 | 1\n(1 row)\n",
         "[\n {\"id\": \"a\", \"note\": \"],\\\"\",\n  \"subject_key\": \"007\", \"value\": true}\n]",
@@ -405,4 +408,12 @@ fn a_mapped_metric_leaves_the_exposures_of_the_file_alone() {
     let file = "id,subject_key,event,flag,variant\na,s,,f,on\nb,s,buy,f,on";
     let expected = json!([{"id": "a", "subject_key": "s", "flag": "f", "variant": "on"}, {"id": "b", "subject_key": "s", "metric": "buy"}]);
     assert_eq!(events(file, "--map metric=event"), expected);
+}
+
+#[test]
+fn an_outcome_that_is_not_from_an_export_ignores_attributes() {
+    assert_eq!(
+        events("id,subject_key,metric,attributes\na,s,m,red", ""),
+        json!([{"id": "a", "subject_key": "s", "metric": "m"}])
+    );
 }

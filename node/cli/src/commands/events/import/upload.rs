@@ -1,5 +1,6 @@
 //! Sends events in batches, to be recorded or only checked.
 
+use std::collections::BTreeSet;
 use std::io::Stdout;
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ impl<'a> Upload<'a> {
         let (lines, events): (Vec<u64>, Vec<Event>) = self.batch.drain(..).unzip();
         let events = build!(Events { events });
         self.bytes = 0;
-        let taken = match self.post(&events).await {
+        let taken = match self.post(&events, self.printer.is_some()).await {
             Ok(taken) => taken,
             Err(failure) if self.printer.is_some() => {
                 let why = failure.text().replacen("error: ", "", 1);
@@ -109,17 +110,42 @@ impl<'a> Upload<'a> {
         Ok(())
     }
 
-    async fn post(&self, events: &Events) -> Result<ExposuresTaken, Failure> {
+    /// Those of the event names whose value a metric reads. The token may be unable to list metrics, so a node checks
+    /// one outcome of each name.
+    pub(super) async fn needing_values(
+        &self,
+        names: &BTreeSet<String>,
+    ) -> Result<Vec<String>, Failure> {
+        let probe = |name: &String| {
+            build!(Event {
+                id: "probe".into(),
+                subject_key: "probe".into(),
+                metric: Some(name.clone())
+            })
+        };
+        let mut needing = Vec::new();
+        for names in Vec::from_iter(names).chunks(EVENTS_MAX) {
+            let events = names.iter().copied().map(probe).collect();
+            match self.post(&build!(Events { events }), true).await {
+                // Nodes before 0.4.0 cannot check events.
+                Err(failure) if failure.refusal().status == 404 => break,
+                checked => needing.extend(checked?.missing_values.unwrap_or_default()),
+            }
+        }
+        Ok(needing)
+    }
+
+    async fn post(&self, events: &Events, only_checks: bool) -> Result<ExposuresTaken, Failure> {
         let deadline = tokio::time::Instant::now() + THROTTLED_MAX;
         loop {
-            let sent = match self.printer {
-                Some(_) if self.is_unchecked => return Ok(ExposuresTaken::default()),
-                Some(_) => {
+            let sent = match only_checks {
+                true if self.is_unchecked => return Ok(ExposuresTaken::default()),
+                true => {
                     self.asking
                         .question(ops::CheckEvents::new(&self.environment, events))
                         .await
                 }
-                None => {
+                false => {
                     self.asking
                         .question(ops::PostEvents::new(&self.environment, events))
                         .await
