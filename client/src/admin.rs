@@ -1,15 +1,95 @@
-//! The client for people and programs that write: flags, policies, segments, environments,
-//! applications, settings.
+//! Creates, changes and reads flags, targeting and other objects through the HTTP API.
 //!
-//! What must hold: every write carries an idempotency key, so that sending it again is safe (I9);
-//! an error of which `outcome_unknown()` is true is the only way in which a write that may have
-//! happened comes back; an answer takes at most 160 times its length while it is read;
-//! nothing here is on the evaluation path.
+//! Use [`Admin`] in tools and scripts. To evaluate flags in a service, use [`Client`](crate::Client).
 //!
-//! Left out: typed operations (`call.rs`), when a request is tried again (`attempts.rs`), paths and shapes (`objects.rs`), lists in
-//! pages (`pages.rs`), what was (`history.rs`, `audit.rs`), what a node decides (`evaluate.rs`), what
-//! it would stream (`snapshot.rs`), tokens (`tokens.rs`), who is there (`cluster.rs`), who has what (`receipts.rs`), files
-//! (`download.rs`).
+//! # Create and enable a flag
+//!
+//! A flag has one definition, and a targeting policy in each environment. Both are JSON documents, which
+//! `docs/policies.md` describes. This program runs against `pennon dev`. It also needs the crates `serde_json`
+//! and `tokio`, the latter with the features `macros` and `rt-multi-thread`.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use pennon_client::TcpConnector;
+//! use pennon_client::admin::{Admin, Expected, Resource};
+//! use serde_json::json;
+//!
+//! #[tokio::main]
+//! async fn main() -> Result<(), pennon_client::Error> {
+//!     // With authentication on, pass a token with the editor role. The first request connects.
+//!     let token = std::env::var("PENNON_TOKEN").ok();
+//!     let admin = Admin::new(["http://127.0.0.1:7400"], token.as_deref(), Arc::new(TcpConnector))?;
+//!
+//!     let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+//!     match admin.put(&Resource::flag("dark-mode"), &flag, Expected::Absent).await {
+//!         Ok(written) => println!("created at version {}", written.version),
+//!         Err(error) if error.is_conflict() => println!("the flag already exists"),
+//!         Err(error) => return Err(error),
+//!     }
+//!
+//!     // Without targeting, an enabled boolean flag is true for everyone.
+//!     let written = admin.enable("production", "dark-mode").await?;
+//!     println!("enabled at version {}", written.version);
+//!     Ok(())
+//! }
+//! ```
+//!
+//! List several nodes, so that requests go on when one fails. `https://` URLs need the feature `tls`.
+//!
+//! # Change targeting
+//!
+//! Read the policy, edit it, and write it back with the version that you read. The write fails with a conflict if
+//! someone changed the policy in between.
+//!
+//! ```no_run
+//! # use pennon_client::admin::{Admin, Expected, Resource};
+//! # async fn example(admin: Admin) -> Result<(), pennon_client::Error> {
+//! let resource = Resource::policy("production", "dark-mode");
+//! let mut policy = admin.get(&resource).await?;
+//! let weights = serde_json::json!([{"variant": "on", "weight": 25}, {"variant": "off", "weight": 75}]);
+//! policy.value["default"] = serde_json::json!({"rollout": {"weights": weights}});
+//! admin.put(&resource, &policy.value, Expected::At(policy.version)).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Handle errors
+//!
+//! [`Admin`] retries on other nodes for up to 15 seconds ([`Admin::with_timeout`]). Each write has an idempotency
+//! key, so these retries never apply it twice. Membership changes are sent only once.
+//!
+//! Check [`Error::outcome_unknown`] first: it is the only case in which a failed write may have been applied.
+//!
+//! ```no_run
+//! # async fn example(admin: pennon_client::admin::Admin) {
+//! match admin.enable("production", "dark-mode").await {
+//!     Ok(written) => println!("enabled at version {}", written.version),
+//!     Err(error) if error.outcome_unknown() => eprintln!("may be enabled; read the policy: {error}"),
+//!     Err(error) if error.is_not_found() => eprintln!("no such flag or environment: {error}"),
+//!     Err(error) if error.is_denied() => eprintln!("check the token: {error}"),
+//!     Err(error) if error.is_retryable() => eprintln!("nothing changed; try again later: {error}"),
+//!     Err(error) => eprintln!("failed with {:?}: {error}", error.code()),
+//! }
+//! # }
+//! ```
+//!
+//! [`Error::is_invalid`] means that the node rejected the document, and [`Error::problem`] has the details.
+//!
+//! # Other tasks
+//!
+//! | To | Use |
+//! |---|---|
+//! | Turn a flag off, and wait until clients have the change | [`Admin::disable`] and [`Admin::with_ack`] |
+//! | Write several objects atomically | [`Admin::changes`] |
+//! | Give a reason, request approval, or send any other operation | [`Admin::call`] with a type from [`ops`] |
+//! | Read a long list | [`Admin::call_all`], or [`Admin::call_pages`] for one page at a time |
+//! | Name the author in the history | [`Admin::with_actor`] |
+//! | Wait for a starting node, or wait out a rate limit | [`Admin::with_wait_for_node`], [`Admin::with_rate_limit_retries`] |
+//! | Download a backup or metrics | [`Admin::download`] |
+
+// Invariants: every write carries an idempotency key, so that sending it again is safe (I9); a response takes at
+// most 160 times its length while it is read; nothing here is on the evaluation path.
 
 mod attempts;
 mod audit;
@@ -60,7 +140,7 @@ pub use crate::api::{
     Object, Replaced, Role, Trace,
 };
 
-/// The header under which a write is known when it comes again.
+/// The header by which nodes recognize a retried write.
 pub const HEADER_IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
@@ -73,7 +153,7 @@ const NOT_REMEMBERED: [&str; 2] = ["/v1/cluster/members/", "/v1/cluster:transfer
 /// Attempts per endpoint, over all rounds.
 const ROUNDS_MAX: u32 = 3;
 
-/// Reads and writes ground state through any node.
+/// Reads and writes flags and other objects through any node. The [module](self) has a complete example.
 ///
 /// It keeps connections open, goes to another node when one cannot be reached, and sends a write
 /// again only where that is safe. Cloning is cheap; clones share the connections.
@@ -107,7 +187,7 @@ pub struct Admin {
     retries_rate_limits: bool,
 }
 
-/// An answer that is no refusal.
+/// A successful response to [`Admin::request`].
 #[derive(Clone, Debug)]
 pub struct Answer {
     status: u16,
@@ -174,7 +254,10 @@ impl Answer {
 }
 
 impl Admin {
-    /// Makes a client for these nodes. Nothing is sent yet.
+    /// Creates a client for these nodes. Nothing is sent yet.
+    ///
+    /// `token` can be `None` while authentication is off. For `connector`, pass [`TcpConnector`](crate::TcpConnector),
+    /// or a [`ProxyConnector`](crate::ProxyConnector) to go through an HTTP proxy.
     ///
     /// # Errors
     /// When a URL or the token is malformed; see [`Endpoint::parse`].
@@ -208,8 +291,8 @@ impl Admin {
         })
     }
 
-    /// Has reads and evaluations take what a node has, however far that lags behind: for when the
-    /// cluster has no quorum. What a request asks for in its path goes before it. See [`Admin::staleness`].
+    /// Allows reads and evaluations from a node with any lag, for use while the cluster has no quorum.
+    /// A request's own `consistency` parameter takes precedence. See [`Admin::staleness`].
     ///
     /// ```
     /// use std::sync::Arc;
@@ -254,8 +337,8 @@ impl Admin {
         Ok(Admin { pool, ..self })
     }
 
-    /// Has every write wait, within the timeout and a minute, until nodes or evaluators have it. What came of
-    /// that is in the answer (`delivery`); the write stands in any case.
+    /// Makes every write wait until nodes or clients have it, up to the timeout and for at most a minute.
+    /// The response's `delivery` has the result. The write stays applied even if the wait times out.
     ///
     /// ```no_run
     /// # async fn example(admin: pennon_client::admin::Admin) -> Result<(), pennon_client::Error> {
@@ -510,7 +593,7 @@ fn unexpected(error: &serde_json::Error) -> Error {
         .with_code(Code::UnexpectedResponse)
 }
 
-/// The requests that people make most.
+/// The most common requests.
 impl Admin {
     /// Reads one object, linearizably.
     ///

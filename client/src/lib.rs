@@ -1,4 +1,45 @@
-//! Decides feature flags inside the application, from a streamed and verified snapshot.
+//! The Rust client for Pennon. It streams a snapshot of your feature flags and evaluates them inside your process.
+//!
+//! | To | Use |
+//! |---|---|
+//! | Evaluate flags | [`Client`], or [`BlockingClient`] without Tokio. [`ClientBuilder`] has the options |
+//! | Create, enable and change flags | [`admin`] |
+//! | Test your code without a node | [`testing`] |
+//!
+//! # Evaluate a flag
+//!
+//! Create one client per process, and close it before the process ends. `pennon dev` starts the nodes for this example.
+//!
+//! ```no_run
+//! use pennon_client::{Client, Subject};
+//! # async fn example() -> Result<(), pennon_client::Error> {
+//! let urls = ["http://127.0.0.1:7400", "http://127.0.0.1:7401"];
+//! let flags = Client::builder(urls).environment("production").connect().await?;
+//! let user = Subject::new("user-42").with("country", "DE");
+//! if flags.is_enabled("checkout.new-ui", &user) { /* … */ }
+//! flags.close().await;
+//! # Ok(()) }
+//! ```
+//!
+//! The client needs a Tokio runtime (features `macros` and `rt-multi-thread` for `#[tokio::main]`).
+//! `connect` waits for the first snapshot. `start` does not, and evaluations return your defaults until one arrives:
+//!
+//! ```
+//! use pennon_client::{Client, Reason, Subject};
+//! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
+//! // Nobody listens on port 1, so this client never gets a snapshot.
+//! let flags = Client::builder(["http://127.0.0.1:1"]).environment("production").start()?;
+//! let user = Subject::new("user-42").with("country", "DE").with("app_version", "2.4.1");
+//! assert_eq!(flags.bool("checkout.new-ui", &user, true), true); // the default given here
+//! assert_eq!(flags.evaluate("checkout.new-ui", &user).reason(), Reason::NotReady);
+//!
+//! // Invalid options are rejected before anything is sent.
+//! let refusal = Client::builder(["ftp://127.0.0.1"]).environment("production").start();
+//! assert!(refusal.unwrap_err().is_settings());
+//! # Ok::<(), pennon_client::Error>(()) }).unwrap();
+//! ```
+//!
+//! # Updates and outages
 //!
 //! ```text
 //!   Pennon nodes            background task                           your threads
@@ -9,47 +50,22 @@
 //!  └──────┘  since=V, cluster  └───────────┘
 //! ```
 //!
-//! The state held only ever moves to a later version, whichever node it comes from, and every
-//! snapshot and delta is checked against its digest. Each message also proves up to when the state
-//! was the newest one; an evaluation is FRESH only if that proof is within the staleness bound at
-//! the moment of the evaluation, by a monotonic clock that runs during suspend. When no node can be
-//! reached the last good state goes on answering, marked STALE, or gives way to the caller's
-//! default; [`StalePolicy`] and the flag's own `on_stale` say which.
+//! The snapshot only moves to a later version, whichever node it comes from, and every update is checked
+//! against its digest. An evaluation is `FRESH` if a node confirmed the snapshot within the staleness bound,
+//! measured by a monotonic clock that runs during suspend. Otherwise it is `STALE`, and uses the last good
+//! snapshot or your default; [`StalePolicy`] and the flag's own `on_stale` say which.
 //!
-//! ```no_run
-//! use pennon_client::{Client, Subject};
-//! # async fn example() -> Result<(), pennon_client::Error> {
-//! let urls = ["http://10.0.0.1:7400", "http://10.0.0.2:7400"];
-//! let flags = Client::builder(urls).environment("production").connect().await?;
-//! let user = Subject::new("user-42").with("country", "DE");
-//! if flags.is_enabled("checkout.new-ui", &user) { /* … */ }
-//! flags.close().await;
-//! # Ok(()) }
-//! ```
+//! # Cargo features
 //!
-//! It needs a tokio runtime (features `macros` and `rt-multi-thread` for `#[tokio::main]`), unless it is a
-//! [`BlockingClient`]. Without a node:
-//!
-//! ```
-//! use pennon_client::{Client, Reason, Subject};
-//! # tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-//! // Nobody listens on port 1, so this client stays without a state.
-//! let flags = Client::builder(["http://127.0.0.1:1"]).environment("production").start()?;
-//! let user = Subject::new("user-42").with("country", "DE").with("app_version", "2.4.1");
-//! assert_eq!(flags.bool("checkout.new-ui", &user, true), true); // the default given here
-//! assert_eq!(flags.evaluate("checkout.new-ui", &user).reason(), Reason::NotReady);
-//!
-//! // A description that cannot work is refused before anything is sent.
-//! let refusal = Client::builder(["ftp://127.0.0.1"]).environment("production").start();
-//! assert!(refusal.unwrap_err().is_settings());
-//! # Ok::<(), pennon_client::Error>(()) }).unwrap();
-//! ```
-//!
-//! [`testing`] is for application tests and [`admin`] for writes. The feature `openfeature` adds an
-//! OpenFeature provider.
-//!
-//! Source layers, lowest first: `platform`, `net`, `snapshot`, `cache` and `exposures`, `eval` (what applications
-//! call), `transport` (the background task), `builder`. The logic without IO is in `pennon-client-core`.
+//! | Feature | Effect |
+//! |---|---|
+//! | `tls` | Allows `https://` URLs |
+//! | `openfeature` | Adds an OpenFeature provider |
+//! | `preserve_order` (default) | Keeps the key order of JSON objects, also in your own use of `serde_json` |
+//! | `schema` | Adds JSON Schemas of the [`api`] types |
+
+// Source layers, lowest first: `platform`, `net`, `snapshot`, `cache` and `exposures`, `eval` (what applications
+// call), `transport` (the background task), `builder`. The logic without IO is in `pennon-client-core`.
 
 pub mod admin;
 pub mod api;
