@@ -40,6 +40,9 @@ use_suites() {
     export PATH=$SUITE_WORK/venv/bin:$SUITE_WORK/node_modules/.bin:$PATH:/usr/sbin
 }
 
+# Finds the mdBook of `scripts/install mdbook`.
+use_mdbook() { PATH=$tool_cache/mdbook/bin:$PATH; }
+
 # Installs the package of each missing command. Each argument is COMMAND:PACKAGE.
 install_debian() {
     local tool missing=()
