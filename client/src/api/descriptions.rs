@@ -42,6 +42,10 @@ api_types! {
         enabled: Option<bool>,
         /// Who disabled it, when and why.
         kill_switch?: String,
+        /// The same as fields.
+        turned_off?: TurnedOff,
+        /// Who gets the feature.
+        status?: AudienceStatus,
         /// What it serves while it is on, in a few words.
         summary: String,
         /// Its rollouts, experiments, schedules and approval requests.
@@ -56,10 +60,35 @@ api_types! {
         reads?: Vec<u64>,
     }
 
+    /// Who gets a feature.
+    struct AudienceStatus {
+        /// `nobody`, `everyone`, `percentage`, `targeted`, `variant`, `rolled_back`, `turned_off`, `unconfigured` or `archived`.
+        /// Later releases may add codes.
+        code: String,
+        /// For people, such as `25%`.
+        text: String,
+    }
+
+    /// The kill switch of a flag.
+    struct TurnedOff {
+        /// The actor.
+        by: String,
+        /// The time, in RFC 3339.
+        at: String,
+        /// The actor's reason.
+        reason?: String,
+        /// Whether only an explicit enable can lift it.
+        held: bool,
+    }
+
     /// Something that is happening to a flag.
     struct FlagActivity {
         /// In a few words.
         text: String,
+        /// The same without its time, flag and environment.
+        title?: String,
+        /// When it is meant to begin, in RFC 3339.
+        at?: String,
         /// The key of the pending change.
         pending?: String,
         /// What keeps that change from going ahead.

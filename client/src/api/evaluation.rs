@@ -78,6 +78,8 @@ api_types! {
         trace: Trace,
         /// Who disabled the flag, when and why.
         kill_switch?: String,
+        /// The same as fields.
+        turned_off?: super::TurnedOff,
         /// The same steps in words.
         #[serde(default)]
         lines: Vec<TraceLine>,

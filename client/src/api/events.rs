@@ -13,7 +13,7 @@ api_types! {
         at?: String,
         /// The name of an outcome: the key of a metric, or the event that metrics read.
         metric?: String,
-        /// Required by sum metrics, and ignored by the others.
+        /// Required by sum metrics and those with `above`, and ignored by the others.
         value?: f64,
         /// The flag of an exposure.
         flag?: String,

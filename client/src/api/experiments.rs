@@ -32,7 +32,7 @@ api_types! {
         cuped_seconds?: u32,
         /// The smallest lift that matters, as a fraction of the control's mean.
         target_effect?: f64,
-        /// Clauses, as in a rule. Only the subjects that match all of them take part.
+        /// Clauses, as in a rule or a draft. Only the subjects that match all of them take part.
         when?: Vec<serde_json::Value>,
         /// Whether the variant acts once, as an email does, so that windows stay open after a stop.
         one_time?: bool,

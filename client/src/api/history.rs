@@ -103,6 +103,10 @@ api_types! {
         lines?: Vec<String>,
         /// With `diff=lines`: what it changed, in one line.
         title?: String,
+        /// With `title`, of a pending change: the same without its flag and environment.
+        short_title?: String,
+        /// With `short_title`: the latest event of its timeline, such as `suspended`.
+        event?: String,
     }
 }
 

@@ -61,6 +61,8 @@ api_types! {
         not_covered: bool,
         /// All of this in a sentence.
         summary: String,
+        /// The parts that `summary` joins.
+        clauses?: Vec<String>,
     }
 
     /// The reads that go from one variant to another, or keep one. Null is the caller's default.

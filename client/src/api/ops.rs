@@ -36,7 +36,7 @@ operations! {
         -> List { limit: u32, after: &'a str };
     /// Lists flag definitions, ordered by key.
     ListFlags "listFlags": Read Get "/v1/flags"
-        new() -> List { limit: u32, after: &'a str, project: &'a str, owner: &'a str };
+        new() -> List { limit: u32, after: &'a str, project: &'a str, owner: &'a str, environment: &'a str, differs_from: &'a str, mentions: &'a str };
     /// Gets an object.
     GetObject "get{Kind}": Read Get "{object}"
         new(object: &ObjectName) -> Object;

@@ -18,6 +18,8 @@ api_types! {
         members?: MembersEdit,
         /// Copies a policy to another environment.
         promote?: PromoteEdit,
+        /// Copies a flag under a new key.
+        duplicate?: DuplicateEdit,
         /// Reverses one change and keeps later ones.
         undo?: UndoEdit,
         /// Takes the targeting of an environment back to an earlier time.
@@ -69,6 +71,15 @@ api_types! {
         keep_state?: bool,
         /// Required if a segment differs and other objects in the target use it.
         segments?: String [extend("enum" = ["keep", "overwrite"])],
+    }
+
+    /// A flag to copy with its targeting. The copy is disabled everywhere, and has new salts.
+    #[serde(deny_unknown_fields)]
+    struct DuplicateEdit {
+        /// The flag.
+        flag: String,
+        /// The key of the copy.
+        to: String,
     }
 
     /// A change to reverse.

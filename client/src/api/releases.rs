@@ -50,6 +50,10 @@ api_types! {
         pending: String,
         /// What it does. The wording may change between releases.
         title: String,
+        /// The same for the page of its flag, without the flag and the environment.
+        short_title?: String,
+        /// Its state in words. A request that someone else cancelled is `rejected`.
+        outcome?: String,
         /// When it next acts or is meant to. Otherwise, the time of its latest event.
         at: String,
     }

@@ -58,7 +58,7 @@ def test_the_demo_publishes_only_its_api(lab):
     with lab.background("demo", demo):
         lab.eventually("grep 'Ctrl-C to stop' /lab/logs/demo.log")
         disable = "pennon flag disable checkout.new-ui --env production --ack delivered"
-        assert "delivered to all: 5 applications" in lab.sh(disable)
+        assert "delivered to all: 5 clients" in lab.sh(disable)
         pid = lab.sh("docker inspect -f '{{.State.Pid}}' $(docker ps -q)")
         sockets = lab.sh(f"nsenter -n -t {pid} ss -Hltn")
         assert re.findall(r"(\S+):750\d ", sockets) == ["127.0.0.1"] * 3

@@ -353,7 +353,7 @@ impl<'a> Phase<'a> {
     /// Each subject's value, and what became of the outcomes.
     fn values(&self, measure: Measure<'_>) -> (Vec<f64>, OutcomeSums, ValueCounts) {
         let (mut values, mut counts) = (vec![0.0; self.subjects.len()], OutcomeSums::default());
-        let span = self.query.span(self.onset.phase_ms);
+        let span = self.onset.span(self.query);
         let mut used = ValueCounts::default();
         for (outcome, position) in self.outcomes(measure) {
             let time_ms = outcome.time_ms;
@@ -412,7 +412,7 @@ impl<'a> Phase<'a> {
 
     /// Some subjects of the index whose outcomes match no subject of the phase.
     fn unmatched(&self, measure: Measure<'_>) -> Vec<u32> {
-        let (span, mut found) = (self.query.span(self.onset.phase_ms), Vec::new());
+        let (span, mut found) = (self.onset.span(self.query), Vec::new());
         for (outcome, position) in self.outcomes(measure) {
             if position.is_none()
                 && span.contains(&outcome.time_ms)

@@ -93,7 +93,12 @@ impl Onset {
         self.days.first().map(|(first_ms, _)| *first_ms)
     }
 
-    /// The same without misdated exposures: up to 1% that are over a day before both the start and all the others.
+    /// The [span](Query::span) of the phase, which misdated exposures do not extend.
+    pub fn span(&self, query: &Query) -> RangeInclusive<u64> {
+        query.span(self.phase_ms.and(self.phase_ms.max(self.trusted_ms(query))))
+    }
+
+    /// The first exposure apart from misdated ones: up to 1% that are over a day before both the start and all the others.
     pub fn trusted_ms(&self, query: &Query) -> Option<u64> {
         let total: u64 = self.days.iter().map(|(_, exposures)| exposures).sum();
         let mut so_far = 0;
@@ -171,13 +176,24 @@ pub fn open_ms(config: &ExperimentConfig, sums: &PhaseSums) -> u64 {
     windowed.map(wait_ms).max().unwrap_or(0)
 }
 
+/// When the test of a phase is over without a stop: at its end or, if it may decide early, when the next phase begins.
+pub fn test_end_ms(config: &ExperimentConfig, phase: &ExperimentPhase) -> Option<u64> {
+    let is_followed = config
+        .phases
+        .last()
+        .is_some_and(|last| last.number > phase.number);
+    config
+        .fixed_end_ms(phase)
+        .or(phase.ended_ms.filter(|_| config.stop_early && is_followed))
+}
+
 /// When the sums of a phase become final, if its test or the experiment has an end.
 pub fn final_ms(
     config: &ExperimentConfig,
     phase: &ExperimentPhase,
     sums: &PhaseSums,
 ) -> Option<u64> {
-    let (ended_ms, default_seconds) = match config.fixed_end_ms(phase) {
+    let (ended_ms, default_seconds) = match test_end_ms(config, phase) {
         Some(end_ms) => (end_ms, LATE_SECONDS),
         // A stop sets the allowance, except below feature level 9.
         None => (config.phases.last()?.ended_ms?, 0),

@@ -139,7 +139,7 @@ impl<'a> Report<'a> {
         self.sums().has_finding(key, FindingKind::UnequalUnits).then(|| {
             format!(
                 "the variants differ in subjects per {unit}, as when one makes more visitors log in, so means of {key} per \
-                 subject are not comparable; compare means per {unit} with pennon experiment edit --per-unit"
+                 subject are not comparable; compare means per {unit} with pennon experiment edit KEY --per-unit"
             )
         })
     }

@@ -28,6 +28,7 @@ pub mod present;
 pub mod projects;
 pub mod releases;
 pub mod restore;
+pub mod search;
 pub mod secrets;
 mod served;
 pub mod stored;

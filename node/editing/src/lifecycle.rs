@@ -15,6 +15,8 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, RemovedRule, require};
 use serde_json::Value;
 
+use crate::edits::draft::expand_values;
+use crate::edits::list;
 use crate::managed::{self, Owner};
 use crate::present::words;
 use crate::{lint, stored};
@@ -111,10 +113,12 @@ impl<'a> Edit<'a> {
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
         if is_new {
-            let when = request
-                .when
+            let mut draft = serde_json::json!({"rules": [{"when": request.when}]});
+            let notes =
+                expand_values(&mut draft).map_err(|why| Fault::new("/when", why.to_string()))?;
+            self.notes.extend(notes);
+            let when = list(&draft["rules"][0]["when"])
                 .iter()
-                .flatten()
                 .map(Clause::from_json)
                 .collect::<Result<_, _>>();
             let when = when.map_err(|faults| Fault::new("/when", faults[0].message.clone()))?;

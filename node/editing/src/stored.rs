@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{Metric, StoredValue};
@@ -69,15 +69,24 @@ pub fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
 /// The segments that a stored policy uses, directly or not.
 pub(crate) fn segments_below(view: &Machine, policy: &ObjectId) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    let mut queue = vec![policy.clone()];
-    while let Some(id) = queue.pop() {
-        let (Some(object), Some(environment)) = (view.object(&id), id.environment()) else {
-            continue;
-        };
-        for key in segments_named(id.stored_kind(), &object.value) {
-            if found.insert(key.clone()) {
-                queue.push(ObjectId::segment(environment.clone(), key));
-            }
+    let compiled = policy
+        .environment()
+        .and_then(|environment| view.compiled(environment));
+    let mut queue = view.object(policy).map_or(Vec::new(), |object| {
+        segments_named(policy.stored_kind(), &object.value)
+    });
+    while let Some(key) = queue.pop() {
+        // A compiled segment lists the others that it uses, which saves a scan of its members.
+        let state = StateKey::new(StateKind::Segment, &key)
+            .ok()
+            .and_then(|key| compiled?.state(&key));
+        if found.insert(key) {
+            queue.extend(
+                state
+                    .iter()
+                    .flat_map(|state| state.uses.iter())
+                    .map(|used| used.key().to_owned()),
+            );
         }
     }
     found

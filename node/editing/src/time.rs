@@ -11,6 +11,12 @@ pub enum Direction {
     Future,
 }
 
+/// A time in a sentence that people read in a terminal and in the console.
+pub fn in_words(unix_ms: u64) -> String {
+    let time = Timestamp::from_millisecond(unix_ms as i64).unwrap_or(Timestamp::MAX);
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
+}
+
 /// Parses `2026-11-22T10:00:00Z`, `+7d`, `-2h`, `2h ago`, or a bare duration in the option's own direction.
 pub fn parse(text: &str, now: Timestamp, bare: Direction) -> Result<Timestamp, String> {
     let text = text.trim();

@@ -96,7 +96,7 @@ fn defined_twice(selectors: &BTreeSet<String>) -> String {
 fn metadata_note(whose: &str, names: BTreeSet<String>) -> Option<String> {
     (!names.is_empty()).then(|| {
         let names = named(&names);
-        format!("{whose} metadata ({names}) is not imported, so applications cannot read it")
+        format!("{whose} metadata ({names}) is not imported, so clients cannot read it")
     })
 }
 

@@ -305,7 +305,7 @@ impl Source {
         let key = key(name);
         if key != *name {
             flag.approximations.insert(format!(
-                "{name} is not a valid key, so applications must ask for {key}"
+                "{name} is not a valid key, so clients must ask for {key}"
             ));
         }
         variants.require(&key, vec!["on".into()], false)?;

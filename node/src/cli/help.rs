@@ -7,11 +7,11 @@ const GROUPS: [(&str, &str); 7] = [
     ("Flags", "flag rule segment policy env undo"),
     (
         "Releases",
-        "rollout pending experiment metric events pause erasure",
+        "rollout pending experiment metric events erasure",
     ),
     (
         "Checking",
-        "eval explain status watch clients audit kill-switch alert",
+        "eval explain status watch clients audit kill-switch",
     ),
     (
         "Files and migration",
@@ -21,7 +21,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Settings", "app webhook setting retention autopilot"),
     (
         "Running a cluster",
-        "dev init serve relay cluster doctor backup restore recover predecessor tls",
+        "dev init serve relay cluster doctor backup restore recover tls",
     ),
 ];
 
@@ -93,4 +93,23 @@ fn every_example_is_a_valid_command_line() {
         let parsed = super::command().try_get_matches_from(["pennon"].into_iter().chain(words));
         assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
     }
+}
+
+#[test]
+fn the_manual_teaches_no_hidden_command() {
+    let pages = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs")).unwrap();
+    let pages = pages
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension() == Some("md".as_ref()));
+    let manual = String::from_iter(pages.map(|path| std::fs::read_to_string(path).unwrap()));
+    let mut taught = Vec::new();
+    for kind in super::command().get_subcommands() {
+        let hidden = kind
+            .get_subcommands()
+            .filter(|verb| kind.is_hide_set() || verb.is_hide_set());
+        taught.extend(hidden.map(|verb| format!("pennon {} {}", kind.get_name(), verb.get_name())));
+    }
+    assert!(taught.contains(&"pennon predecessor put".into()));
+    taught.retain(|line| manual.contains(line));
+    assert!(taught.is_empty(), "{taught:?}");
 }

@@ -25,7 +25,7 @@ use pennon_cli::commands::{
 };
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::remote::connection::ConnectionArgs;
-use pennon_cli::remote::hints;
+use pennon_cli::remote::{hints, options};
 use pennon_raft_store::level::FEATURE_LEVEL;
 
 use crate::cli::commands::{backup, completions, dev, init, recover, relay, schema, serve, tls};
@@ -216,7 +216,7 @@ pub fn main() -> ExitCode {
     };
     let terminal = cli.connection.terminal();
     warn_of_client_options_of_dev(&matches, &cli);
-    match run(cli, &projects(&matches)) {
+    match run(cli, &matches) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             terminal.failure(&failure);
@@ -239,7 +239,7 @@ fn projects(matches: &ArgMatches) -> Vec<String> {
     }
 }
 
-fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
+fn run(cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
     let is_node = matches!(
         cli.command,
         Command::Serve(_) | Command::Relay(_) | Command::Dev(_)
@@ -280,7 +280,7 @@ fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
         }
         // With `-o json`, stderr is for the problem document.
         if let Some(asking) = asking.as_ref().filter(|one| one.terminal.is_table()) {
-            for project in projects {
+            for project in &projects(matches) {
                 let _ = hints::check_project(asking, project).await;
             }
         }
@@ -291,6 +291,12 @@ fn run(cli: Cli, projects: &[String]) -> Result<(), Failure> {
             () = hints::why_it_takes_long(asking) => {}
         }
         running.await
+    });
+    let result = result.map_err(|failure| match connection.asking() {
+        Ok(asking) if asking.terminal.is_table() && !is_node => {
+            runtime.block_on(options::explained(&asking, &command(), matches, failure))
+        }
+        _ => failure,
     });
     if result.is_ok() {
         connection.tell_staleness();

@@ -576,10 +576,10 @@ fn a_kill_switch_says_who_has_it_and_who_has_not() {
         .prints("applied on");
     node.run(&format!("{disable} --ack delivered"))
         .exits(0)
-        .prints("no application is connected");
+        .prints("no client is connected");
     node.run("status --env prod")
         .exits(0)
-        .prints("no application is connected");
+        .prints("no client is connected");
     node.run("status web/new:ui --env prod")
         .exits(0)
         .prints("disabled in prod, since version");

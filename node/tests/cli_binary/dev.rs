@@ -176,7 +176,7 @@ fn the_demo_advances_one_rollout_rolls_one_back_and_counts_a_kill_switch_in() {
     sees("kill-switch list -e production", "ops.image-resizing");
     sees(
         "status ops.image-resizing -e production",
-        "delivered to all: 5 applications",
+        "delivered to all: 5 clients",
     );
     sees(
         "doctor -e production",

@@ -29,7 +29,7 @@ fn a_single_node_that_is_well_has_nothing_bad() {
     let said = said
         .prints("n1 responds in ")
         .prints("the cluster is healthy");
-    said.prints("environment prod: no named application is connected")
+    said.prints("environment prod: no named client is connected")
         .prints("there is only 1 voter")
         .prints("no failed checks; warnings: 1\n");
     let said = node.run("doctor -o json").exits(0).json();
@@ -57,7 +57,7 @@ fn an_application_that_has_stopped_is_named() {
     eventually("a look at who is connected", || {
         let said = node.run("doctor").exits(0);
         said.out
-            .contains("the connected application has version")
+            .contains("the connected client has version")
             .then_some(())
     });
     watching.signal(Signal::STOP);

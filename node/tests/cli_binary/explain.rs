@@ -235,7 +235,7 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
         for (line, says) in [
             ("web/new:iu --env prod", "Did you mean web/new:ui?"),
             ("fomr --env prod", "Did you mean form?"),
-            ("form --env prdo", "Did you mean --env prod?"),
+            ("form --env prdo", "Did you mean prod?"),
             ("form --env elsewhere", "Available environments: prod"),
             ("bare --env prod", "no policy in prod"),
             ("attic --env prod", "attic is archived"),
@@ -256,8 +256,8 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
     }
     for (line, says) in [
         ("web/new:iu --env prod", "Did you mean web/new:ui?"),
-        ("form --env prdo", "Did you mean --env prod?"),
-        ("--env prdo", "Did you mean --env prod?"),
+        ("form --env prdo", "Did you mean prod?"),
+        ("--env prdo", "Did you mean prod?"),
         ("--env elsewhere", "Available environments: prod"),
     ] {
         let said = node.run(&format!("status {line}")).exits(3).err;
@@ -268,14 +268,14 @@ fn what_does_not_exist_is_3_and_what_was_meant_is_offered() {
             "flag disable web/new:iu --env prod",
             "Did you mean web/new:ui?",
         ),
-        ("flag enable form --env prdo", "Did you mean --env prod?"),
+        ("flag enable form --env prdo", "Did you mean prod?"),
         (
             "flag disable form --env elsewhere",
             "Available environments: prod",
         ),
         ("flag get fomr", "Did you mean form?"),
         ("policy get fomr --env prod", "Did you mean form?"),
-        ("policy get form --env prdo", "Did you mean --env prod?"),
+        ("policy get form --env prdo", "Did you mean prod?"),
     ] {
         let said = node.run(line).exits(3).err;
         assert!(said.contains(says), "{says:?} is not in: {said}");

@@ -39,6 +39,7 @@ mod manual;
 mod members;
 mod nodes;
 mod outputs;
+mod overview;
 mod projects;
 mod readme;
 mod recovery;

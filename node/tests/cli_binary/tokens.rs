@@ -58,7 +58,7 @@ fn a_token_does_what_it_is_for_until_it_is_revoked() {
     let by = |token: &str, line: &str| with_token(&node, token, line);
 
     let wrong = by(admin, "token create --kind server --env pord").exits(3);
-    wrong.complains("Did you mean --env prod?");
+    wrong.complains("Did you mean prod?");
     by(admin, "token create --kind root")
         .exits(2)
         .complains("browser");

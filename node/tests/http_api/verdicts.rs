@@ -584,6 +584,25 @@ async fn ramping_a_winner_keeps_its_verdict_in_view() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn ramping_a_planned_test_stores_the_phase_that_decided() {
+    let plan =
+        json!({"metrics": ["spend"], "until": "auto", "target_effect": 0.01, "late_seconds": 0});
+    let (node, api) = running(plan).await;
+    send_winner(&api).await;
+    edit(&api, POLICY, |policy| {
+        policy["rules"][0]["serve"]["rollout"]["weights"][1]["weight"] = 9.into()
+    })
+    .await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    edit(&api, "/v1/metrics/spend", |metric| metric["cap"] = 1.into()).await;
+    assert_eq!(
+        results(&api, "").await["earlier_phases"][0]["verdict"]["winner"],
+        "on"
+    );
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_metric_that_is_added_after_the_end_is_exploratory() {
     let (node, api) = running(json!({"metrics": ["errors"]})).await;
     send_winner(&api).await;

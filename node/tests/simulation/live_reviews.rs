@@ -146,9 +146,9 @@ async fn every_reading_service_has_a_line_wherever_it_is_connected() {
         [
             "ui by idle: unknown: no reads",
             "ui by private: not covered: turned off in the client",
-            "ui by shop: 25% go from on to off (12 reads, 3 processes); 100% lack contry, which rule 1 needs",
+            "ui by shop: 25% go from on to off (12 reads, 3 clients); 100% lack contry, which rule 1 needs",
             "ui by unnamed caller: 100% go from off to on (1 read, evaluated remotely)",
-            "ui by shop in bulk: no change (1 read, 1 process)",
+            "ui by shop in bulk: no change (1 read, 1 client)",
         ]
     );
     site.0.stop().await;
@@ -192,7 +192,7 @@ async fn a_changed_value_is_a_move() {
         .await;
     assert_eq!(
         lines,
-        ["ui by shop: 25% keep on, whose value changes (4 reads, 1 process)"]
+        ["ui by shop: 25% keep on, whose value changes (4 reads, 1 client)"]
     );
     site.0.stop().await;
 }
@@ -221,7 +221,7 @@ async fn an_application_gets_the_inputs_that_its_dependent_flag_would_need() {
     let lines = site.review(&changes, async || read(&client, "cart")).await;
     assert_eq!(
         lines,
-        ["cart by till: 75% go from off to on (4 reads, 1 process)"]
+        ["cart by till: 75% go from off to on (4 reads, 1 client)"]
     );
     site.0.stop().await;
 }
@@ -239,7 +239,7 @@ async fn fifty_processes_of_a_large_service_take_part() {
             clients.iter().for_each(|client| read(client, "ui"))
         })
         .await;
-    assert!(lines[0].contains("(200 reads, 50 processes)"), "{lines:?}");
+    assert!(lines[0].contains("(200 reads, 50 clients)"), "{lines:?}");
     site.0.stop().await;
 }
 

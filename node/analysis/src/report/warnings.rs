@@ -1,12 +1,13 @@
 //! Reasons to be cautious about results.
 
 use pennon_client::api::ExperimentResults;
+use pennon_editing::time::in_words;
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::values::FindingKind;
+use pennon_raft_store::values::{FindingKind, MetricKind};
 
 use super::Report;
-use crate::sums::{has_many_unmatched, time};
+use crate::sums::has_many_unmatched;
 
 pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<Warning> {
     let (sums, subjects) = (report.sums(), report.subjects());
@@ -54,6 +55,16 @@ pub(super) fn warnings(report: Report<'_>, results: &ExperimentResults) -> Vec<W
                 .map(|why| Code::UnequalUnits.warning(why)),
         );
     }
+    for (key, metric) in sums.metrics.iter().zip(&sums.definitions) {
+        let values = report.summed.values.get(key).copied().unwrap_or_default();
+        if metric.kind == MetricKind::Sum && values.ones >= 10 && values.zeros + values.others == 0
+        {
+            let text = format!(
+                "{key} only counts events: each has the value 1, as one that is recorded without an amount does"
+            );
+            warnings.push(Code::Note.warning(text));
+        }
+    }
     warnings.extend(about_outcomes(report));
     warnings.extend(about_cuped(report, results));
     for breakdown in results.breakdowns.iter().flatten() {
@@ -78,10 +89,10 @@ fn about_pauses(report: Report<'_>) -> Option<Warning> {
             .filter(|pause| pause.until_ms.is_none_or(|ms| ms > first_ms)),
     );
     let (last, earlier) = pauses.split_last()?;
-    let (since, cause) = (time(last.since_ms), &last.cause);
+    let (since, cause) = (in_words(last.since_ms), &last.cause);
     let when = match last.until_ms {
         None => format!("paused since {since}, because {cause}"),
-        Some(until_ms) => format!("paused from {since} to {} ({cause})", time(until_ms)),
+        Some(until_ms) => format!("paused from {since} to {} ({cause})", in_words(until_ms)),
     };
     let more = match earlier.len() {
         0 => String::new(),
@@ -100,7 +111,8 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
     };
     let mut warnings = Vec::new();
     for (metric, counts) in &report.sums().outcomes {
-        if has_many_unmatched(counts) {
+        // A selection leaves the outcomes of the other subjects unmatched.
+        if has_many_unmatched(counts) && !report.is_exploratory {
             let keys = match report.summed.unmatched_keys.get(metric) {
                 Some(keys) if !report.summed.exposed_keys.is_empty() => format!(
                     ": outcomes have {}, and exposures have {}",

@@ -59,22 +59,17 @@ pub struct AuditCommand {
     #[arg(long, value_name = "VERSION")]
     before: Option<Version>,
 
-    /// Only changes at or after this time: RFC 3339, or relative, such as 2h
-    #[arg(long, value_name = "TIME", value_parser = any_time)]
+    /// Only changes at or after this time: local, such as 14:05; relative, such as 2h; or RFC 3339
+    #[arg(long, value_name = "TIME")]
     from: Option<String>,
 
     /// Only changes before this time
-    #[arg(long, value_name = "TIME", value_parser = any_time)]
+    #[arg(long, value_name = "TIME")]
     to: Option<String>,
 
     /// Number of changes to show. JSON and YAML output also has the rest of the last change set
     #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     limit: u32,
-}
-
-/// The node refuses what is no time.
-fn any_time(text: &str) -> Result<String, std::convert::Infallible> {
-    Ok(past_time(text).unwrap_or_else(|_| text.into()))
 }
 
 impl AuditCommand {
@@ -86,6 +81,11 @@ impl AuditCommand {
             .as_ref()
             .and_then(|text| Version::new(text.parse().ok()?));
         let since_time = self.since.as_deref().filter(|_| since_version.is_none());
+        // Not parsed by clap, because the released exit code of an invalid time is 1.
+        let time = |option: &str, text: &Option<String>| {
+            let time = text.as_deref().map(past_time).transpose();
+            time.map_err(|why| Failure::other(format!("{option}: {why}")))
+        };
         let in_words = self.env.is_some() && asking.terminal.is_table();
         let list = ops::ListAudit::new()
             .diff(in_words.then_some("lines"))
@@ -96,8 +96,8 @@ impl AuditCommand {
             .key(self.key.as_deref())
             .flag(self.flag.as_deref())
             .since_version(since_version)
-            .from(self.from.as_deref().or(since_time))
-            .to(self.to.as_deref())
+            .from(time("--from", &self.from)?.as_deref().or(since_time))
+            .to(time("--to", &self.to)?.as_deref())
             .before(before.as_deref())
             .values(asking.values());
         let audit = asking.admin.call_first(list, self.limit).await?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use pennon_client::api::{
     AbsentClients, ClientStatus, Delivery, ExposureCount, FlagStatus, Laggard, LaggardState,
-    NodePart, ObjectName, WriteDelivery, ops,
+    NodePart, WriteDelivery, ops,
 };
 use pennon_evaluator::Version;
 
@@ -19,7 +19,6 @@ use crate::output::terminal::{
     Cell, Paint, SHOWN_MAX, counted, json_name, or_dash, shown, some_of,
 };
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -41,13 +40,11 @@ pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failur
     let env = &command.scope.env;
     let response = match &command.flag {
         Some(flag) => {
-            let found = asking.call(ops::GetFlagStatus::new(env, flag)).await;
-            let found = hints::at(&asking, &ObjectName::policy(env, flag), found).await?;
+            let found = asking.call(ops::GetFlagStatus::new(env, flag)).await?;
             found.map(|status| (flag_headline(&status), status.delivery))
         }
         None => {
-            let found = asking.call(ops::GetStatus::new(env)).await;
-            let found = hints::in_environment(&asking, env, found).await?;
+            let found = asking.call(ops::GetStatus::new(env)).await?;
             found.map(|status| {
                 let (last, now) = (status.changed_at, status.version);
                 let headline = format!("{env}: last changed at version {last}, now at {now}");
@@ -196,9 +193,9 @@ fn summary(delivery: &Delivery) -> String {
     let is_to_all = delivery.to_all == Some(true) && in_all + relays > 0;
     let mut parts = vec![match connected {
         _ if is_to_all && in_all == 0 => format!("delivered to all: {}", counted(relays, "relay")),
-        _ if is_to_all => format!("delivered to all: {}", counted(in_all, "application")),
-        0 if is_whole => "no application is connected".to_owned(),
-        0 => "no application is connected to the reachable nodes".to_owned(),
+        _ if is_to_all => format!("delivered to all: {}", counted(in_all, "client")),
+        0 if is_whole => "no client is connected".to_owned(),
+        0 => "no client is connected to the reachable nodes".to_owned(),
         _ if is_whole => known,
         _ => format!("{known} on the reachable nodes"),
     }];
@@ -358,8 +355,8 @@ mod tests {
             let body = json!({"connected": connected, "acknowledged": acknowledged, "unnamed": unnamed, "to_all": connected == acknowledged, "nodes": nodes});
             summary(&decode(&body).unwrap())
         };
-        assert_eq!(of(0, 0, 0), "no application is connected; applied on n1");
-        assert!(of(3, 3, 0).starts_with("delivered to all: 3 applications; "));
+        assert_eq!(of(0, 0, 0), "no client is connected; applied on n1");
+        assert!(of(3, 3, 0).starts_with("delivered to all: 3 clients; "));
         assert!(of(3, 2, 1).starts_with("delivered to 2 of 3 connected clients; 1 unnamed"));
         assert_eq!(seconds(Duration::from_millis(4_260)), "4.2 s");
     }
@@ -392,7 +389,7 @@ mod tests {
         let said = |to_all| {
             summary(&decode(&json!({"connected": 0, "polled": 4, "to_all": to_all})).unwrap())
         };
-        assert!(said(true).starts_with("delivered to all: 4 applications; applied"));
+        assert!(said(true).starts_with("delivered to all: 4 clients; applied"));
         assert!(said(false).contains("; 4 got it by polling; "));
     }
 
@@ -419,7 +416,7 @@ mod tests {
                 .unwrap(),
             )
         };
-        assert!(of(0).starts_with("no application is connected to the reachable nodes; "));
+        assert!(of(0).starts_with("no client is connected to the reachable nodes; "));
         let some = of(2);
         assert!(some.starts_with("delivered to 2 of 2 connected clients on the reachable nodes; "));
         assert!(some.ends_with("no response from n1"));

@@ -107,13 +107,13 @@ impl SubjectArgs {
 pub async fn run(command: EvalCommand, asking: Asking) -> Result<(), Failure> {
     let (env, subject) = command.subject.read(&asking)?;
     let Some(flag) = &command.flag else {
-        let flags = all(&asking, env, &subject).await;
-        let flags = hints::in_environment(&asking, env, flags).await?;
+        let flags = all(&asking, env, &subject).await?;
         command.subject.suggest_text(&asking, flags, &subject).await;
         return Ok(());
     };
-    let evaluation = asking.question(ops::EvaluateFlag::new(env, flag, &subject).trial());
-    let evaluation = hints::in_environment(&asking, env, evaluation.await).await?;
+    let evaluation = asking
+        .question(ops::EvaluateFlag::new(env, flag, &subject).trial())
+        .await?;
     check(&asking, flag, env, &evaluation, &evaluation.json()).await?;
     if asking.terminal.is_table() {
         one(&asking, flag, &evaluation)?;
@@ -160,12 +160,17 @@ pub(super) async fn check(
     let (key, place) = (shown(flag), shown(env));
     let detail = match evaluation.detail.as_deref() {
         Some("ARCHIVED") => {
-            format!("the flag {key} is archived: applications get their own default")
+            format!("the flag {key} is archived: clients get their own default")
         }
         Some(detail) => shown(detail),
         None => format!("flag {key} is not configured in {place}"),
     };
-    Err(hints::with_flag(asking, flag, Failure::new(Exit::NotFound, detail)).await)
+    Err(hints::with_nearest(
+        asking,
+        &pennon_client::api::ObjectName::new("flag", None, flag),
+        Failure::new(Exit::NotFound, detail),
+    )
+    .await)
 }
 
 fn one(asking: &Asking, flag: &str, evaluation: &Evaluation) -> Result<(), Failure> {

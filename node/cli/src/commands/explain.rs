@@ -15,7 +15,6 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::past_moment;
 use crate::output::terminal::{Paint, Terminal, brief, cut, or_dash, shown};
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 
 /// The longest value shown, in characters; `-o json` shows all of it.
 const VALUE_CHARS_MAX: usize = 200;
@@ -45,8 +44,7 @@ pub struct ExplainCommand {
 pub async fn run(command: ExplainCommand, asking: Asking) -> Result<(), Failure> {
     let (flag, (env, subject)) = (&command.flag, command.subject.read(&asking)?);
     let explain = ops::ExplainFlag::new(env, flag, &subject).as_of(command.as_of.as_deref());
-    let found = asking.question(explain.trial());
-    let found = hints::in_environment(&asking, env, found.await).await?;
+    let found = asking.question(explain.trial()).await?;
     if command.as_of.is_some() && found.evaluation.reason == "FLAG_NOT_FOUND" {
         if !asking.terminal.is_table() {
             asking.terminal.value(&found.json())?;

@@ -26,7 +26,7 @@ const READS_MIN: u64 = 300;
 
 #[derive(Args, Clone, Copy, Debug, Default)]
 pub struct LiveWaitArgs {
-    /// Have applications evaluate the change for this long, and show which of their reads it would move [default: 3s before a question]
+    /// Have clients evaluate the change for this long, and show which of their reads it would move [default: 3s before a question]
     #[arg(long, value_name = "DURATION", value_parser = wait, help_heading = "Review")]
     live: Option<Duration>,
 }

@@ -8,6 +8,7 @@ mod experiment;
 pub(super) mod flag;
 pub mod lists;
 mod metric;
+mod overview;
 pub mod past;
 mod setting;
 pub(super) mod webhook;
@@ -21,7 +22,6 @@ use super::{token, write};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, pretty, shown};
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 
 pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> {
     match command {
@@ -80,6 +80,9 @@ async fn generic(
     match verb {
         Verb::List => lists::run(asking, kind, env).await,
         Verb::Get(args) if kind == Kind::Setting => setting::get(asking, &place(&args.key)).await,
+        Verb::Get(args) if let (Kind::Flag, Some(env)) = (kind, env) => {
+            overview::run(asking, env, &args.key).await
+        }
         Verb::Get(args) => get(asking, &place(&args.key)).await,
         Verb::Put(command) => command.run(asking, &place(&command.key)).await,
         Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
@@ -109,7 +112,7 @@ async fn generic(
 
 /// Shows one object.
 async fn get(asking: &Asking, place: &ObjectName) -> Result<(), Failure> {
-    let object = hints::at(asking, place, asking.call(ops::GetObject::new(place)).await).await?;
+    let object = asking.call(ops::GetObject::new(place)).await?;
     if !asking.terminal.is_table() {
         return asking.terminal.value(&object.json());
     }

@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::objects::lists::Cells::Described;
 use super::objects::lists::{
-    self, ACTIVITY, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, SERVES, STATE, TYPE,
-    VERSION, moment,
+    self, ACTIVITY, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, STATUS, TYPE, VERSION,
+    moment,
 };
 use super::usage::StaleArgs;
 use crate::failure::Failure;
@@ -89,9 +89,9 @@ impl ManifestCommand {
 }
 
 #[derive(Args, Debug)]
-#[command(mut_group("StaleArgs", |stale| stale.conflicts_with_all(["project", "owner", "tag", "search", "state", "long"])))]
+#[command(mut_group("StaleArgs", |stale| stale.conflicts_with_all(["project", "owner", "tag", "search", "state", "long", "mentions", "differs_from"])))]
 pub struct ListCommand {
-    /// Also show each flag's state in this environment
+    /// Also show each flag's status in this environment
     #[arg(short, long, env = "PENNON_ENV", value_name = "ENV")]
     env: Option<String>,
     #[command(flatten)]
@@ -102,6 +102,12 @@ pub struct ListCommand {
     /// Only the flags whose key or description contains this text
     #[arg(long, value_name = "TEXT")]
     search: Option<String>,
+    /// Only the flags whose rules, targets or segments name this value, such as a customer
+    #[arg(long, value_name = "VALUE")]
+    mentions: Option<String>,
+    /// Only the flags whose targeting differs between --env and this environment
+    #[arg(long, value_name = "ENV", requires = "env")]
+    differs_from: Option<String>,
     /// Only the flags in this state
     #[arg(long, requires = "env", value_parser = ["on", "off", "unconfigured", "archived"])]
     state: Option<String>,
@@ -125,7 +131,11 @@ impl ListCommand {
         if self.stale.period().is_some() {
             return self.stale.run(asking, self.env).await;
         }
+        let is_search = self.mentions.is_some() || self.differs_from.is_some();
         let list = ops::ListFlags::new()
+            .environment(self.env.as_deref().filter(|_| is_search))
+            .mentions(self.mentions.as_deref())
+            .differs_from(self.differs_from.as_deref())
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let mut env = self.env.clone();
@@ -137,8 +147,8 @@ impl ListCommand {
         let columns: &[Column<'_>] = match (&env, &self.env, self.long) {
             (None, ..) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
             (_, None, _) => &[FLAG, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
-            (.., true) => &[FLAG, STATE, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
-            (.., false) => &[FLAG, PROJECT, OWNER, STATE, TYPE, SERVES, ACTIVITY],
+            (.., true) => &[FLAG, STATUS, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            (.., false) => &[FLAG, STATUS, TYPE, PROJECT, OWNER, ACTIVITY],
         };
         let mut listing = Listing::default();
         let mut pages = asking.admin.call_pages(list);
@@ -160,6 +170,7 @@ impl ListCommand {
                         let mut json = sent[at].value();
                         json["enabled"] = json!(flag.enabled);
                         json["state"] = json!(flag.state);
+                        json["status"] = json!(flag.status);
                         json["activity"] = json!(flag.activity);
                         listing.items.push(json.into());
                     }

@@ -29,7 +29,6 @@ use self::summary::Summary;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 use pennon_editing::table::Lines;
 
 /// How often the download starts again because the environment changed in between.
@@ -78,7 +77,7 @@ impl ReplayCommand {
         };
         let unreadable = |why| Failure::usage(format!("{name} cannot be read: {why}"));
         let lines = lines.map_err(unreadable)?;
-        let snapshot = hints::in_environment(asking, env, download(asking, env).await).await?;
+        let snapshot = download(asking, env).await?;
         let comparer = Comparer {
             snapshot,
             vendor: self.from,

@@ -2,7 +2,7 @@
 
 use clap::{ArgGroup, Args};
 use pennon_client::admin::Response;
-use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
+use pennon_client::api::{FlagSelection, Written, ops};
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::level::KILL_SWITCHES;
@@ -17,7 +17,7 @@ use crate::input::values::EnvArgs;
 use crate::output::terminal::{Paint, shown};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
-use crate::remote::{describe, hints};
+use crate::remote::describe;
 
 #[derive(Args, Debug)]
 pub struct EnableCommand {
@@ -66,7 +66,7 @@ impl EnableCommand {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let PolicyArgs { flag, scope } = &self.policy;
         let enable = ops::EnableFlag::new(&scope.env, flag);
-        let sent = send(
+        let answer = send(
             asking,
             enable,
             &self
@@ -74,8 +74,7 @@ impl EnableCommand {
                 .with_review(Review::Print)
                 .with_live(self.live.clone()),
         )
-        .await;
-        let answer = hints::at(asking, &ObjectName::policy(&scope.env, flag), sent).await?;
+        .await?;
         let state = asking.terminal.paint("enabled", Paint::Good);
         report(asking, &scope.env, flag, &state, &answer)?;
         if asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
@@ -138,8 +137,7 @@ impl DisableCommand {
     async fn disable(&self, asking: &Asking, flag: &str, hold: bool) -> Result<(), Failure> {
         let environment = &self.scope.env;
         let disable = ops::DisableFlag::new(environment, flag).hold(hold.then_some(true));
-        let sent = send(asking, disable, &self.why).await;
-        let answer = hints::at(asking, &ObjectName::policy(environment, flag), sent).await?;
+        let answer = send(asking, disable, &self.why).await?;
         let reported = report(asking, environment, flag, &self.state(asking), &answer);
         check_held(&answer.warnings).and(reported)
     }

@@ -21,7 +21,6 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};
 use crate::output::terminal::{counted, shown, some_of};
 use crate::remote::connection::{Asking, decode};
-use crate::remote::hints;
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
@@ -180,10 +179,6 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         _ => None,
     };
     let created = created.map_err(|failure| failure.with_places(option));
-    let created = match env.first() {
-        Some(env) => hints::in_environment(asking, env, created).await,
-        None => created,
-    };
     // The first one may have closed the cluster, and nobody else has it.
     if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
         let shown = made(&token, &value);

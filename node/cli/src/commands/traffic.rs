@@ -4,14 +4,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{FlagTraffic, ObjectName, ResultSeries, ServiceReads, ops};
+use pennon_client::api::{FlagTraffic, ResultSeries, ServiceReads, ops};
 
 use super::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Cell, counted, shown};
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 
 const TREND_WIDTH: usize = 30;
 
@@ -38,8 +37,7 @@ impl UsageCommand {
     pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
         let env = &self.scope.env;
         let get = ops::GetFlagTraffic::new(env, &self.key).period(self.period);
-        let found = asking.call(get).await;
-        let found = hints::at(asking, &ObjectName::policy(env, &self.key), found).await?;
+        let found = asking.call(get).await?;
         match asking.terminal.is_table() {
             true => print(asking, &found),
             false => asking.terminal.value(&found.json()),

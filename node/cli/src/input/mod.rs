@@ -1,6 +1,7 @@
 //! Parses values from options, files and stdin.
 
 pub(crate) mod document;
+mod local_time;
 pub(crate) mod size;
 pub(crate) mod source;
 pub mod values;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use pennon_evaluator::Limits;
-use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
+use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::failure::Failure;
 
@@ -20,6 +20,10 @@ pub(crate) fn check(name: &str, text: &str, is_json: bool) -> Result<usize, Fail
         true => vec![serde_json::from_str(text).map_err(|why| failure(&why))?],
         false => pennon_import::yaml_documents_as(text).map_err(|why| failure(&why))?,
     };
+    // The exit code is that of a node's refusal.
+    if let Some(why) = documents.iter().find_map(|size| size.excess.as_ref()) {
+        return Err(Failure::other(format!("{name}: {why}")));
+    }
     Ok(documents.iter().map(|size| size.len).sum())
 }
 
@@ -38,6 +42,8 @@ struct Size {
     len: usize,
     items: usize,
     largest_field: usize,
+    /// The first limit that a part of it exceeds.
+    excess: Option<String>,
 }
 
 impl<'de> Deserialize<'de> for Size {
@@ -73,23 +79,25 @@ impl<'de> Visitor<'de> for Size {
         while let Some(item) = items.next_element::<Self>()? {
             self.len += item.len + 1;
             self.items += 1;
+            self.excess = self.excess.or(item.excess);
         }
         Ok(self)
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut fields: A) -> Result<Self, A::Error> {
         while let Some((name, value)) = fields.next_entry::<String, Self>()? {
-            match name.as_str() {
+            let excess = match name.as_str() {
                 "included" | "excluded" | "subjects" | "values" if value.items > SUBJECTS_MAX => {
-                    let count = value.items;
-                    return Err(Error::custom(format!(
-                        "limit exceeded: {name} has {count} items, maximum {SUBJECTS_MAX}"
-                    )));
+                    Some(format!(
+                        "limit exceeded: {name} has {} items, maximum {SUBJECTS_MAX}",
+                        value.items
+                    ))
                 }
-                "schema" => check_value(value.len).map_err(Error::custom)?,
-                "variants" => check_value(value.largest_field).map_err(Error::custom)?,
-                _ => {}
-            }
+                "schema" => check_value(value.len).err(),
+                "variants" => check_value(value.largest_field).err(),
+                _ => None,
+            };
+            self.excess = self.excess.or(value.excess).or(excess);
             self.len += name.len() + value.len + 4;
             self.largest_field = self.largest_field.max(value.len);
         }

@@ -181,7 +181,7 @@ fn plan(results: &ExperimentResults) -> Option<String> {
         .as_ref()
         .filter(|_| results.verdict.outcome == "inconclusive")?;
     let now = format!(
-        "The data so far can detect an effect of {:.1}%.",
+        "The data can detect an effect of {:.1}%.",
         100.0 * plan.detectable_effect
     );
     let Some(target) = plan

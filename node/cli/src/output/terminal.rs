@@ -25,7 +25,14 @@ pub const SHOWN_MAX: usize = 50;
 const GAP: usize = 2;
 
 /// The columns of free text. Only these are ever cut: in the last place, and to no less than `CUT_WIDTH_MIN`.
-const FREE_TEXT: [&str; 5] = ["DESCRIPTION", "DETAIL", "SERVES", "VALUE", "WHY"];
+const FREE_TEXT: [&str; 6] = [
+    "ACTIVITY",
+    "DESCRIPTION",
+    "DETAIL",
+    "SERVES",
+    "VALUE",
+    "WHY",
+];
 const CUT_WIDTH_MIN: usize = 20;
 
 /// The format of what a command prints.

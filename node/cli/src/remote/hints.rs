@@ -12,7 +12,7 @@ use pennon_editing::kinds::KINDS;
 use pennon_raft_store::command::Kind;
 use strsim::osa_distance;
 
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::output::terminal::{shown, some_of};
 use crate::remote::connection::Asking;
 
@@ -45,10 +45,23 @@ pub async fn why_it_takes_long(asking: Option<Asking>) {
     }
 }
 
-/// Adds the flag that was probably meant.
-pub(crate) async fn with_flag(asking: &Asking, flag: &str, failure: Failure) -> Failure {
-    let keys = keys(asking, ops::ListObjects::new("flag", None).limit(FLAGS_MAX)).await;
-    match nearest(flag, &keys.unwrap_or_default()) {
+/// Adds the name that was probably meant in place of one that does not exist.
+pub(crate) async fn with_nearest(
+    asking: &Asking,
+    missing: &ObjectName,
+    failure: Failure,
+) -> Failure {
+    let list = match missing.kind.as_str() {
+        "environment" => return with_environment(asking, &missing.key, failure).await,
+        "policy" => ops::ListObjects::new("flag", None),
+        kind => ops::ListObjects::new(kind, missing.environment.as_deref()),
+    };
+    match nearest(
+        &missing.key,
+        &keys(asking, list.limit(FLAGS_MAX))
+            .await
+            .unwrap_or_default(),
+    ) {
         Some(meant) => failure.hint(format!("Did you mean {}?", shown(meant))),
         None => failure,
     }
@@ -90,23 +103,8 @@ pub async fn check_project(asking: &Asking, project: &str) -> Result<(), Failure
     Ok(())
 }
 
-/// The result of a request in an environment, with [`with_environment`] applied to its failure.
-pub(crate) async fn in_environment<T>(
-    asking: &Asking,
-    env: &str,
-    result: Result<T, Failure>,
-) -> Result<T, Failure> {
-    match result {
-        Ok(found) => Ok(found),
-        Err(failure) => Err(with_environment(asking, env, failure).await),
-    }
-}
-
 /// Adds, to a failure because something does not exist, the environment that was probably meant.
 async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failure {
-    if failure.exit() != Exit::NotFound {
-        return failure;
-    }
     let keys = match keys(asking, ops::ListObjects::new("environment", None)).await {
         Some(keys) if keys.is_empty() => {
             return failure.hint(format!(
@@ -118,29 +116,10 @@ async fn with_environment(asking: &Asking, env: &str, failure: Failure) -> Failu
         _ => return failure,
     };
     if let Some(meant) = nearest(env, &keys) {
-        return failure.hint(format!("Did you mean --env {}?", shown(meant)));
+        return failure.hint(format!("Did you mean {}?", shown(meant)));
     }
     let names = some_of(&keys, ENVIRONMENTS_MAX);
     failure.hint(format!("Available environments: {names}"))
-}
-
-/// Adds, to a failure because an object does not exist, the environment and the flag that were probably meant.
-pub(crate) async fn at<T>(
-    asking: &Asking,
-    place: &ObjectName,
-    result: Result<T, Failure>,
-) -> Result<T, Failure> {
-    let mut failure = match result {
-        Err(failure) if failure.exit() == Exit::NotFound => failure,
-        other => return other,
-    };
-    if let Some(env) = &place.environment {
-        failure = with_environment(asking, env, failure).await;
-    }
-    match place.kind.as_str() {
-        "flag" | "policy" => Err(with_flag(asking, &place.key, failure).await),
-        _ => Err(failure),
-    }
 }
 
 /// The command line that applies `verb` to an object.

@@ -4,3 +4,4 @@ pub mod connection;
 pub(crate) mod credentials;
 pub(crate) mod describe;
 pub mod hints;
+pub mod options;

@@ -19,7 +19,7 @@ fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut 
 }
 
 /// Reads the typed values in a policy or a segment.
-pub(super) fn expand_values(draft: &mut Value) -> Result<Vec<Warning>, EditError> {
+pub(crate) fn expand_values(draft: &mut Value) -> Result<Vec<Warning>, EditError> {
     let mut notes = Vec::new();
     for written in items(draft, "rules").flat_map(|rule| items(rule, "when")) {
         let op = written["op"].as_str().and_then(Op::named);

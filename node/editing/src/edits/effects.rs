@@ -86,9 +86,12 @@ pub(crate) fn effects(
                 .and_then(|found| is_enabled(&found.value))
                 == Some(true)
         };
-        let moves = moves
-            .into_iter()
-            .map(|(variants, count)| (variants, percent(count)));
+        let flags = views.map(|view| crate::stored::document(view, &ObjectId::flag(key.key())));
+        let moves = moves.into_iter().map(|(variants, count)| {
+            let labels = [0, 1]
+                .map(|side| variants[side].map(|name| words::label(flags[side].as_ref(), name)));
+            (labels, percent(count))
+        });
         effect.lines = words::effect(&effect, moves.collect(), !views.into_iter().any(is_on));
         for subject in &editor.subjects {
             if let [Some((variant, old)), Some((same, new))] = results(subject.clone())

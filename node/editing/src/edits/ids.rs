@@ -199,10 +199,7 @@ impl Ids {
             self.all.push(id.into());
         }
         match self.all.len() > self.max {
-            true => Err(invalid(format!(
-                "limit exceeded: more than {} ids",
-                self.max
-            ))),
+            true => Err(EditError::TooManyIds(self.max)),
             false => Ok(()),
         }
     }

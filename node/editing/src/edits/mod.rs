@@ -4,6 +4,7 @@
 //! diffs, its warnings and the subjects that it moves.
 
 pub(crate) mod draft;
+mod duplicate;
 mod effects;
 pub mod files;
 pub mod ids;
@@ -41,6 +42,8 @@ pub enum EditError {
     Invalid(String),
     #[error("name the one column that holds the ids; the first row has: {0:.200}")]
     AmbiguousColumn(String),
+    #[error("limit exceeded: more than {0} ids")]
+    TooManyIds(usize),
     #[error("{0}; choose whether to keep or overwrite segments")]
     SegmentDiffers(String),
     #[error("there is no rule {0:?}")]

@@ -57,6 +57,19 @@ pub(super) fn promote(
     Ok(edited)
 }
 
+/// Takes what rollouts and experiments have written out of a policy, and returns them.
+pub(super) fn remove_managed(view: &Machine, source: &ObjectId, policy: &mut Policy) -> Owners {
+    let owners = Owners::of(view, source, &policy.rules);
+    // A rollout may have taken over an earlier percentage or rule, which the target must keep.
+    if let Some(flag) = document::<Flag>(view, &ObjectId::flag(source.key())) {
+        for (_, change) in view.pending_on(source) {
+            change.take_back_targeting(policy, &flag);
+        }
+    }
+    policy.rules.retain(|rule| owners.of_rule(rule).is_none());
+    owners
+}
+
 /// Returns the segments that the copied rules name.
 fn copy_policy(
     view: &Machine,
@@ -68,14 +81,7 @@ fn copy_policy(
     let mut policy: Policy =
         document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?;
     let target = &ObjectId::policy(to.clone(), source.key());
-    let owners = Owners::of(view, source, &policy.rules);
-    // A rollout may have taken over an earlier percentage or rule, which the target must keep.
-    if let Some(flag) = document::<Flag>(view, &ObjectId::flag(source.key())) {
-        for (_, change) in view.pending_on(source) {
-            change.take_back_targeting(&mut policy, &flag);
-        }
-    }
-    policy.rules.retain(|rule| owners.of_rule(rule).is_none());
+    let owners = remove_managed(view, source, &mut policy);
     for owner in &owners.0 {
         let message = format!("the rule of {owner} is not copied; start one in {to} instead");
         edited.notes.push(note(message));

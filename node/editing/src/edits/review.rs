@@ -18,7 +18,9 @@ use pennon_raft_store::merge::{absent_policy, merge};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare};
 use serde_json::{Value, json};
 
-use super::{EditError, Edited, draft, ids, invalid, note, notes, promote, rule_shares, variants};
+use super::{
+    EditError, Edited, draft, duplicate, ids, invalid, note, notes, promote, rule_shares, variants,
+};
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
@@ -314,6 +316,17 @@ impl Editor {
         }
         self.check_exists(&ObjectId::environment_object(from.shared()))?;
         self.review(promote::promote(&self.view, &source, &target, edit)?)
+    }
+
+    /// Copies a flag under a new key.
+    pub fn duplicate(&self, edit: &api::DuplicateEdit) -> Result<api::Preview, EditError> {
+        let target = self.object(Kind::Flag, None, &edit.to)?;
+        let source = ObjectId::flag(edit.flag.as_str());
+        self.review_as(
+            duplicate::duplicate(&self.view, &self.caller, &source, &target)?,
+            Naming::Object,
+            None,
+        )
     }
 
     fn review(&self, edited: Edited) -> Result<api::Preview, EditError> {

@@ -120,9 +120,21 @@ impl From<ExperimentConfig> for Outline {
     fn from(config: ExperimentConfig) -> Self {
         let mut fields = json!(config);
         fields["metrics"] = names(&config.metrics).into();
+        if let Some(effect) = config.target_effect {
+            fields["target_effect"] = format!("{}%", words::rounded(100.0 * effect)).into();
+        }
+        if let Some(end_ms) = config.auto_ends_ms.last().or(config.until_ms.as_ref()) {
+            fields["end"] = crate::time::in_words(*end_ms).into();
+        }
         if let Some(fields) = fields.as_object_mut() {
             // The cluster's own records, which the lines below sum up.
-            let own = ["phases", "removed_rules", "stopped_version"];
+            let own = [
+                "phases",
+                "auto_ends_ms",
+                "until_ms",
+                "removed_rules",
+                "stopped_version",
+            ];
             fields.retain(|name, _| !own.contains(&name.as_str()));
         }
         let mut outline = Self::of_fields(&fields);
@@ -139,8 +151,7 @@ fn phase(phase: &ExperimentPhase) -> String {
         format!("{percent}% {}", name(variant))
     });
     let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
-        (None, None, _) => "running",
-        (None, _, None) => "running, with provisional results",
+        (None, _, None) => "running",
         (None, ..) => "running, with final results",
         (_, None, _) => "ended",
         (_, _, None) => "ended, with provisional results",

@@ -2,16 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use pennon_client::api::{FlagActivity, FlagDescription, ObjectDiff, RuleDescription};
+use pennon_client::api::{FlagActivity, FlagDescription, ObjectDiff, RuleDescription, TurnedOff};
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
-use pennon_raft_store::values::{Obstacle, PendingChange, PendingState, PendingWrite, Ramp};
+use pennon_raft_store::values::{
+    KillSwitch, Obstacle, PendingChange, PendingState, PendingWrite, Ramp,
+};
 
 use super::diff::{self, Outline};
 use super::words::{self, name};
+use super::{status, title};
 use crate::caller::Caller;
 use crate::managed::{Owner, Owners};
 use crate::stored::{self, document};
@@ -28,7 +31,9 @@ pub fn describe(
     let flag: Flag = document(view, &definition)?;
     let stored: Option<Policy> = document(view, object);
     let enabled = stored.as_ref().map(|policy| policy.enabled);
+    let status = status::of(view, object, &flag, stored.as_ref());
     let policy = stored.unwrap_or_else(|| Policy::serving(flag.on_variant(), false));
+    let policy = words::labelled(Some(&flag), policy);
     let owners = Owners::of(view, object, &policy.rules);
     let state = match enabled {
         _ if flag.archived => "archived",
@@ -55,19 +60,7 @@ pub fn describe(
     let activity = pending
         .into_iter()
         .filter(|(key, _)| seen.insert(*key) && caller.may_see_pending(view, key)) // I12
-        .map(|(key, change)| {
-            build!(FlagActivity {
-                text: match change.obstacle(now_ms) {
-                    Some((Obstacle::Overdue, _)) => progress(change) + " (overdue)",
-                    _ => progress(change),
-                },
-                obstacle: change
-                    .obstacle(now_ms)
-                    .map(|(obstacle, _)| obstacle.as_str().into()),
-                reason: change.obstacle(now_ms).map(|(_, why)| why.into()),
-                pending: Some(key.to_string())
-            })
-        })
+        .map(|(key, change)| activity(view, &flag, key, change, now_ms))
         .chain(owners.0.iter().filter_map(experiment));
     let rules = policy.rules.iter().enumerate().take_while(|_| detailed);
     let shares = RuleShare::stored(view, object, &policy);
@@ -80,9 +73,11 @@ pub fn describe(
     });
     Some(build!(FlagDescription {
         key: object.key().into(),
-        project: flag.project,
-        owner: flag.owner,
-        remove_by: flag.remove_by,
+        project: flag.project.clone(),
+        owner: flag.owner.clone(),
+        remove_by: flag.remove_by.clone(),
+        status: Some(status),
+        turned_off: view.kill_switch(object).map(turned_off),
         state: state.into(),
         enabled,
         kill_switch: view.kill_switch(object).map(|record| record.to_string()),
@@ -91,6 +86,50 @@ pub fn describe(
         rules: rules.collect(),
         default: words::serve(&policy.default)
     }))
+}
+
+fn timestamp(ms: u64) -> jiff::Timestamp {
+    jiff::Timestamp::from_millisecond(ms as i64).unwrap_or(jiff::Timestamp::MAX)
+}
+
+pub fn turned_off(record: KillSwitch) -> TurnedOff {
+    build!(TurnedOff {
+        by: record.by,
+        at: timestamp(record.at_ms).to_string(),
+        reason: record.reason,
+        held: record.hold
+    })
+}
+
+fn activity(
+    view: &Machine,
+    flag: &Flag,
+    key: &str,
+    change: &PendingChange,
+    now_ms: u64,
+) -> FlagActivity {
+    let obstacle = change.obstacle(now_ms);
+    let overdue = if matches!(obstacle, Some((Obstacle::Overdue, _))) {
+        " (overdue)"
+    } else {
+        ""
+    };
+    let at = change
+        .at_ms
+        .filter(|_| change.started_rollout().is_none())
+        .map(timestamp);
+    let when = at.map_or(String::new(), |time| {
+        format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ"))
+    });
+    let title = progress(flag, change, &title::short(view, change));
+    build!(FlagActivity {
+        text: format!("{title}{when}{overdue}"),
+        title: Some(title + overdue),
+        at: at.map(|time| time.to_string()),
+        obstacle: obstacle.map(|(obstacle, _)| obstacle.as_str().into()),
+        reason: obstacle.map(|(_, why)| why.into()),
+        pending: Some(key.into())
+    })
 }
 
 fn rule(at: usize, rule: &Rule, owners: &Owners) -> RuleDescription {
@@ -162,32 +201,29 @@ fn experiment(owner: &Owner) -> Option<FlagActivity> {
     };
     Some(build!(FlagActivity {
         text: format!("Running experiment {key}"),
+        title: Some(format!("Running experiment {key}")),
         experiment: Some(key.clone())
     }))
 }
 
 /// Where an open or lapsed pending change stands.
-fn progress(change: &PendingChange) -> String {
+fn progress(flag: &Flag, change: &PendingChange, what: &str) -> String {
     let state = change.state.words();
     if let Some(ramp) = change.started_rollout() {
-        let (variant, step) = (name(&ramp.variant), change.step_name().unwrap_or_default());
+        let variant = name(words::label(Some(flag), &ramp.variant));
+        let step = change.step_name().unwrap_or_default();
         let hindrance = match change.state {
             PendingState::Lapsed => return format!("Lapsed: rollout of {variant} at {step}"),
             _ if change.blind.is_some() => ", and its guard is blind".into(),
             PendingState::Active if change.held.is_none() => String::new(),
-            PendingState::Active if change.is_idle => ", held".into(),
-            PendingState::Active => ", held by its guard".into(),
+            PendingState::Active if change.is_idle => ", waiting".into(),
+            PendingState::Active => ", waiting for its guard".into(),
             _ => format!(", {state}"),
         };
         return format!("Rolling out {variant}: {step}{hindrance}");
     }
-    let time = change
-        .at_ms
-        .and_then(|ms| jiff::Timestamp::from_millisecond(ms as i64).ok());
-    let time = time.map(|time| format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ")));
-    let what = super::title::of_pending(change) + &time.unwrap_or_default();
     match change.state {
-        PendingState::Active if change.held.is_some() => format!("Held by its guard: {what}"),
+        PendingState::Active if change.held.is_some() => format!("Waiting for its guard: {what}"),
         PendingState::Active if change.at_ms.is_none() => {
             format!("Due, but not applied yet: {what}")
         }
@@ -239,8 +275,8 @@ mod tests {
     fn only_a_change_with_a_time_is_called_scheduled() {
         let mut change = PendingChange::default();
         change.state = PendingState::Active;
-        assert!(progress(&change).starts_with("Due, but not applied yet: "));
+        assert!(progress(&Flag::default(), &change, "").starts_with("Due, but not applied yet: "));
         change.at_ms = Some(1_000);
-        assert!(progress(&change).starts_with("Scheduled: "));
+        assert!(progress(&Flag::default(), &change, "").starts_with("Scheduled: "));
     }
 }

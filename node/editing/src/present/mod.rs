@@ -4,6 +4,7 @@ pub mod diff;
 pub mod explanation;
 pub mod flag;
 pub mod results_csv;
+mod status;
 pub mod title;
 pub mod words;
 

@@ -1,29 +1,97 @@
 //! What a change does, in one line: the title of an entry in a timeline.
 
-use pennon_evaluator::document::{Document, Policy, Rule};
+use pennon_evaluator::Version;
+use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::values::{PendingChange, PendingOp, Ramp};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{PendingChange, PendingOp, PendingState, Ramp, StoredValue};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::diff;
-use super::words::{condition, cut, serve, shares};
+use super::words::{condition, cut, label, labelled, serve, shares};
+use crate::stored;
 
 const PARTS_MAX: usize = 2;
 const PART_CHARS_MAX: usize = 90;
 
+/// The title of a change in the history.
+pub fn of_past(
+    view: &Machine,
+    object: &ObjectId,
+    version: Version,
+    [before, after]: [&Value; 2],
+) -> String {
+    match is_rollback(view, object, version) {
+        true => "rolled back".into(),
+        false => with_flag(flag_of(view, object).as_ref(), object, before, after),
+    }
+}
+
+fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
+    (object.stored_kind() == Kind::Policy)
+        .then(|| stored::document(view, &ObjectId::flag(object.key())))?
+}
+
+/// Whether a guard wrote a policy at this version, to take a rollout back.
+pub(super) fn is_rollback(view: &Machine, policy: &ObjectId, version: Version) -> bool {
+    let stored = view
+        .rollouts_of(policy)
+        .filter_map(|(_, key)| view.object(&ObjectId::pending(key)));
+    // They are in the index, so they parse.
+    let mut rollouts = stored
+        .filter(|found| found.version >= version)
+        .filter_map(|found| PendingChange::parse(&found.value).ok());
+    rollouts.any(|rollout| {
+        rollout
+            .latest("rolled_back")
+            .is_some_and(|event| event.version == version.get())
+    })
+}
+
+/// The state of a pending change in words.
+pub fn outcome(change: &PendingChange) -> String {
+    let is_author = |actor: &str| change.authors.iter().any(|author| author.actor == actor);
+    let is_rejected = change.state == PendingState::Cancelled
+        && change.needs_approval
+        && change.approved_by.is_none()
+        && change.step == 0
+        && change
+            .latest("cancelled")
+            .is_some_and(|event| !is_author(&event.by));
+    if is_rejected {
+        "rejected".into()
+    } else {
+        change.state.words()
+    }
+}
+
+/// An event of its timeline in words.
+pub fn event(change: &PendingChange, name: &str) -> String {
+    match name {
+        "cancelled" => outcome(change),
+        "held" => "waiting".into(),
+        _ => name.replace('_', " "),
+    }
+}
+
 /// Null is an absent object. The object's name is left to the caller.
 pub fn of(object: &ObjectId, before: &Value, after: &Value) -> String {
+    with_flag(None, object, before, after)
+}
+
+fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
+    let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
     let parts = match (object.stored_kind(), before, after) {
         (_, _, Value::Null) => vec!["delete".into()],
-        (Kind::Policy, ..) if let Ok(after) = Policy::from_json(after) => {
-            of_policy(Policy::from_json(before).ok().as_ref(), &after)
+        (Kind::Policy, ..) if let Some(after) = policy(after) => {
+            of_policy(policy(before).as_ref(), &after)
         }
         (Kind::Pending, ..) if let Ok(change) = PendingChange::deserialize(after) => {
             let event = change
                 .timeline
                 .last()
-                .map(|last| last.event.replace('_', " "));
+                .map(|last| event(&change, &last.event));
             return format!("{}: {}", event.unwrap_or_default(), of_pending(&change));
         }
         (_, Value::Null, _) => vec!["create".into()],
@@ -53,6 +121,28 @@ pub fn of_pending(change: &PendingChange) -> String {
             format!("{summary}: {}", of(&object, &write.before, &write.value))
         }
         _ => summary,
+    }
+}
+
+/// The same for the page of its flag, which already names the flag and the environment.
+pub fn short(view: &Machine, change: &PendingChange) -> String {
+    let policy = change
+        .objects()
+        .next()
+        .filter(|object| object.stored_kind() == Kind::Policy);
+    let ([write], Some(policy)) = (&change.writes[..], policy) else {
+        return of_pending(change);
+    };
+    let flag = flag_of(view, &policy);
+    match (&change.shortcut, &change.rollout, write.op) {
+        (Some(shortcut), ..) if shortcut.keeps => {
+            "end the rollout at its current percentage".into()
+        }
+        (Some(_), ..) => "advance the rollout".into(),
+        (_, Some(ramp), _) => format!("roll out {}", label(flag.as_ref(), &ramp.variant)),
+        (.., PendingOp::Enable) => "turn on".into(),
+        (.., PendingOp::Disable) => "turn off".into(),
+        _ => with_flag(flag.as_ref(), &policy, &write.before, &write.value),
     }
 }
 

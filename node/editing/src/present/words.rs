@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 
 use pennon_client::api::FlagEffect;
-use pennon_evaluator::document::{Bucketing, Clause, Flag, Serve, Share};
+use pennon_evaluator::document::{Bucketing, Clause, Flag, Policy, Serve, Share};
 use pennon_evaluator::{LAYER_SLOTS, Scheme};
 use serde_json::Value;
 
@@ -30,6 +30,35 @@ pub(crate) fn name(text: &str) -> Cow<'_, str> {
         true => text.into(),
         false => Value::from(text).to_string().into(),
     }
+}
+
+/// How a variant reads. A boolean's `on` and `off` read as their values, because those words also name the switch.
+pub(crate) fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
+    match flag.and_then(|flag| flag.variants.get(variant)) {
+        Some(Value::Bool(value)) if ["on", "off"].contains(&variant) => {
+            if *value {
+                "true"
+            } else {
+                "false"
+            }
+        }
+        _ => variant,
+    }
+}
+
+/// A policy whose rules and default serve [labels](label), to be put into words.
+pub(super) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
+    let serves = policy.rules.iter_mut().map(|rule| &mut rule.serve);
+    for serve in serves.chain([&mut policy.default]) {
+        if let Serve::Variant(variant) = serve {
+            *variant = label(flag, variant).into();
+        } else if let Serve::Rollout(rollout) = serve {
+            for share in &mut rollout.weights {
+                share.variant = label(flag, &share.variant).into();
+            }
+        }
+    }
+    policy
 }
 
 /// What a flag serves while it is off: `variant old ("v1")`.
@@ -69,7 +98,7 @@ fn clause(clause: &Clause) -> String {
 }
 
 /// The number of layer slots that take part, or all of them.
-fn slots(serve: &Serve) -> u32 {
+pub(super) fn slots(serve: &Serve) -> u32 {
     let experiment = serve.rollout().and_then(|one| one.experiment.as_ref());
     let layer = experiment.and_then(|one| one.layer.as_ref());
     layer.map_or(LAYER_SLOTS, |layer| layer.end - layer.start)

@@ -292,7 +292,7 @@ impl Review<'_> {
             .into_iter()
             .take(WARNINGS_MAX)
             .map(|((at_ms, key), other)| {
-                let at = jiff::Timestamp::from_second((at_ms / 1_000) as i64).unwrap_or_default();
+                let at = crate::time::in_words(at_ms);
                 let title = title::of_pending(&other);
                 Code::Note.warning(format!("{key} ({title}) is also scheduled, for {at}"))
             });

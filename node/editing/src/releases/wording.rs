@@ -52,7 +52,7 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
     );
     lines.extend(
         ramp.hold_max_seconds
-            .map(|seconds| format!("Roll back if a step is held for {}", duration(seconds))),
+            .map(|seconds| format!("Roll back if a step waits for {}", duration(seconds))),
     );
     if !ramp.is_guarded() {
         lines.push("No guard".into());

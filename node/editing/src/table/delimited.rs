@@ -71,11 +71,14 @@ impl Read for Feed<'_> {
 /// Whether a line is a horizontal border, as psql, mysql or Markdown draws it.
 fn is_rule(line: &str) -> bool {
     let line = line.trim();
-    line.len() >= 3 && line.contains(['-', '=']) && line.chars().all(|one| "-=+|: ".contains(one))
+    line.len() >= 3
+        && line.contains(['-', '=', '─'])
+        && line.chars().all(|one| "-=+|: ─┌┬┐├┼┤└┴┘".contains(one))
 }
 
 /// Turns a row such as `| a | b |` into cells with tabs between them.
 fn without_borders(line: &str) -> Option<String> {
+    let line = &line.replace('│', "|");
     let inner = line.trim().strip_prefix('|')?.strip_suffix('|')?;
     // In a padded row, a bar without a space is part of an id, as in auth0|7.
     let parts = inner.split("\\|").map(|part| match inner.starts_with(' ') {
@@ -180,7 +183,7 @@ impl<'a> Delimited<'a> {
         let has_borders = head
             .iter()
             .take_while(|(_, line)| line.matches('"').count().is_multiple_of(2))
-            .any(|(_, line)| is_rule(line) && line.trim().starts_with(['+', '|']));
+            .any(|(_, line)| is_rule(line) && line.trim().starts_with(['+', '|', '┌']));
         for (_, line) in head.iter_mut().filter(|_| has_borders) {
             *line = without_borders(line).unwrap_or_else(|| line.clone());
         }
@@ -318,7 +321,7 @@ fn is_footer(record: &StringRecord) -> bool {
 
 fn describe(number: u64, line: &str) -> String {
     format!(
-        "skipped line {number}, which is no row: \"{:.60}\"",
+        "skipped line {number}, which is not a row: \"{:.60}\"",
         line.trim().escape_debug().to_string()
     )
 }

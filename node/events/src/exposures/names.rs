@@ -83,19 +83,6 @@ pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event
     }))
 }
 
-/// The names of the outcomes that have no value, although at least one metric reads it.
-pub fn missing_values<'a>(view: &Machine, events: impl Iterator<Item = &'a Event>) -> Vec<String> {
-    let mut names = BTreeSet::from_iter(events.filter_map(|event| match &event.body {
-        Body::Outcome { metric, value, .. } if value.is_nan() => Some(metric.as_str()),
-        _ => None,
-    }));
-    let metrics = view.objects_of(Kind::Metric, None, None);
-    Vec::from_iter(metrics.filter_map(|(id, object)| {
-        let metric = Metric::parse(&object.value).ok().filter(needs_value)?;
-        names.take(metric.event(id.key())).map(String::from)
-    }))
-}
-
 /// Whether a stopped experiment still counts the outcomes with this name, although its metric was edited or deleted.
 pub(super) fn is_awaited(view: &Machine, environment: &EnvironmentKey, event: &str) -> bool {
     let experiments = view.objects_of(Kind::Experiment, Some(environment), None);

@@ -112,7 +112,9 @@ impl<'a> Evidence<'a> {
                     && !lines.contains_key(&(false, service))
                     && line.moved_percent > Some(0.0);
             line.not_covered = line.reads == 0 && coverage.is_some_and(|one| !one.has_covered);
-            line.summary = sentence(&line, coverage);
+            let clauses = clauses(&line, coverage);
+            line.summary = clauses.join("; ");
+            line.clauses = Some(clauses);
             flag.services.push(line);
         }
     }
@@ -212,25 +214,27 @@ fn count(plan: &FlagPlan, observed: &[(&Observation, &ObservedReads)]) -> LiveSe
     line
 }
 
-fn sentence(line: &LiveService, coverage: Option<&Coverage>) -> String {
-    let reasons = |coverage: &Coverage| some_of(coverage.reasons.iter().cloned(), ", ");
-    let mut text = match coverage {
+fn clauses(line: &LiveService, coverage: Option<&Coverage>) -> Vec<String> {
+    let reasons = |coverage: &Coverage| some_of(coverage.reasons.iter().cloned());
+    let mut clauses = match coverage {
         _ if line.reads > 0 => figures(line),
-        Some(coverage) if line.not_covered => return format!("not covered: {}", reasons(coverage)),
-        Some(_) => "unknown: no reads".into(),
-        None => "unknown: no reads, and no process is connected".into(),
+        Some(coverage) if line.not_covered => {
+            return vec![format!("not covered: {}", reasons(coverage))];
+        }
+        Some(_) => vec!["unknown: no reads".into()],
+        None => vec!["unknown: no reads, and no client is connected".into()],
     };
     if let Some(coverage) = coverage.filter(|one| one.uncovered > 0) {
-        text += &format!(
-            "; {} not covered: {}",
-            counted(coverage.uncovered, "process", "es"),
+        clauses.push(format!(
+            "{} not covered: {}",
+            counted(coverage.uncovered, "client", "s"),
             reasons(coverage)
-        );
+        ));
     }
-    text
+    clauses
 }
 
-fn figures(line: &LiveService) -> String {
+fn figures(line: &LiveService) -> Vec<String> {
     let moves = line
         .results
         .iter()
@@ -246,13 +250,13 @@ fn figures(line: &LiveService) -> String {
                 [before, after] => format!("{share} go from {before} to {after}"),
             }
         });
-    let mut text = some_of(moves, ", ");
+    let mut text = some_of(moves);
     if text.is_empty() {
         text += "no change";
     }
     let source = match line.processes {
         0 => "evaluated remotely".into(),
-        processes => counted(processes, "process", "es"),
+        processes => counted(processes, "client", "s"),
     };
     text += &format!(" ({}, {source})", counted(line.reads, "read", "s"));
     let attributes = line.attributes.iter().map(|one| {
@@ -262,17 +266,23 @@ fn figures(line: &LiveService) -> String {
             "have the wrong type of"
         };
         format!(
-            "; {} {problem} {}, which {} needs",
+            "{} {problem} {}, which {} needs",
             percentage(one.percent),
             one.name,
             one.needed_by
         )
     });
-    text + &some_of(attributes, "")
+    let more = (attributes.len() > NAMED_MAX)
+        .then(|| format!("and {} more", attributes.len() - NAMED_MAX));
+    [text]
+        .into_iter()
+        .chain(attributes.take(NAMED_MAX))
+        .chain(more)
+        .collect()
 }
 
-fn some_of(mut all: impl Iterator<Item = String>, separator: &str) -> String {
-    let named = Vec::from_iter(all.by_ref().take(NAMED_MAX)).join(separator);
+fn some_of(mut all: impl Iterator<Item = String>) -> String {
+    let named = Vec::from_iter(all.by_ref().take(NAMED_MAX)).join(", ");
     match all.count() {
         0 => named,
         more => format!("{named}, and {more} more"),

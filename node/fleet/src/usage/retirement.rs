@@ -191,7 +191,8 @@ impl Retirements {
                 {
                     findings.refusal = Some(format!(
                         "{flag} was read {readers}. That environment protects flags that were read within 24 hours, so the {action} \
-                         is refused. Remove the flag from the code first, or turn off the environment's setting {PROTECTION}"
+                         is refused. Remove the flag from the code first, or turn off the environment's setting \
+                         \"Protect flags in use\" ({PROTECTION})"
                     ));
                 }
             }

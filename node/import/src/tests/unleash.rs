@@ -214,7 +214,7 @@ fn a_name_that_is_no_key_is_escaped_and_keeps_its_buckets() {
     let caveats = &read.flags["a:28b:29"].as_ref().unwrap().approximations;
     assert_eq!(
         listed(caveats),
-        ["a(b) is not a valid key, so applications must ask for a:28b:29"]
+        ["a(b) is not a valid key, so clients must ask for a:28b:29"]
     );
     for key in (0..20).map(|n| n.to_string()) {
         assert_eq!(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_analysis::query::{Query, final_ms, possible_ends_ms};
+use pennon_analysis::query::{Query, final_ms, possible_ends_ms, test_end_ms};
 use pennon_analysis::report::Report;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
@@ -75,9 +75,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// When the sums of a phase are stored next.
 fn sums_due_ms(view: &Machine, config: &ExperimentConfig, phase: &ExperimentPhase) -> Option<u64> {
     let Some(sums) = &phase.sums else {
-        return config
-            .fixed_end_ms(phase)
-            .filter(|_| view.level() >= PLANNED_TESTS);
+        return test_end_ms(config, phase).filter(|_| view.level() >= PLANNED_TESTS);
     };
     sums.provisional_at_ms?;
     match sums.predate_stop() {

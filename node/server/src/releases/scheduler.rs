@@ -103,7 +103,7 @@ async fn action_for(
         // Not the refusal itself, which names services that a reader of this change may not see.
         Some(_) => Some(PendingAction::Hold(
             "it retires a flag that was read within 24 hours, \
-             which the setting protect_read_flags forbids"
+             which the setting \"Protect flags in use\" (protect_read_flags) forbids"
                 .into(),
         )),
     }

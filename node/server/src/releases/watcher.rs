@@ -161,7 +161,7 @@ fn decide(
     {
         let limit = humantime::format_duration(Duration::from_secs(seconds.into()));
         return Some(PendingAction::RollBack(evidence(
-            format!("held for {limit}: {why}"),
+            format!("waited for {limit}: {why}"),
             readings,
         )));
     }

@@ -496,6 +496,9 @@ impl PendingChange {
             (PendingOp::Enable, _) => format!("enable {key}"),
             (PendingOp::Disable, _) => format!("disable {key}"),
             (PendingOp::Delete, _) => format!("delete {kind} {key}"),
+            _ if let Some(verb) = self.writes[0].experiment_verb() => {
+                format!("{verb} {kind} {key}")
+            }
             _ => format!("change {kind} {key}"),
         };
         let place = environment

@@ -85,7 +85,7 @@ fn absent(env: &str, list: &ClientList) -> Vec<Finding> {
     let unknown = list.unknown_refused.map(|count| {
         let text = format!("environment {env}: {}", unknown_refused(count));
         Finding::new(State::Warning, "clients", text).todo(
-            "Look for authentication errors in the logs of applications and relays. \
+            "Look for authentication errors in the logs of clients and relays. \
              After a recovery, replace the tokens that are newer than the backup.",
         )
     });

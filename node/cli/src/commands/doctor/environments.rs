@@ -25,7 +25,7 @@ pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
             // A token that may not see all of them may be for one.
             return vec![match refusal.status {
                 Some(403) => {
-                    found.todo("Specify your application's environment: pennon doctor --env ENV.")
+                    found.todo("Specify your client's environment: pennon doctor --env ENV.")
                 }
                 _ => found,
             }];
@@ -99,7 +99,7 @@ fn unserved(name: &str, refusal: &Refusal, access: &Access) -> Found {
         ),
         (Some(503), _) => (
             State::Bad,
-            format!("applications cannot fetch fresh flags: {why}"),
+            format!("clients cannot fetch fresh flags: {why}"),
             "They keep using cached flags. See the cluster check.".to_owned(),
         ),
         (Some(403), Some(token)) if token.browser => (
@@ -132,9 +132,9 @@ fn who_has_it(status: &EnvironmentStatus) -> Found {
     let missing: Vec<_> = delivery.laggards.iter().filter(counts).collect();
     if missing.is_empty() {
         let text = match delivery.connected {
-            0 => "no named application is connected".to_owned(),
-            1 => format!("the connected application has version {version}"),
-            n => format!("all {n} connected applications have version {version}"),
+            0 => "no named client is connected".to_owned(),
+            1 => format!("the connected client has version {version}"),
+            n => format!("all {n} connected clients have version {version}"),
         };
         let unnamed = match delivery.unnamed {
             0 => String::new(),

@@ -95,7 +95,7 @@ pub struct EnvironmentFields {
     /// Refuse to archive, delete or retype a flag that was read here within 24 hours
     #[arg(long, value_name = "BOOL")]
     protect_read_flags: Option<bool>,
-    /// Let applications evaluate proposed changes for live reviews [default: true]
+    /// Let clients evaluate proposed changes for live reviews [default: true]
     #[arg(long, value_name = "BOOL")]
     live_review: Option<bool>,
     /// Maximum lag at which clients report FRESH, from 1s to 10m

@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::api::{
-    DescribeRequest, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
+    DescribeRequest, DuplicateEdit, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
 };
 use pennon_client::compat;
 use pennon_editing::edits::targeting::Edit;
@@ -97,6 +97,17 @@ caller's default, the variants in use do. A disabled flag stays disabled.")]
         /// What to do with segments that differ; required if other flags in the target use them
         #[arg(long, value_parser = ["keep", "overwrite"])]
         segments: Option<String>,
+        #[command(flatten)]
+        review: ReviewArgs,
+    },
+    /// Copy a flag and its targeting under a new key; the copy is disabled, and splits subjects independently
+    #[command(after_help = "Example:
+  pennon flag duplicate summer-sale winter-sale")]
+    Duplicate {
+        /// Key of the flag
+        flag: String,
+        /// Key of the copy
+        new_key: String,
         #[command(flatten)]
         review: ReviewArgs,
     },
@@ -217,6 +228,17 @@ impl EditVerb {
                     Err(failure) => Err(between.with_remedy(asking, failure).await),
                     saved => saved,
                 }
+            }
+            Self::Duplicate {
+                flag,
+                new_key,
+                review,
+            } => {
+                let summary = format!("duplicate {flag}");
+                let duplicate = Some(build!(DuplicateEdit { flag, to: new_key }));
+                review
+                    .save(asking, build!(PreviewRequest { duplicate }), &summary, &[])
+                    .await
             }
             Self::Archive { restore, flag } => {
                 let archive = |one: &mut Flag| {

@@ -102,6 +102,7 @@ fn read_ids(
         let failure = Failure::usage(format!("{}: {why}", file.display()));
         match why {
             EditError::AmbiguousColumn(_) => failure.hint("Use --column NAME."),
+            EditError::TooManyIds(_) => failure.with_exit(crate::failure::Exit::Failure),
             _ => failure,
         }
     })

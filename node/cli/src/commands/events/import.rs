@@ -35,7 +35,7 @@ use crate::remote::connection::Asking;
 
 #[derive(Args, Debug)]
 #[command(after_help = "Fields or columns:
-  outcome    subject_key, metric; optional: id, at, value
+  outcome    subject_key, metric; optional: id, at, value, attributes
   exposure   subject_key, flag, variant; optional: id, at, experiment, version, unit, attributes
 
 Example:

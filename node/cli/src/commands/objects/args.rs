@@ -187,9 +187,29 @@ fn kind_command(spec: &KindSpec) -> Command {
         _ => generic,
     };
     command
+        .hide(matches!(
+            spec.kind,
+            Kind::Predecessor | Kind::Pause | Kind::Alert
+        ))
+        .mut_subcommands(|verb| match is_bookkeeping(spec.kind, verb.get_name()) {
+            true => verb.hide(true),
+            false => verb,
+        })
         .about(spec.about)
         .subcommand_required(true)
         .arg_required_else_help(true)
+}
+
+/// Whether a verb exists only because every kind has it. It stays callable, but help and the reference omit it.
+fn is_bookkeeping(kind: Kind, verb: &str) -> bool {
+    match kind {
+        Kind::Flag | Kind::Policy | Kind::Segment | Kind::Token | Kind::Pending => false,
+        Kind::Erasure => !matches!(verb, "list" | "delete"),
+        Kind::KillSwitch => verb != "list",
+        Kind::Environment => matches!(verb, "diff" | "undo"),
+        Kind::Autopilot if matches!(verb, "list" | "put" | "delete") => true,
+        _ => matches!(verb, "history" | "diff" | "undo"),
+    }
 }
 
 /// Names the kind in a verb's help, and adds `--env` if the kind is scoped.
@@ -222,6 +242,7 @@ fn with_flag_options(verb: Command) -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Also delete its policies in all environments, atomically"),
         ),
+        "get" => verb.arg(env.help("Show its status, targeting and recent changes in this environment, instead of its JSON")),
         "history" | "diff" | "undo" => verb
             .arg(env.help("Use the flag's policy in this environment instead of its definition")),
         _ => verb,

@@ -105,7 +105,7 @@ pub(crate) fn read_schema(file: &str) -> Result<Option<Value>, Failure> {
     file.map(|file| {
         let (name, text) = document::read_text(file)?;
         let len = size::check(&name, &text, document::is_json(&name, &text))?;
-        size::check_value(len).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+        size::check_value(len).map_err(|why| Failure::other(format!("{name}: {why}")))?;
         document::parse(&name, &text)
     })
     .transpose()
@@ -117,7 +117,7 @@ fn read_value(file: &Path, value_type: &str) -> Result<Value, Failure> {
         "string" => text.trim_end().len(),
         _ => size::check(&name, &text, !document::is_yaml(file))?,
     };
-    size::check_value(len).map_err(|why| Failure::usage(format!("{name}: {why}")))?;
+    size::check_value(len).map_err(|why| Failure::other(format!("{name}: {why}")))?;
     match value_type {
         "string" => Ok(text.replace("\r\n", "\n").trim_end_matches('\n').into()),
         _ if document::is_yaml(file) => document::parse(&name, &text),

@@ -40,7 +40,7 @@ pub(crate) const FLAG: Column<'_> = ("FLAG", Stored(key));
 pub(crate) const PROJECT: Column<'_> = ("PROJECT", Stored(|item| label(item, "project")));
 pub(crate) const OWNER: Column<'_> = ("OWNER", Stored(|item| label(item, "owner")));
 pub(crate) const TYPE: Column<'_> = ("TYPE", Stored(flag_type));
-pub(crate) const STATE: Column<'_> = ("STATE", Described(state));
+pub(crate) const STATUS: Column<'_> = ("STATUS", Described(status));
 pub(crate) const SERVES: Column<'_> = ("SERVES", Described(serves));
 pub(crate) const ACTIVITY: Column<'_> = ("ACTIVITY", Described(activity));
 pub(crate) const VERSION: Column<'_> = ("VERSION", Stored(|item| item.version.to_string().into()));
@@ -166,7 +166,7 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             Stored(|item| value::<KillSwitch>(item).to_string().into()),
         )],
         Kind::Alert => &[VERSION, UPDATED, ("LATEST ALERT", Stored(latest_alert))],
-        Kind::Policy => &[STATE, VERSION, UPDATED, SERVES, ACTIVITY],
+        Kind::Policy => &[STATUS, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
     let described_in = env.filter(|_| kind == Kind::Policy && asking.terminal.is_table());
@@ -321,6 +321,14 @@ fn experiment_state(item: &Object) -> Cell {
     let config: ExperimentConfig = value(item);
     match &config.shipped {
         Some(variant) => format!("shipped {variant}").into(),
+        None if config.is_running()
+            && config
+                .phases
+                .last()
+                .is_some_and(|phase| phase.sums.is_some()) =>
+        {
+            "test ended".into()
+        }
         None => config.state().into(),
     }
 }
@@ -380,19 +388,23 @@ pub(crate) fn moment(text: &str) -> String {
     }
 }
 
-/// Whether a flag is on.
-pub fn state(flag: &FlagDescription) -> Cell {
-    match flag.state.as_str() {
-        "on" => Cell::painted("on", Paint::Good),
-        "off" => Cell::painted("off", Paint::Warn),
-        "unconfigured" => Cell::painted("-", Paint::Dim),
-        other => Cell::painted(other, Paint::Dim),
-    }
+/// Who gets the feature. An older node says only whether the flag is on.
+pub fn status(flag: &FlagDescription) -> Cell {
+    let Some(status) = &flag.status else {
+        return flag.state.as_str().into();
+    };
+    let paint = match status.code.as_str() {
+        "rolled_back" => Paint::Bad,
+        "turned_off" => Paint::Warn,
+        "nobody" | "unconfigured" | "archived" => Paint::Dim,
+        _ => Paint::Good,
+    };
+    Cell::painted(&status.text, paint)
 }
 
 pub fn serves(flag: &FlagDescription) -> Cell {
     match flag.state.as_str() {
-        "off" => format!("when on: {}", flag.summary).into(),
+        "off" => format!("once enabled: {}", flag.summary).into(),
         "archived" => "the default in the code".into(),
         _ => flag.summary.as_str().into(),
     }

@@ -39,8 +39,10 @@ fn status(change: &PendingChange) -> String {
         .step_name()
         .map_or(String::new(), |step| format!(" at {step}"));
     let status = match (change.state, &change.held) {
-        (PendingState::Active, Some(_)) if change.step == 0 => "held before its first step".into(),
-        (PendingState::Active, Some(_)) => format!("held{reached}"),
+        (PendingState::Active, Some(_)) if change.step == 0 => {
+            "waiting before its first step".into()
+        }
+        (PendingState::Active, Some(_)) => format!("waiting{reached}"),
         (PendingState::Active, _) if change.is_at_canary() => format!("running{reached}"),
         (PendingState::Active, _) if change.is_at_last_step() => {
             format!("watched{reached} until {}", time(change.due_ms))
@@ -53,7 +55,7 @@ fn status(change: &PendingChange) -> String {
         (state, _) if let Some(at_ms) = planned_ms(change) => {
             format!("{}, for {}", state.words(), time(at_ms))
         }
-        (state, _) => format!("{}{reached}", state.words()),
+        _ => format!("{}{reached}", title::outcome(change)),
     };
     match change.obstacle(now_ms()) {
         Some((Obstacle::Overdue, _)) => status + " (overdue)",
@@ -186,7 +188,7 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
     warnings::report(terminal, &review.warnings);
     terminal.line("")?;
     let rows = change.timeline.iter().map(|event| {
-        let (at, what) = (time(event.at_ms), event.event.replace('_', " "));
+        let (at, what) = (time(event.at_ms), title::event(&change, &event.event));
         Vec::from([&*at, &what, &event.by, &event.detail].map(Cell::from))
     });
     print_rows(asking, &["TIME", "EVENT", "BY", "DETAIL"], rows).map(|()| object.version)

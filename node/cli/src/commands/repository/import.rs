@@ -55,7 +55,7 @@ pub struct ImportCommand {
     /// The vendor's environment, for a file that holds several
     #[arg(long, value_name = "NAME")]
     from_env: Option<String>,
-    /// The SDK that your applications use now, where a vendor's SDKs differ
+    /// The SDK that your programs use now, where a vendor's SDKs differ
     #[arg(long, value_enum, value_delimiter = ',')]
     sdk: Vec<Sdk>,
     /// A name for the vendor's project, if you import several. Default: the prefix, or "default"

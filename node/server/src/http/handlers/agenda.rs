@@ -64,17 +64,18 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
             // I12
             if caller.may_see_value(id, Some(&object.value)) && is_wanted(&change) {
                 let place = (title::time_ms(&change), change.created());
-                found.push((place, id.key(), title::of_pending(&change)));
+                let item = build!(api::AgendaItem {
+                    pending: id.key().into(),
+                    title: title::of_pending(&change),
+                    short_title: Some(title::short(&view, &change)),
+                    outcome: Some(title::outcome(&change)),
+                    at: time(place.0)
+                });
+                found.push((place, item));
             }
         }
-        found.sort();
-        let items = found.into_iter().map(|((at_ms, _), key, title)| {
-            build!(api::AgendaItem {
-                pending: key.into(),
-                title,
-                at: time(at_ms)
-            })
-        });
+        found.sort_by_key(|(place, _)| *place);
+        let items = found.into_iter().map(|(_, item)| item);
         Ok(json::text(&build!(api::Agenda {
             items: items.collect()
         })))

@@ -17,7 +17,9 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::View;
+use pennon_raft_store::values::PendingChange;
 use pennon_raft_store::values::{KillSwitch, StoredValue};
+use serde::Deserialize;
 
 use super::history::{CHUNK, Shown, Values, origin, upper};
 use super::objects;
@@ -239,7 +241,11 @@ impl Filter {
                         Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),
                         None => None,
                     };
-                    items.push(line(values.read(changes, one, older)?, self.with_diffs));
+                    items.push(line(
+                        &self.view,
+                        values.read(changes, one, older)?,
+                        self.with_diffs,
+                    ));
                 }
             }
             if ended {
@@ -256,6 +262,7 @@ impl Filter {
 
 /// A change as the list shows it.
 fn line(
+    view: &View,
     Shown {
         change,
         before,
@@ -274,11 +281,30 @@ fn line(
             [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null));
         // Without the previous value, a title would claim that everything changed.
         let is_known = change.previous.is_none() || before.value().is_some();
-        let title = is_known.then(|| title::of(&change.object, old, new));
+        let title =
+            is_known.then(|| title::of_past(view, &change.object, change.version, [old, new]));
         (diff::of(&change.object, old, new).lines, title)
     });
     let (lines, title) = in_words.unzip();
+    let pending = after
+        .as_ref()
+        .filter(|_| with_diff && change.object.stored_kind() == Kind::Pending);
+    let pending = pending.and_then(|value| PendingChange::deserialize(value).ok());
+    let latest = pending.as_ref().and_then(|pending| {
+        let event = pending.timeline.last()?.event.clone();
+        Some((
+            format!(
+                "{}: {}",
+                title::event(pending, &event),
+                title::short(view, pending)
+            ),
+            event,
+        ))
+    });
+    let (short_title, event) = latest.unzip();
     build!(api::AuditLine {
+        short_title,
+        event,
         lines,
         title: title.flatten(),
         object: named(&change.object),

@@ -66,13 +66,15 @@ pub(crate) async fn explain(call: Call) -> Result<Answer, Problem> {
     }
     answer(call, move |asked, ignored| {
         let mut explanation = explained(&caller, &asked, &flag, ignored);
-        explanation.kill_switch = asked
-            .view
-            .kill_switch(&policy)
-            .map(|record| record.to_string());
+        set_kill_switch(&mut explanation, asked.view.kill_switch(&policy));
         explanation
     })
     .await
+}
+
+fn set_kill_switch(explanation: &mut api::Explanation, record: Option<KillSwitch>) {
+    explanation.kill_switch = record.as_ref().map(ToString::to_string);
+    explanation.turned_off = record.map(pennon_editing::present::flag::turned_off);
 }
 
 fn explained(
@@ -132,8 +134,10 @@ async fn explain_earlier(call: Call, policy: ObjectId, time_ms: u64) -> Result<A
             own.into_iter().flatten().max().unwrap_or(Version::ZERO);
         explanation.evaluation.snapshot_version = Some(earlier.version);
         let record = earlier.get(&view, &policy.sibling(Kind::KillSwitch));
-        explanation.kill_switch =
-            record.and_then(|(_, text)| Some(KillSwitch::parse(&text).ok()?.to_string()));
+        set_kill_switch(
+            &mut explanation,
+            record.and_then(|(_, text)| KillSwitch::parse(&text).ok()),
+        );
         Ok::<_, Problem>(json::text(&explanation))
     });
     Ok(Answer::json(

@@ -7,9 +7,9 @@ mod results;
 use std::time::Duration;
 
 use pennon_analysis::query::{self, AUTO_MAX_MS};
-use pennon_analysis::sums::time;
 use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
+use pennon_editing::time::in_words;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
@@ -257,18 +257,20 @@ impl Request {
             return refusal(format!(
                 "no subject would count, because the first window of {key} closes at {}; \
                  choose a time well after that, or a shorter window",
-                time(start_ms + wait_ms)
+                in_words(start_ms + wait_ms)
             ));
         }
-        let latest = if config.auto_end {
-            " at the latest"
-        } else {
-            ""
+        let condition = match config.target_effect.filter(|_| config.auto_end) {
+            Some(effect) => format!(
+                "once it can find a lift of {}%, or else ",
+                (1e4 * effect).round() / 100.0
+            ),
+            None => String::new(),
         };
         Ok(Some(format!(
-            "the test ends at {}{latest}; subjects count for {key} if they enroll by {}{latest}",
-            time(end_ms),
-            time(last_ms)
+            "the test ends {condition}at {}; subjects count for {key} if they enroll by {}",
+            in_words(end_ms),
+            in_words(last_ms)
         )))
     }
 
@@ -478,6 +480,7 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     if let Some((sums, phase)) = latest.zip(config.phases.last())
         && config.is_running()
         && !was_decided
+        && !pending::is_deferred(&request.call)
         && !config.one_time
         && request.read.view.level() >= ANALYSIS
         && let Some(warning) = never_matured(sums, phase.design.unit.as_deref())

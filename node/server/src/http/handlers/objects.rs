@@ -12,6 +12,7 @@ use pennon_client::api;
 use pennon_editing::cleanup::FlagFilter;
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::manifest::{self, Audience};
+use pennon_editing::search::TargetingSearch;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
@@ -104,6 +105,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let after = call.param("after").map(str::to_owned);
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
+    let search = targeting_search(&call, &view)?;
     let is_release_0_2 = compat::is_release_0_2(&call);
     let rollout_fields = compat::RolloutFields::of(&call).filter(|_| kind == Kind::Pending);
     // That release expects only configurations in the list of autopilots.
@@ -114,7 +116,9 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
             let objects = objects.filter(|(id, _)| {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
-            let objects = objects.filter(|(id, _)| Some(*id) != omitted.as_ref());
+            let mut is_found = search.matcher(&view);
+            let objects =
+                objects.filter(|(id, _)| Some(*id) != omitted.as_ref() && is_found(id.key()));
             // Of all environments, say.
             page(
                 &view,
@@ -160,6 +164,31 @@ pub(super) fn flag_filter(call: &Call) -> FlagFilter {
         project: call.param("project").map(Into::into),
         owner: call.param("owner").map(Into::into),
     }
+}
+
+fn targeting_search(call: &Call, view: &View) -> Result<TargetingSearch, Problem> {
+    let named = |name| {
+        call.param(name)
+            .map(|key| super::preview::visible_environment(call, view, key))
+            .transpose()
+    };
+    let differs_from = named("differs_from")?;
+    let is_visible = |key: &&pennon_evaluator::EnvironmentKey| {
+        call.caller
+            .may_see(&ObjectId::environment_object(key.shared()))
+    };
+    let environments = match named("environment")? {
+        Some(environment) => vec![environment],
+        None if differs_from.is_some() => {
+            return Err(Problem::parameter("differs_from", "needs an environment"));
+        }
+        None => view.environments().filter(is_visible).cloned().collect(), // I12
+    };
+    Ok(TargetingSearch {
+        environments,
+        mentions: call.param("mentions").map(str::to_lowercase),
+        differs_from,
+    })
 }
 
 /// When and by whom a flag was created, if that is known.

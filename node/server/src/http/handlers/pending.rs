@@ -57,7 +57,7 @@ pub(super) async fn defer_edits(
     // An older leader would replace the bases with the current values.
     require_level(call, GUARDS).await?;
     write::check(call, &writes, true).await?;
-    defer(call, writes, bases, true).await
+    defer(call, writes, bases, true, Vec::new()).await
 }
 
 pub(super) async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
@@ -82,6 +82,7 @@ pub(super) async fn defer(
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
     in_list: bool,
+    notes: Vec<Warning>,
 ) -> Result<Answer, Problem> {
     // These are refused without an index.
     let has_operational = writes
@@ -89,7 +90,7 @@ pub(super) async fn defer(
         .any(|one| one.object.stored_kind().is_operational());
     let in_list = in_list && !has_operational;
     let writes = deferred(call, writes, bases)?;
-    respond(call, writes, in_list, Vec::new(), StatusCode::ACCEPTED).await
+    respond(call, writes, in_list, notes, StatusCode::ACCEPTED).await
 }
 
 /// Commits an action on a pending change, unless this is a dry run.

@@ -82,28 +82,25 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
     let mut editor = editor(&call, read.view, subjects)?;
     let reviewed = core.compute(move || {
-        let (draft, drafts) = (request.draft, request.drafts);
-        let preview = match (
-            draft,
-            drafts,
-            request.members,
-            request.promote,
-            undone,
-            period,
-        ) {
-            (Some(edit), None, None, None, None, None) => editor.draft(edit),
-            (None, Some(edits), None, None, None, None) => editor.drafts(edits),
-            (None, None, Some(edit), None, None, None) => editor.members(&edit),
-            (None, None, None, Some(edit), None, None) => editor.promote(&edit),
-            (None, None, None, None, Some(changes), None) => editor.undo(changes, is_forced),
-            (None, None, None, None, None, Some((earlier, since))) => {
-                editor.undo_since(&earlier, &since)
-            }
-            _ => {
-                return Err(invalid(
-                    "give exactly one of draft, drafts, members, promote, undo and undo_since",
-                ));
-            }
+        let given = [
+            request.draft.is_some(),
+            request.drafts.is_some(),
+            request.members.is_some(),
+            request.promote.is_some(),
+            request.duplicate.is_some(),
+            undone.is_some(),
+            period.is_some(),
+        ];
+        let not_one = || invalid("give exactly one of draft, drafts, members, promote, duplicate, undo and undo_since");
+        let preview = match given.iter().filter(|is_given| **is_given).count() {
+            1 if let Some(edit) = request.draft => editor.draft(edit),
+            1 if let Some(edits) = request.drafts => editor.drafts(edits),
+            1 if let Some(edit) = request.members => editor.members(&edit),
+            1 if let Some(edit) = request.promote => editor.promote(&edit),
+            1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
+            1 if let Some(changes) = undone => editor.undo(changes, is_forced),
+            1 if let Some((earlier, since)) = period => editor.undo_since(&earlier, &since),
+            _ => return Err(not_one()),
         };
         let mut preview = preview.map_err(|why| problem(&editor, &why))?;
         preview.warnings.extend(deleted);
@@ -278,19 +275,8 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
     let other = request
         .compare_with
         .as_deref()
-        .map(EnvironmentKey::try_from);
-    let other = other.transpose().map_err(invalid)?;
-    if let Some(other) = &other {
-        let object = ObjectId::environment_object(other.shared());
-        if !call.caller.may_see(&object) {
-            return Err(Problem::forbidden(format!(
-                "the token does not cover {other}"
-            ))); // I12
-        }
-        read.view
-            .object(&object)
-            .ok_or_else(|| Problem::missing(&object))?;
-    }
+        .map(|key| visible_environment(&call, &read.view, key))
+        .transpose()?;
     let (mut reads, gaps) = match request.with_reads {
         Some(true) => super::counts::recent_reads(call.core()?, &read.key, &request.flags).await,
         _ => Default::default(),
@@ -316,4 +302,22 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
     });
     let text = text.await.map_err(|why| Problem::internal(&why))?;
     Ok(Answer::json(decided, text))
+}
+
+/// An environment that a request names outside its path.
+pub(super) fn visible_environment(
+    call: &Call,
+    view: &View,
+    key: &str,
+) -> Result<EnvironmentKey, Problem> {
+    let key = EnvironmentKey::try_from(key).map_err(invalid)?;
+    let object = ObjectId::environment_object(key.shared());
+    if !call.caller.may_see(&object) {
+        return Err(Problem::forbidden(format!(
+            "the token does not cover {key}"
+        ))); // I12
+    }
+    view.object(&object)
+        .ok_or_else(|| Problem::missing(&object))?;
+    Ok(key)
 }

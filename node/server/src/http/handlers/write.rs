@@ -151,9 +151,15 @@ pub(crate) async fn submit_noting(
     if pending::is_deferred(call) {
         return match onto {
             // Boxed like the dry run, so that the future of an ordinary write is small.
-            None => Box::pin(pending::defer(call, writes, Default::default(), in_list))
-                .await
-                .map(Submitted::Deferred),
+            None => Box::pin(pending::defer(
+                call,
+                writes,
+                Default::default(),
+                in_list,
+                notes,
+            ))
+            .await
+            .map(Submitted::Deferred),
             Some(_) => Err(Problem::parameter(
                 call.param("at").map_or("approval", |_| "at"),
                 "a restore cannot be scheduled or approved; override the requirement instead",

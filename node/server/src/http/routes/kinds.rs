@@ -47,7 +47,7 @@ pub(super) fn routes(spec: &'static KindSpec) -> Vec<Route> {
     };
     let list = Route {
         query: match spec.kind {
-            Kind::Flag => &[PAGE, FLAG_FILTER, READ],
+            Kind::Flag => &[PAGE, FLAG_FILTER, TARGETING_SEARCH, READ],
             _ => &[PAGE, READ],
         },
         gives: json(format!("{title}List").leak()),

@@ -63,6 +63,24 @@ pub(super) const FLAG_FILTER: &[Param] = &[
     ),
 ];
 
+pub(super) const TARGETING_SEARCH: &[Param] = &[
+    param(
+        "mentions",
+        ParamKind::Text { max: 1_024 },
+        "Only the flags whose targeting or segments have this subject key, or a rule value that contains it. Ignores case.",
+    ),
+    param(
+        "differs_from",
+        ParamKind::Text { max: 255 },
+        "Only the flags whose targeting or segments differ between this environment and `environment`.",
+    ),
+    param(
+        "environment",
+        ParamKind::Text { max: 255 },
+        "Where `mentions` and `differs_from` look. Default: all that the token covers.",
+    ),
+];
+
 const VALUES: Param = param(
     "values",
     ParamKind::Word(&["all", "small"]),

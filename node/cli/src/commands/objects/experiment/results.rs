@@ -15,7 +15,6 @@ use crate::input::values::past_moment;
 use crate::output::results;
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
-use crate::remote::hints;
 
 /// The time before the first line of progress, and between the others.
 const PROGRESS_AFTER: Duration = Duration::from_secs(3);
@@ -78,11 +77,10 @@ impl Results {
                 sleep(PROGRESS_EVERY).await;
             }
         };
-        let fetched = tokio::select! {
+        let body = tokio::select! {
             fetched = self.fetch(asking, began) => fetched,
             never = progress => never,
-        };
-        let body = hints::at(asking, &self.target.place(), fetched).await?;
+        }?;
         if !self.csv {
             return asking.print(&body, results::render(&asking.terminal, &body));
         }

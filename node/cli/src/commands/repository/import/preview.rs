@@ -35,14 +35,14 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
         };
         vec![
             name(object).into(),
-            Cell::painted(verdict.status.as_str(), paint),
+            Cell::painted(word(verdict.status), paint),
             verdict.details.join("; ").into(),
         ]
     });
     terminal.line(terminal.table(&["FLAG", "RESULT", "DETAILS"], rows))?;
     let count = |status: Status| {
         let found = flags.iter().filter(|(_, verdict)| verdict.status == status);
-        (found.count(), status.as_str())
+        (found.count(), word(status))
     };
     let always = [Status::Exact, Status::Approximated, Status::Refused].map(count);
     let others = [
@@ -84,6 +84,15 @@ pub(super) fn show(terminal: &Terminal, plan: &Plan, report: &ImportReport) -> R
     ))
 }
 
+/// On screen, only a kill switch is "held".
+fn word(status: Status) -> &'static str {
+    if status == Status::Held {
+        "blocked"
+    } else {
+        status.as_str()
+    }
+}
+
 /// Fails if Pennon may serve something other than the vendor.
 pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Result<(), Failure> {
     let differing = Vec::from_iter(plan.verdicts.iter().filter(|(_, verdict)| verdict.differs));
@@ -107,9 +116,9 @@ pub(super) fn check_in_sync(plan: &Plan, is_forced: bool, prunes: bool) -> Resul
     let mut failure = Failure::new(exit, format!("Pennon differs from the vendor in: {names}"));
     if has(Status::Held) {
         failure = failure.hint(match is_forced {
-            false => "held: make the same edit at the vendor, or overwrite it with --force.",
+            false => "blocked: make the same edit at the vendor, or overwrite it with --force.",
             true => {
-                "held: end its rollout or experiment, or lift its hold with pennon flag enable."
+                "blocked: end its rollout or experiment, or lift its hold with pennon flag enable."
             }
         });
     }

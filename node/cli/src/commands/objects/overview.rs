@@ -1,0 +1,162 @@
+//! `pennon flag get --env`: what a flag does in one environment.
+
+use pennon_client::api::{FlagDescription, ObjectName, ops};
+use pennon_evaluator::document::{Flag, Policy};
+use pennon_raft_store::command::Kind;
+use serde_json::json;
+
+use super::lists::{moment, status};
+use crate::commands::audit::who;
+use crate::commands::edit::document;
+use crate::failure::Failure;
+use crate::output::terminal::{Paint, cut, shown, some_of};
+use crate::remote::connection::Asking;
+use crate::remote::describe;
+
+const CHANGES_MAX: u32 = 5;
+const SUBJECTS_MAX: usize = 5;
+const VALUE_CHARS_MAX: usize = 60;
+
+pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    let definition = asking
+        .get(&ObjectName::new(Kind::Flag.as_str(), None, key))
+        .await?;
+    let described = describe::rules(asking, environment, key).await?;
+    let policy = asking.find(&ObjectName::policy(environment, key)).await?;
+    if !terminal.is_table() {
+        return terminal
+            .value(&json!({"flag": definition, "policy": policy, "description": described}));
+    }
+    let flag: Flag = document(&definition.value)?;
+    let policy: Option<Policy> = policy.map(|policy| document(&policy.value)).transpose()?;
+    let recent = ops::ListAudit::new()
+        .environment(environment)
+        .flag(key)
+        .diff("lines")
+        .values("small");
+    let recent = asking.admin.call_first(recent, CHANGES_MAX).await?;
+    let changes = recent
+        .items
+        .iter()
+        .filter(|line| line.object.kind != Kind::Pending.as_str())
+        .map(|line| {
+            let what = line.title.as_ref().unwrap_or(&line.op);
+            let ObjectName {
+                kind, key: other, ..
+            } = &line.object;
+            let place = if other == key {
+                String::new()
+            } else {
+                format!("{kind} {other}: ")
+            };
+            format!(
+                "{} {place}{what} (version {}, by {})",
+                moment(&line.origin.updated_at),
+                line.version,
+                who(&line.origin)
+            )
+        });
+    let activity = described.activity.iter().map(|one| {
+        let details = one.pending.iter().chain(&one.reason);
+        details.fold(one.text.clone(), |text, detail| {
+            format!("{text} ({detail})")
+        })
+    });
+    let heading = format!(
+        "{} in {}: {}",
+        shown(key),
+        shown(environment),
+        status(&described).text
+    );
+    terminal.line(terminal.paint(heading, Paint::Bold))?;
+    let is_served = described.state == "on";
+    for (title, lines) in [
+        (
+            "Now",
+            described
+                .kill_switch
+                .clone()
+                .into_iter()
+                .chain(activity)
+                .collect(),
+        ),
+        ("Definition", facts(&flag.under(policy.as_ref()))),
+        (
+            if is_served {
+                "Targeting"
+            } else {
+                "Targeting, once it is enabled"
+            },
+            targeting(&described, policy.as_ref()),
+        ),
+        ("Recent changes", changes.collect()),
+    ] {
+        if !lines.is_empty() {
+            let text = String::from_iter(
+                lines
+                    .iter()
+                    .map(|line| format!("\n  {}", shown(line).replace('\n', " "))),
+            );
+            terminal.line(format!("\n{}", terminal.wrap(&format!("{title}{text}"))))?;
+        }
+    }
+    Ok(())
+}
+
+fn facts(flag: &Flag) -> Vec<String> {
+    let mut lines = Vec::from_iter(Some(flag.description.clone()).filter(|text| !text.is_empty()));
+    for (name, value) in &flag.variants {
+        let role = if *name == flag.off_variant {
+            " (served while the flag is disabled)"
+        } else {
+            ""
+        };
+        lines.push(format!(
+            "Variant {name} = {}{role}",
+            cut(&value.to_string(), VALUE_CHARS_MAX)
+        ));
+    }
+    let tags = Some(flag.tags.join(", ")).filter(|tags| !tags.is_empty());
+    for (label, value) in [
+        ("Project", &flag.project),
+        ("Owner", &flag.owner),
+        ("Tags", &tags),
+        ("Remove by", &flag.remove_by),
+    ] {
+        lines.extend(value.as_ref().map(|value| format!("{label}: {value}")));
+    }
+    lines
+}
+
+/// In the order of evaluation.
+fn targeting(described: &FlagDescription, policy: Option<&Policy>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for needed in policy.iter().flat_map(|policy| &policy.prerequisites) {
+        let verb = if needed.negate {
+            "does not serve"
+        } else {
+            "serves"
+        };
+        lines.push(format!(
+            "Only if flag {} {verb} variant {}",
+            needed.flag,
+            needed.variants.join(" or ")
+        ));
+    }
+    for target in policy.iter().flat_map(|policy| &policy.targets) {
+        lines.push(format!(
+            "Subjects {}: variant {}",
+            some_of(&target.subjects, SUBJECTS_MAX),
+            target.variant
+        ));
+    }
+    for (rule, number) in described.rules.iter().zip(1..) {
+        lines.push(format!(
+            "Rule {number}, for {}: {}",
+            rule.condition, rule.serves
+        ));
+    }
+    lines.push(format!("Default: {}", described.default));
+    lines
+}

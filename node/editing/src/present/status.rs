@@ -1,0 +1,217 @@
+//! Who gets a feature, in a word or two.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::AudienceStatus;
+use pennon_evaluator::LAYER_SLOTS;
+use pennon_evaluator::document::{Flag, FlagType, Policy};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{RuleShare, unreached};
+
+use super::title::is_rollback;
+use super::words::{name, rounded, slots};
+
+fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
+    build!(AudienceStatus {
+        code: code.into(),
+        text: text.into()
+    })
+}
+
+pub(super) fn of(
+    view: &Machine,
+    object: &ObjectId,
+    flag: &Flag,
+    policy: Option<&Policy>,
+) -> AudienceStatus {
+    if flag.archived {
+        return status("archived", "Archived");
+    }
+    let Some(policy) = policy else {
+        return status("unconfigured", "Not set up");
+    };
+    let now = if !policy.enabled {
+        status("turned_off", "Turned off")
+    } else if !policy.prerequisites.is_empty() && unreached(view, object).is_some() {
+        of_targeting(flag, &Policy::serving(policy.off(flag), true), &[])
+    } else {
+        of_targeting(flag, policy, &RuleShare::stored(view, object, policy))
+    };
+    if !view
+        .object(object)
+        .is_some_and(|found| is_rollback(view, object, found.version))
+    {
+        return now;
+    }
+    match now.code.as_str() {
+        "nobody" | "turned_off" => status("rolled_back", "Rolled back"),
+        _ => status("rolled_back", format!("Rolled back to {}", now.text)),
+    }
+}
+
+/// What a policy serves.
+#[derive(Default)]
+struct Audience<'a> {
+    /// By variant, the percentage of the subjects that no condition selects.
+    general: BTreeMap<&'a str, f64>,
+    /// The variants that particular subjects get.
+    targeted: Vec<&'a str>,
+}
+
+impl<'a> Audience<'a> {
+    fn of(flag: &'a Flag, policy: &'a Policy, shares: &[RuleShare]) -> Self {
+        let mut audience = Self::default();
+        let targets = policy
+            .targets
+            .iter()
+            .filter(|target| !target.subjects.is_empty());
+        audience
+            .targeted
+            .extend(targets.map(|target| target.variant.as_str()));
+        audience
+            .targeted
+            .extend(policy.prerequisites.first().map(|_| policy.off(flag)));
+        let mut left = 1.0;
+        // The rules of one layer divide the subjects that reach the first of them.
+        let mut layers = BTreeMap::new();
+        let rules = policy.rules.iter().map(|rule| (Some(rule), &rule.serve));
+        for (at, (rule, serve)) in rules.chain([(None, &policy.default)]).enumerate() {
+            let served = serve
+                .percentages()
+                .into_iter()
+                .filter(|(_, percent)| *percent > 0.0);
+            let layer = rule.and_then(|rule| rule.experiment()?.layer.as_ref());
+            let taken = match shares
+                .iter()
+                .find(|share| share.rule == at && share.is_general)
+            {
+                Some(share) => left * share.percent() / 100.0,
+                None if rule.is_some_and(|rule| !rule.when.is_empty()) => {
+                    audience.targeted.extend(served.map(|(variant, _)| variant));
+                    continue;
+                }
+                None => {
+                    let reaching =
+                        layer.map_or(left, |layer| *layers.entry(&layer.key).or_insert(left));
+                    f64::min(
+                        left,
+                        reaching * f64::from(slots(serve)) / f64::from(LAYER_SLOTS),
+                    )
+                }
+            };
+            for (variant, percent) in served.filter(|_| taken > 1e-9) {
+                *audience.general.entry(variant).or_default() += taken * percent;
+            }
+            left -= taken;
+            if left <= 1e-9 {
+                break;
+            }
+        }
+        audience
+    }
+}
+
+fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceStatus {
+    let Audience { general, targeted } = Audience::of(flag, policy, shares);
+    let value = |variant: &str| flag.variants.get(variant);
+    let is_exception = |variant: &&str| general.keys().any(|other| value(other) != value(variant));
+    let truth = |variant: &str| {
+        value(variant)?
+            .as_bool()
+            .filter(|_| flag.value_type == FlagType::Boolean)
+    };
+    let is_all = |wanted| general.keys().all(|variant| truth(variant) == Some(wanted));
+    // The default in the code is neither true nor false, so such a variant is named.
+    let true_percent: Option<f64> = general
+        .iter()
+        .map(|(variant, percent)| Some(f64::from(truth(variant)?) * percent))
+        .sum();
+    let rest = match true_percent {
+        _ if is_all(false) => status("nobody", "Nobody"),
+        _ if is_all(true) => status("everyone", "Everyone"),
+        Some(percent) => status("percentage", format!("{}%", rounded(percent))),
+        None if general.len() == 1 => status(
+            "variant",
+            String::from_iter(general.keys().map(|one| name(one))),
+        ),
+        None => {
+            let parts = general
+                .iter()
+                .map(|(variant, percent)| format!("{}% {}", rounded(*percent), name(variant)));
+            status("percentage", Vec::from_iter(parts).join(" / "))
+        }
+    };
+    match targeted.iter().any(is_exception) {
+        false => rest,
+        true if is_all(false) => status("targeted", "Targeted"),
+        true if is_all(true) => status("targeted", "Everyone, with exceptions"),
+        true => status("targeted", format!("Targeted + {}", rest.text)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pennon_evaluator::document::Document;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn text(values: [Value; 2], rules: Value, default: Value) -> String {
+        let kind = if values[0].is_boolean() {
+            "boolean"
+        } else {
+            "string"
+        };
+        let flag =
+            json!({"type": kind, "variants": {"a": values[0], "b": values[1]}, "off_variant": "b"});
+        let policy = json!({"enabled": true, "rules": rules, "default": default});
+        of_targeting(
+            &Flag::from_json(&flag).unwrap(),
+            &Policy::from_json(&policy).unwrap(),
+            &[],
+        )
+        .text
+    }
+
+    #[test]
+    fn a_boolean_is_described_by_its_value_and_other_types_by_their_variant() {
+        let [a, b] = ["a", "b"].map(|name| json!({"variant": name}));
+        let weights = json!([{"variant": "a", "weight": 1}, {"variant": "b", "weight": 3}]);
+        let split = json!({"rollout": {"weights": weights}});
+        let layer = json!({"key": "l", "start": 0, "end": 2_000});
+        let fifth =
+            json!({"rollout": {"weights": weights, "experiment": {"key": "x", "layer": layer}}});
+        let staff = json!({"when": [{"attribute": "staff", "op": "exists"}], "serve": a});
+        for (rules, default, expected) in [
+            (json!([]), &a, ["Everyone", "Nobody", "a"]),
+            (json!([staff]), &a, ["Everyone", "Nobody", "a"]),
+            (json!([]), &split, ["25%", "75%", "25% a / 75% b"]),
+            (
+                json!([{"when": [], "serve": fifth}]),
+                &b,
+                ["5%", "95%", "5% a / 95% b"],
+            ),
+            (
+                json!([staff]),
+                &b,
+                ["Targeted", "Everyone, with exceptions", "Targeted + b"],
+            ),
+            (
+                json!([{"when": [], "serve": b}, staff]),
+                &a,
+                ["Nobody", "Everyone", "b"],
+            ),
+        ] {
+            let types = [
+                [true, false].map(Value::from),
+                [false, true].map(Value::from),
+                ["x", "y"].map(Value::from),
+            ];
+            assert_eq!(
+                types.map(|values| text(values, rules.clone(), default.clone())),
+                expected
+            );
+        }
+    }
+}

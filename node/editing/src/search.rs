@@ -1,0 +1,84 @@
+//! Finds flags by their targeting: those that name a value, and those that differ between two environments. Pure.
+
+use std::collections::BTreeMap;
+
+use pennon_evaluator::EnvironmentKey;
+use pennon_evaluator::document::{Clause, Policy, Segment};
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+
+use crate::present::diff::{Outline, has_changes};
+use crate::stored::{self, document};
+
+#[derive(Default)]
+pub struct TargetingSearch {
+    pub environments: Vec<EnvironmentKey>,
+    /// In lower case.
+    pub mentions: Option<String>,
+    pub differs_from: Option<EnvironmentKey>,
+}
+
+impl TargetingSearch {
+    /// A test of flag keys. It reads each segment once, because many flags can share a large one.
+    pub fn matcher<'a>(&'a self, view: &'a Machine) -> impl FnMut(&str) -> bool + 'a {
+        let mut mentioning = BTreeMap::new();
+        let mut differing = BTreeMap::new();
+        move |flag| {
+            let any_object = |known: &mut BTreeMap<ObjectId, bool>,
+                              test: &dyn Fn(&ObjectId) -> bool| {
+                let mut objects = self.environments.iter().flat_map(|environment| {
+                    let policy = ObjectId::policy(environment.clone(), flag);
+                    let segments = stored::segments_below(view, &policy).into_iter();
+                    [policy]
+                        .into_iter()
+                        .chain(segments.map(|key| ObjectId::segment(environment.clone(), key)))
+                });
+                objects.any(|object| *known.entry(object).or_insert_with_key(test))
+            };
+            self.mentions.as_ref().is_none_or(|text| {
+                any_object(&mut mentioning, &|object| mentions(view, object, text))
+            }) && self.differs_from.as_ref().is_none_or(|other| {
+                any_object(&mut differing, &|object| differs(view, object, other))
+            })
+        }
+    }
+}
+
+/// A rule's value may contain the text, as a domain contains a customer's name. A subject key must equal it.
+fn mentions(view: &Machine, object: &ObjectId, text: &str) -> bool {
+    let is_key = |key: &String| key.to_lowercase() == text;
+    let is_in = |clause: &Clause| {
+        clause.values.iter().any(|value| match value.as_str() {
+            Some(value) => value.to_lowercase().contains(text),
+            None => text.parse().ok().as_ref() == Some(value),
+        })
+    };
+    match object.stored_kind() {
+        Kind::Policy => document(view, object).is_some_and(|policy: Policy| {
+            policy.rules.iter().flat_map(|rule| &rule.when).any(is_in)
+                || policy
+                    .targets
+                    .iter()
+                    .flat_map(|target| &target.subjects)
+                    .any(is_key)
+        }),
+        _ => document(view, object).is_some_and(|segment: Segment| {
+            segment.rules.iter().flat_map(|rule| &rule.when).any(is_in)
+                || segment.included.iter().chain(&segment.excluded).any(is_key)
+        }),
+    }
+}
+
+fn differs(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> bool {
+    let kind = object.stored_kind();
+    let outline = |object: &ObjectId| Outline::of(kind, &stored::value(view, object));
+    let Ok(theirs) = ObjectId::of_kind(kind, Some(other.clone()), object.key()) else {
+        return false;
+    };
+    match (view.object(object), view.object(&theirs)) {
+        (Some(one), Some(other)) => {
+            one.value != other.value && has_changes(&outline(object).diff(&outline(&theirs)))
+        }
+        (one, other) => one.or(other).is_some(),
+    }
+}

@@ -1,0 +1,98 @@
+//! Showing, finding and copying flags, and errors in the terms of the command line.
+
+use serde_json::Value;
+
+use crate::support::Single;
+
+/// In `a`, `shop` serves a segment and a quarter of the others. `mail` is alike in both environments.
+fn node() -> Single {
+    let node = crate::import::node();
+    for line in [
+        "env create a",
+        "env create b",
+        "flag create shop",
+        "flag create mail",
+        "segment add beta u1 -e a",
+    ] {
+        node.run(line).exits(0);
+    }
+    node.run_with("rule add shop -e a --serve on --when", &["in_segment beta"])
+        .exits(0);
+    node.run_with(
+        "rule add mail -e a --serve on --when",
+        &["email ends_with @acme.com"],
+    )
+    .exits(0);
+    for line in [
+        "flag rollout shop on=25 -e a",
+        "flag enable shop -e a",
+        "flag promote mail --from a --to b --yes",
+    ] {
+        node.run(line).exits(0);
+    }
+    node
+}
+
+fn listed(node: &Single, options: &str) -> Vec<Value> {
+    let list = node.run(&format!("flag list -o json {options}")).json();
+    list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|item| item["key"].clone())
+        .collect()
+}
+
+#[test]
+fn the_overview_and_the_list_have_one_status() {
+    let node = node();
+    node.run("flag get shop -e a")
+        .prints("shop in a: Targeted + 25%")
+        .prints("25% true / 75% false");
+    node.run("flag list -e a")
+        .prints("Targeted + 25%")
+        .prints("Turned off");
+}
+
+#[test]
+fn flags_are_found_by_a_value_or_a_difference() {
+    let node = node();
+    assert_eq!(listed(&node, "--mentions ACME"), ["mail"]);
+    assert_eq!(listed(&node, "--mentions u1"), ["shop"]);
+    assert!(listed(&node, "--mentions u1 -e b").is_empty());
+    assert_eq!(listed(&node, "-e b --differs-from a"), ["shop"]);
+    node.run("flag promote shop --from a --to b --yes").exits(0);
+    assert!(listed(&node, "-e b --differs-from a").is_empty());
+    node.run("segment add beta u2 -e b").exits(0);
+    assert_eq!(listed(&node, "-e a --differs-from b"), ["shop"]);
+}
+
+#[test]
+fn a_duplicate_is_disabled_and_has_its_own_salts() {
+    let node = node();
+    node.run("flag rollout shop on=50 --rule 1 -e a").exits(0);
+    node.run("flag duplicate shop copy").exits(0);
+    let [old, new] = ["shop", "copy"]
+        .map(|key| node.run(&format!("policy get {key} -e a -o json")).json()["value"].take());
+    assert_eq!(new["enabled"], false);
+    assert_eq!(new["rules"][0]["when"], old["rules"][0]["when"]);
+    assert_eq!(new["rules"][0]["serve"]["rollout"]["salt"], "copy#1#");
+    node.run("flag duplicate shop mail").exits(4);
+}
+
+#[test]
+fn an_error_names_the_option_and_the_nearest_name() {
+    let node = node();
+    node.run_with("rule add shop -e a --serve on --when", &["in_segment bta"])
+        .complains("--when: there is no segment")
+        .complains("Did you mean beta?");
+    for (line, text) in [
+        ("flag target shop u1 -e a --serve onn", "--serve: "),
+        ("flag edit shop --off-variant of", "--off-variant: "),
+        ("flag require shop mial -e a", "Did you mean mail?"),
+        ("segment get bta -e a", "Did you mean beta?"),
+        ("audit --from noon", "--from: "),
+    ] {
+        node.run(line).complains(text);
+    }
+}
