@@ -2,7 +2,10 @@
 
 import contextlib
 import http.server
+import ssl
 import threading
+import urllib.parse
+import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -12,7 +15,16 @@ from rig.processes import Server
 PASSWORD = "s3cret-of-the-sinks"
 
 
-def clickhouse(port: int) -> Server:
+def sql(url: str, text: str) -> str:
+    login = {"X-ClickHouse-User": "pennon", "X-ClickHouse-Key": PASSWORD}
+    query = urllib.request.Request(url, text.encode(), login)
+    context = ssl.create_default_context(cafile="pennon-tls/ca.pem")
+    with urllib.request.urlopen(query, context=context) as response:
+        return str(response.read().decode())
+
+
+def clickhouse(port: int, profile: str = "") -> Server:
+    """`profile` has the settings of the user `pennon`, as XML."""
     Path("clickhouse.xml").write_text(f"""<yandex>
         <logger><level>warning</level><console>1</console></logger>
         <listen_host>127.0.0.1</listen_host><https_port>{port}</https_port>
@@ -21,7 +33,7 @@ def clickhouse(port: int) -> Server:
             <certificateFile>pennon-tls/node.pem</certificateFile><privateKeyFile>pennon-tls/node.key</privateKeyFile>
             <verificationMode>none</verificationMode>
         </server></openSSL>
-        <profiles><default/><no_ddl><allow_ddl>0</allow_ddl></no_ddl></profiles><quotas><default/></quotas>
+        <profiles><default>{profile}</default><no_ddl><allow_ddl>0</allow_ddl></no_ddl></profiles><quotas><default/></quotas>
         <users><pennon>
             <password>{PASSWORD}</password><networks><ip>127.0.0.1</ip></networks>
             <profile>default</profile><quota>default</quota>
@@ -41,8 +53,14 @@ def chdb(port: int) -> Iterator[None]:
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             sql = self.rfile.read(int(self.headers["Content-Length"])).decode()
-            body = engine.query(sql, "TabSeparated").bytes()
-            self.send_response_only(200)
+            try:
+                for name, value in urllib.parse.parse_qsl(self.path.removeprefix("/?")):
+                    if name not in ("query_id", "wait_end_of_query"):
+                        engine.query(f"SET {name} = '{value}'")
+                status, body = 200, engine.query(sql, "TabSeparated").bytes()
+            except RuntimeError as error:
+                status, body = 500, str(error).encode()
+            self.send_response_only(status)
             self.end_headers()
             self.wfile.write(body)
 

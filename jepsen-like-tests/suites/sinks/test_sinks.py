@@ -9,10 +9,9 @@ import json
 import os
 import random
 import re
-import ssl
 import time
 import timeit
-import urllib.request
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -75,11 +74,7 @@ class Backends:
             "debian": f"https://127.0.0.1:{self.https}",
             "chdb": f"http://127.0.0.1:{self.chdb}",
         }[engine]
-        login = {"X-ClickHouse-User": "pennon", "X-ClickHouse-Key": PASSWORD}
-        query = urllib.request.Request(url, text.encode(), login)
-        context = ssl.create_default_context(cafile="pennon-tls/ca.pem")
-        with urllib.request.urlopen(query, context=context) as response:
-            return response.read().decode()
+        return servers.sql(url, text)
 
 
 @pytest.fixture(scope="module")
@@ -271,6 +266,193 @@ def test_backends_agree_on_a_journey(cluster, seed):
         results(cluster, environment, key)
         selection = f"--phase 1 --since 1h --exclude {key}-0,{key}-1,{key}-2"
         assert results(cluster, environment, key, selection)[1]["exploratory"]
+
+
+def date(ms):
+    return datetime.fromtimestamp(ms / 1000, UTC).isoformat(timespec="milliseconds")
+
+
+def now_ms():
+    return int(time.time() * 1000)
+
+
+def sums(found):
+    """By variant, the sum of each metric."""
+    return [[one["sum"] for one in each["metrics"]] for each in found["variants"]]
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_an_outcome_counts_for_its_named_or_latest_unit(cluster, environment):
+    since_ms = now_ms() - 60_000
+    events = [
+        exposure("named", "named", unit, unit=unit, at=date(since_ms + ms))
+        for ms, unit in [(10, "a"), (20, "b"), (30, "a"), (40, "a"), (40, "b")]
+    ]
+    expected = {"a": 0, "b": 0}
+    cases = [
+        (5, None, "a"),  # Before any exposure.
+        (15, "b", "a"),  # Not yet exposed there.
+        (20, None, "b"),
+        (25, "a", "a"),
+        (25, "unseen", "b"),
+        (35, None, "a"),
+        (35, "b", "b"),
+        (45, None, "b"),  # In a tie, the last name.
+    ]
+    for n, (ms, named, unit) in enumerate(cases):
+        outcome = {"subject_key": "named", "metric": "spend", "value": 2**-n}
+        attributes = {"attributes": {"device": named}} if named else {}
+        events.append(
+            outcome | attributes | {"type": "outcome", "at": date(since_ms + ms)}
+        )
+        expected[unit] += 2**-n
+    start(cluster, environment, "named", ["a", "b"], "spend", "--bucket-by device")
+    send(cluster, environment, "named", events)
+    found = results(cluster, environment, "named")[1]
+    assert sums(found) == [[expected["a"]], [expected["b"]]]
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+@pytest.mark.parametrize("options", ["", "--per-unit"])
+def test_backends_agree_on_keys_in_several_units(cluster, environment, options):
+    """The events have few distinct times, so many are tied."""
+    key, dice, events = f"shared-{len(options)}", random.Random(5), []
+    for _ in range(3000):
+        n = dice.randrange(300)
+        device = n + dice.randrange(3)
+        at = f"2025-04-10T10:{dice.randrange(5)}0:00Z"
+        if dice.random() < 0.4:
+            event = exposure(key, f"{key}-{n}", "ab"[device % 2], at=at)
+            event["attributes"] = {
+                name: dice.choice(["x", "xü", "xy"])
+                for name in dice.choices(["os", "city"], k=3)
+            }
+            unit = {"unit": f"{ODD}{device}"}
+        else:
+            event = {
+                "type": "outcome",
+                "subject_key": f"{key}-{n}",
+                "metric": dice.choice(["buy", "spend"]),
+                "value": dice.randint(1, 50),
+                "at": dice.choice([at, at, "2025-04-08T00:00:00Z"]),
+            }
+            unit = dice.choice([{}, {"attributes": {"device": f"{ODD}{device}"}}])
+        events.append(event | (unit if dice.random() < 0.95 else {}))
+    more = f"--bucket-by device --cuped 2d --breakdown os,city {options}"
+    start(cluster, environment, key, ["a", "b"], "spend,buy", more)
+    send(cluster, environment, key, events)
+    found = results(cluster, environment, key)[1]
+    assert (sum(one["subjects"] for one in found["variants"]) > 400) != bool(options)
+    selection = f"--since 2025-04-10T10:10:00Z --exclude {key}-0,{key}-1"
+    results(cluster, environment, key, selection)
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_only_conversions_count_in_a_pause(cluster, environment):
+    key = f"pause-{environment}"
+    cluster.run(f"metric create {key}.mixed --kind sum --event spend --denominator buy")
+    cluster.run(f"metric create {key}.brief --kind count --event buy --window 2s")
+    start(cluster, environment, key, ["a", "b"], f"buy,spend,{key}.mixed,{key}.brief")
+    events = [exposure(key, key, "a", at=date(now_ms()))]
+    cluster.run(f"flag disable {key} --env {environment}")
+    time.sleep(2)
+    outcome = {"subject_key": key, "value": 1, "at": date(now_ms() - 1000)}
+    events += [outcome | {"metric": metric} for metric in ["buy", "spend"]]
+    send(cluster, environment, key, events)
+    for backend in ["local", "clickhouse"]:
+        line = f"experiment results {key} --env {environment} --backend {backend}"
+        assert sums(cluster.json(line))[0] == [1, 0, 0, 0]
+    cluster.run(f"flag enable {key} --env {environment}")
+    # The pause has extended the brief window.
+    later = outcome | {"metric": "buy", "at": date(now_ms())}
+    send(cluster, environment, f"{key}-later", [later])
+    cluster.run(f"experiment stop {key} --env {environment}")
+    assert sums(results(cluster, environment, key)[1])[0] == [1, 0, 0, 1]
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_backends_agree_on_100_pauses_and_20_ratios(cluster, environment):
+    key, dice = f"limits-{environment}", random.Random(6)
+    metrics = [f"{key}.{n}" for n in range(40)]
+    for n, metric in enumerate(metrics):
+        kind = dice.choice(["conversion", "conversion", "sum", "count"])
+        ratio = f"--denominator {metrics[n - 20]}" if n >= 20 else ""
+        cluster.run(f"metric create {metric} --kind {kind} --window 1s {ratio}")
+    more = "--bucket-by org --cuped 2d --breakdown x,y,z --min-subjects 30"
+    start(cluster, environment, key, ["a", "b"], ",".join(metrics[20:]), more)
+    since_ms = now_ms()
+    for action in ["disable", "enable"] * 100:
+        cluster.call(f"environments/{environment}/flags/{key}:{action}", {})
+        time.sleep(0.02)
+    events, until_ms = [], now_ms()
+    cluster.run(f"experiment stop {key} --env {environment}")
+    for n in range(200):
+        first_ms = dice.randrange(since_ms, until_ms)
+        events.append(
+            exposure(key, str(n), "ab"[n % 2], unit=str(n % 150), at=date(first_ms))
+        )
+        for metric in dice.choices(metrics, k=20):
+            at = date(first_ms + dice.randrange(-100, 3000))
+            events.append(
+                {"subject_key": str(n), "metric": metric, "value": 2, "at": at}
+            )
+    time.sleep(3)
+    send(cluster, environment, key, events)
+    outcomes = results(cluster, environment, key)[1]["outcomes"]
+    assert all(one["used"] and one["too_late"] for one in outcomes)
+    assert {one["excluded"] > 0 for one in outcomes} == {True, False}
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_a_misdated_exposure_leaves_cuped_on(cluster, environment):
+    events = [exposure("misdated", "early", "a", at="2001-01-01T00:00:00Z")]
+    for n in range(400):
+        subject, at = f"misdated-{n}", "2025-05-10T00:00:00Z"
+        outcome = {"subject_key": subject, "metric": "spend"}
+        events += [
+            exposure("misdated", subject, "ab"[n % 2], at=at),
+            outcome | {"value": n % 31, "at": "2025-05-08T00:00:00Z"},
+            outcome | {"value": n % 31 + n % 3, "at": at},
+        ]
+    start(cluster, environment, "misdated", ["a", "b"], "spend", "--cuped 2d")
+    send(cluster, environment, "misdated", events)
+    [comparison] = results(cluster, environment, "misdated")[1]["comparisons"]
+    assert comparison["variance_reduction"] > 0.9
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_backends_agree_on_exploratory_metrics(cluster, environment):
+    start(cluster, environment, "more", ["a", "b", ODD], "buy")
+    results(cluster, environment, "more", "--metric spend")
+    send(cluster, environment, "more", random_events("more", 7, 1000))
+    found = results(cluster, environment, "more", "--metric spend,visits")[1]
+    metrics = found["variants"][0]["metrics"]
+    assert [one.get("exploratory") for one in metrics] == [None, True, True]
+    assert all(one["sum"] > 0 for one in metrics)
+
+
+@pytest.mark.parametrize("environment", ENVIRONMENTS)
+def test_the_table_joins_with_orders_as_documented(cluster, backends, environment):
+    start(cluster, environment, "checkout", ["a", "b"], "buy")
+    seen = zip(["ada", "ada", "bob", "cy", "both", "both"], "aaabab")
+    at = date(1_750_000_000_000)
+    send(
+        cluster,
+        environment,
+        "join",
+        [exposure("checkout", *one, at=at) for one in seen],
+    )
+    wait_for_sinks(cluster, environment)
+    for statement in [
+        "CREATE TABLE orders (user_id String, ordered_at DateTime, amount Float64) ENGINE = Memory",
+        """INSERT INTO orders VALUES ('ada', 1749999999, 99), ('ada', 1750000001, 10), ('ada', 1750000002, 20),
+        ('cy', 1750000001, 7), ('both', 1750000001, 99), ('unexposed', 1750000001, 99)""",
+    ]:
+        backends.sql(statement, environment)
+    manual = (ROOT / "docs/sinks.md").read_text().split("## Join with warehouse")[1]
+    query = manual.split("```")[1].removeprefix("sql")
+    rows = backends.sql(query.replace("production", environment), environment)
+    assert sorted(rows.splitlines()) == ["a\t2\t15", "b\t1\t7"]
 
 
 def test_a_time_that_is_corrected_to_an_earlier_day_counts_there(cluster):

@@ -24,6 +24,9 @@ use super::SinkError;
 
 const KILL_MAX: Duration = Duration::from_secs(10);
 const RESPONSE_LEN_MAX: usize = 64 << 20;
+/// A user's profile can make ClickHouse answer from part of the rows when a query reaches a limit.
+const NO_PARTIAL_RESULTS: &str = "&timeout_overflow_mode=throw&read_overflow_mode=throw\
+    &group_by_overflow_mode=throw&sort_overflow_mode=throw&result_overflow_mode=throw";
 
 /// Of the rows with one sort key, merges and `FINAL` keep the highest precedence: the earliest time.
 const DEFINITION: &str = "environment String, type String, id String, subject_key String, time_ms UInt64, \
@@ -192,7 +195,7 @@ impl ClickHouse {
             let id = running
                 .id
                 .insert(format!("pennon-{:016x}", RandomState::new().hash_one(0)));
-            parameters += &format!("&query_id={id}");
+            parameters += &format!("&query_id={id}{NO_PARTIAL_RESULTS}");
             // Many erasures make a long query.
             if sql.len() >= STATEMENT_LEN_MAX {
                 parameters += &format!("&max_query_size={}", 2 * sql.len());

@@ -150,6 +150,16 @@ impl Select<'_> {
         }
     }
 
+    /// Text that orders exposures by time, and then by attributes. The breakdowns read the first one.
+    fn rank(&self) -> &'static str {
+        if self.epoch.is_none() || self.query.design.breakdowns.is_empty() {
+            return "''";
+        }
+        // The addition gives all times the same number of digits.
+        r"concat(toString(time_ms + 1000000000000000),
+            arrayStringConcat(arrayMap((n, a) -> concat(n, '\0', a, '\0'), attribute_names, attribute_values)))"
+    }
+
     /// The attribute that the experiment buckets by, if the table has units.
     fn unit(&self) -> Option<&str> {
         self.epoch.and(self.query.design.unit.as_deref())
@@ -173,14 +183,15 @@ impl Select<'_> {
             )
         });
         format!(
-            "SELECT subject_key, time_ms, value, cityHash64(id) AS id_hash, indexOf([{events}], metric) AS event,
+            "SELECT subject_key, time_ms, value, cityHash64(id, metric) AS id_hash, indexOf([{events}], metric) AS event,
                indexOf([{variants}], variant) AS served, event = 0 AND {is_in_phase} AS is_exposed,
                event = 0 AND version < {from} AS is_earlier,
-               is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated{unit}{labels}
+               is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated, {rank} AS rank{unit}{labels}
              FROM {table} FINAL
              WHERE {is_counted}{is_trusted} AND (experiment = '' AND metric IN ({events}) OR {is_exposure})",
             variants = list(query.variants.iter().map(String::as_str)),
             is_in_phase = self.is_in_phase(),
+            rank = self.rank(),
             from = query.versions.start,
             late = query.started_ms + SKEW_MS,
             until = query.times.end(),
@@ -198,7 +209,7 @@ impl Select<'_> {
         let keys = format!(
             "SELECT subject_key, max(is_earlier) AS has_earlier,
                arraySort(groupArray((time_ms, NOT (is_exposed AND named_unit != ''), named_unit,
-                 value, id_hash, event, served, is_exposed, is_outdated{}))) AS key_events,
+                 value, id_hash, event, served, is_exposed, is_outdated, rank{}))) AS key_events,
                arrayMap(k -> NOT k.2, key_events) AS begins_visit, arrayMap(k -> k.3, key_events) AS named_units,
                arrayCumSum(begins_visit) AS visits,
                arrayMap((of_unit, of_kind) -> of_unit > of_kind,
@@ -215,13 +226,13 @@ impl Select<'_> {
         format!(
             "SELECT subject_key, has_earlier AS is_earlier, pair.1 AS e, if(pair.2, e.3, visit_unit) AS unit_name,
                e.1 AS time_ms, e.4 AS value, e.5 AS id_hash, e.6 AS event, e.7 AS served,
-               e.8 AS is_exposed, e.9 AS is_outdated{}
+               e.8 AS is_exposed, e.9 AS is_outdated, e.10 AS rank{}
              FROM ({visits}) ARRAY JOIN visit_events AS pair",
-            self.per_breakdown(|n| format!("e.{} AS label{n}", 9 + n))
+            self.per_breakdown(|n| format!("e.{} AS label{n}", 10 + n))
         )
     }
 
-    /// A row for each subject. Its outcomes are tuples of time, value and id.
+    /// A row for each subject. Its outcomes are tuples of time, value, unpaused time, and whether that was in a pause.
     fn subjects(&self) -> String {
         let (events, unit, grouping) = match self.unit() {
             Some(_) => (
@@ -240,21 +251,22 @@ impl Select<'_> {
             keys if keys.is_empty() => String::new(),
             keys => format!(" AND subject_key NOT IN ({keys})"),
         };
-        let labels = self.per_breakdown(|n| {
-            format!("argMinIf(label{n}, (time_ms, label{n}), is_exposed) AS own_label{n}")
-        });
+        let labels =
+            self.per_breakdown(|n| format!("argMinIf(label{n}, rank, is_exposed) AS own_label{n}"));
         // An outcome that nodes of two releases have sent is in the table twice.
         let outcomes = self.per_event(|n| {
-            format!(
-                "arrayFilter((o, nth) -> nth = 1, arraySort(groupArrayIf((time_ms, value, id_hash), event = {n})) AS sent{n},
-                   arrayEnumerateUniq(arrayMap(o -> o.3, sent{n}))) AS own_outcomes{n}"
-            )
+            format!("arrayFilter((o, kept) -> kept = {n}, timed, kept_events) AS own_outcomes{n}")
         });
         format!(
             "SELECT subject_key, {unit}, minIf(time_ms, is_exposed) AS own_ms, sum(is_outdated) AS own_outdated,
                own_ms > 0 AND NOT ({skips} AND max(is_earlier)){is_chosen} AS enrolled,
-               minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest{labels}{outcomes}
+               minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest, minIf(rank, is_exposed) AS own_rank,
+               arraySort(groupArrayIf((time_ms, value, id_hash, event), event > 0)) AS sent,
+               arrayMap((o, nth) -> if(nth = 1, o.4, 0), sent, arrayEnumerateUniq(arrayMap(o -> o.3, sent))) AS kept_events,
+               arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}), sent) AS timed{labels}{outcomes}
              FROM ({events}) GROUP BY {grouping}",
+            at_outcome = self.unpaused("o.1"),
+            just_after = self.unpaused("o.1 + 1"),
             skips = u8::from(self.query.skips_earlier_subjects)
         )
     }
@@ -264,7 +276,7 @@ impl Select<'_> {
         let is_merged = self.query.is_per_unit;
         let over = |function, value: &str| aggregated(is_merged, function, value);
         let labels = self.per_breakdown(|n| match is_merged {
-            true => format!("argMin(own_label{n}, (own_ms, own_label{n})) AS first_label{n}"),
+            true => format!("argMin(own_label{n}, own_rank) AS first_label{n}"),
             false => format!("own_label{n} AS first_label{n}"),
         });
         let outcomes = self.per_event(|n| {
@@ -280,12 +292,13 @@ impl Select<'_> {
             .map(|selection| &selection.first_ms);
         let Range { start, end } = times.unwrap_or(&(0..u64::MAX));
         format!(
-            "SELECT {key} AS any_key, unit_name, {first_ms} AS first_ms, {outdated} AS outdated,
+            "SELECT {key} AS any_key, unit_name, {first_ms} AS first_ms, {clock_ms} AS clock_ms, {outdated} AS outdated,
                multiIf(NOT {enrolled} OR first_ms < {start} OR first_ms >= {end}, {NOT_ENROLLED},
                  {lowest} = {highest}, toInt32({lowest}) - 1, {MULTIPLE}) AS arm{labels}{outcomes}
              FROM ({subjects}){grouping}",
             key = over("min", "subject_key"),
             first_ms = over("min", "own_ms"),
+            clock_ms = over("min", &self.unpaused("own_ms")),
             outdated = over("sum", "own_outdated"),
             enrolled = over("min", "enrolled"),
             lowest = over("min", "lowest"),
@@ -303,40 +316,18 @@ impl Select<'_> {
         if self.query.pauses.is_empty() {
             return format!("toInt64({time})");
         }
-        let pauses = self
-            .query
-            .pauses
-            .iter()
-            .map(|Range { start, end }| format!("[{start}, {end}]"));
+        let pauses = self.query.pauses.iter();
+        let (starts, ends): (Vec<_>, Vec<_>) = pauses.map(|one| (one.start, one.end)).unzip();
         format!(
-            "(toInt64({time}) - arraySum(p -> least(greatest({time}, p[1]), p[2]) - p[1], [{}]))",
-            Vec::from_iter(pauses).join(",")
-        )
-    }
-
-    /// The subjects with the unpaused time from the first exposure to each outcome, and whether that was in a pause.
-    fn timed(&self) -> String {
-        let at_outcome = self.unpaused("o.1");
-        let just_after = self.unpaused("o.1 + 1");
-        let outcomes = self.per_event(|n| {
-            format!(
-                "outcomes{n}, arrayMap(o -> {at_outcome} - clock_ms, outcomes{n}) AS elapsed{n},
-                 arrayMap(o -> {at_outcome} = {just_after}, outcomes{n}) AS paused{n}"
-            )
-        });
-        format!(
-            "SELECT any_key, unit_name, first_ms, outdated, arm, {} AS clock_ms{}{outcomes} FROM ({})",
-            self.unpaused("first_ms"),
-            self.per_breakdown(|n| format!("first_label{n}")),
-            self.assigned()
+            "(toInt64({time}) - arraySum((a, z) -> least(greatest({time}, a), z) - a, {starts:?}, {ends:?}))"
         )
     }
 
     /// The array of the [`Fate`] of each of a subject's outcomes.
     fn fates(&self, measure: Measure<'_>) -> String {
-        let span = self.query.span(self.onset.phase_ms);
+        let span = self.onset.span(self.query);
         let is_early = format!(
-            "(o.1 + {GRACE_MS} < first_ms OR elapsed < {})",
+            "(o.1 + {GRACE_MS} < first_ms OR o.3 - clock_ms < {})",
             measure.opens_ms
         );
         let is_just_before = format!("o.1 < first_ms AND first_ms <= o.1 + {JUST_EARLY_MS}");
@@ -355,20 +346,20 @@ impl Select<'_> {
             (is_early, Fate::Early),
             (
                 format!(
-                    "o.1 > {} OR elapsed > {}",
+                    "o.1 > {} OR o.3 - clock_ms > {}",
                     measure.until_ms, measure.closes_ms
                 ),
                 Fate::Late,
             ),
             (
-                format!("paused > {}", u8::from(measure.counts_in_pauses)),
+                format!("o.4 > {}", u8::from(measure.counts_in_pauses)),
                 Fate::Excluded,
             ),
             ("o.2 = 0".into(), Fate::Zero),
             ("o.2 = 1".into(), Fate::One),
         ];
         format!(
-            "arrayMap((o, elapsed, paused) -> multiIf({}{}), outcomes{n}, elapsed{n}, paused{n})",
+            "arrayMap(o -> multiIf({}{}), outcomes{n})",
             String::from_iter(cases.map(|(test, fate)| format!("{test}, {}, ", fate as u8))),
             Fate::OtherValue as u8,
             n = self.event(measure)
@@ -461,7 +452,7 @@ impl Select<'_> {
             "SELECT {kept}{values} FROM (SELECT {kept}, clock_ms{}{} FROM ({}))",
             self.per_event(|n| format!("outcomes{n}")),
             String::from_iter(fates),
-            self.timed()
+            self.assigned()
         )
     }
 
