@@ -1,28 +1,36 @@
-//! The transcripts in the manual's pages on releases, each against a new node. `PENNON_FREEZE=1` rewrites their output.
+//! The manual's transcripts, each page against a new node. `PENNON_FREEZE=1` rewrites the output that differs, in full.
 //!
-//! A name before the prompt is the user, who has the token in `NAME.token` if there is one. Times are not compared.
+//! - A name before the prompt is the user, who has the token in `NAME.token` if there is one.
+//! - A line `…` stands for any lines except errors. Times are not compared.
+//! - A block after "as `NAME`:" is saved as that file, and an `export` lasts for the page.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use pennon_evaluator::TokenId;
 use serde_json::json;
+use tempfile::TempDir;
 
-use crate::support::{Single, eventually, free_address};
+use crate::support::{Folder, Single, eventually, free_address, free_ports};
+
+fn docs() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")
+}
 
 /// Runs a command line, and returns its output and errors in their order.
-fn shell(node: &Single, directory: &Path, user: &str, command: &str) -> String {
-    let binary = env!("CARGO_BIN_EXE_pennon");
-    let script = format!("exec 2>&1\npennon() {{ '{binary}' \"$@\"; }}\n{command}");
+fn shell(url: &str, directory: &Path, user: &str, command: &str) -> String {
+    let binaries = Path::new(env!("CARGO_BIN_EXE_pennon")).parent().unwrap();
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
     let mut shell = Command::new("sh");
     shell
-        .args(["-c", &script])
+        .args(["-c", &format!("exec 2>&1\n{command}")])
         .env_clear()
+        .env("PATH", path)
         .current_dir(directory);
     let token = directory.join(format!("{user}.token"));
     shell.envs(token.exists().then_some(("PENNON_TOKEN_FILE", token)));
     let ran = shell
-        .envs([("PENNON_URL", &*node.url), ("USER", user)])
+        .envs([("PENNON_URL", url), ("USER", user)])
         .output()
         .unwrap();
     let mut output = String::from_utf8(ran.stdout).unwrap();
@@ -52,60 +60,226 @@ fn comparable(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// `before` is called with the number of each transcript of the page.
-fn replay(page: &str, before: impl Fn(&Single, usize)) {
-    let node = crate::import::node();
-    let directory = tempfile::tempdir().unwrap();
-    for line in ["env create production", "flag create new-search"] {
-        node.run(line).exits(0);
+/// Whether the lines that a page shows stand for this output.
+fn shows(shown: &[&str], output: &[&str]) -> bool {
+    match (shown, output) {
+        (["…", rest @ ..], _) => {
+            let first_error = output.iter().position(|line| line.starts_with("error:"));
+            (0..=first_error.unwrap_or(output.len())).any(|skip| shows(rest, &output[skip..]))
+        }
+        ([line, shown @ ..], [actual, output @ ..]) => {
+            comparable(line) == comparable(actual) && shows(shown, output)
+        }
+        _ => shown.is_empty() && output.is_empty(),
     }
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    for sample in docs
-        .join("examples/migration")
-        .read_dir()
-        .unwrap()
-        .flatten()
-    {
-        std::fs::copy(sample.path(), directory.path().join(sample.file_name())).unwrap();
+}
+
+#[test]
+fn an_ellipsis_hides_any_lines_except_errors() {
+    assert!(shows(&["…", "b", "…"], &["a", "b"]));
+    assert!(!shows(&["…", "a"], &["a", "b"]));
+    assert!(!shows(&["…", "c", "…"], &["a", "b"]));
+    assert!(!shows(&["…"], &["a", "error: b"]));
+}
+
+/// The user and the command, if the line has a prompt.
+fn prompt(line: &str) -> Option<(&str, &str)> {
+    line.split_once("$ ")
+        .filter(|(user, _)| !user.contains(' '))
+}
+
+/// A page, and a directory with the files that its reader has.
+struct Page {
+    name: String,
+    text: String,
+    url: String,
+    directory: TempDir,
+}
+
+impl Page {
+    fn open(name: &str, url: &str) -> Self {
+        let page = Self {
+            name: name.into(),
+            text: std::fs::read_to_string(docs().join(name)).unwrap(),
+            url: url.into(),
+            directory: TempDir::new().unwrap(),
+        };
+        for sample in docs()
+            .join("examples/migration")
+            .read_dir()
+            .unwrap()
+            .flatten()
+        {
+            std::fs::copy(sample.path(), page.file(sample.file_name())).unwrap();
+        }
+        for rest in page.text.split(" as `").skip(1) {
+            let (file, rest) = rest.split_once('`').unwrap();
+            if let Some(block) = rest.strip_prefix(":\n\n```") {
+                let (_language, block) = block.split_once('\n').unwrap();
+                let (content, _) = block.split_once("```").unwrap();
+                std::fs::write(page.file(file), content).unwrap();
+            }
+        }
+        page
     }
-    let path = docs.join(page);
-    let written = std::fs::read_to_string(&path).unwrap();
-    let mut parts = written.split("```console\n");
-    let mut actual = parts.next().unwrap().to_owned();
-    for (number, part) in parts.enumerate() {
-        before(&node, number);
-        let (transcript, rest) = part.split_once("```").unwrap();
-        actual += "```console\n";
-        let mut lines = transcript.lines();
+
+    fn file(&self, name: impl AsRef<Path>) -> PathBuf {
+        self.directory.path().join(name)
+    }
+
+    /// Runs a script, all of whose commands must succeed.
+    fn run(&self, user: &str, script: &str) -> String {
+        let script = format!("set -e\n{script}\necho DONE");
+        let output = shell(&self.url, self.directory.path(), user, &script);
+        assert!(output.ends_with("DONE\n"), "{script}\n{output}");
+        output
+    }
+
+    /// Runs a transcript, and returns it as it should be.
+    fn corrected(&self, transcript: &str, exports: &mut String) -> String {
+        let mut corrected = String::new();
+        let mut lines = transcript.lines().peekable();
         while let Some(line) = lines.next() {
-            let Some((user, command)) = line
-                .split_once("$ ")
-                .filter(|(user, _)| !user.contains(' '))
-            else {
-                continue;
-            };
+            let (user, command) = prompt(line).expect(line);
             let mut command = command.to_owned();
             while command.ends_with('\\') {
                 command = format!("{command}\n{}", lines.next().unwrap());
             }
-            let output = shell(
-                &node,
-                directory.path(),
-                if user.is_empty() { "author" } else { user },
-                &command,
-            );
-            actual += &format!("{user}$ {command}\n{output}");
+            corrected += &format!("{user}$ {command}\n");
+
+            let user = if user.is_empty() { "author" } else { user };
+            let script = format!("{exports}{command}");
+            let output = shell(&self.url, self.directory.path(), user, &script);
+            if command.starts_with("export ") {
+                *exports = script + "\n";
+            }
+
+            let output = Vec::from_iter(output.lines());
+            let shown = std::iter::from_fn(|| lines.next_if(|line| prompt(line).is_none()));
+            let shown = Vec::from_iter(shown);
+            let right = if shows(&shown, &output) {
+                shown
+            } else {
+                output
+            };
+            corrected.extend(right.into_iter().flat_map(|line| [line, "\n"]));
         }
-        actual += &format!("```{rest}");
+        corrected
     }
-    assert!(actual.contains("$ pennon"), "{page} has no transcript");
-    if std::env::var_os("PENNON_FREEZE").is_some() {
-        return std::fs::write(path, actual).unwrap();
+
+    /// `before` is called with the number of each transcript.
+    fn replay(&self, before: impl Fn(usize)) {
+        let name = &self.name;
+        assert!(
+            self.text.contains("```console\n"),
+            "{name} has no transcript"
+        );
+        let mut exports = String::new();
+        let mut parts = self.text.split("```console\n");
+        let mut actual = parts.next().unwrap().to_owned();
+        for (number, part) in parts.enumerate() {
+            before(number);
+            let (transcript, rest) = part.split_once("```").unwrap();
+            let transcript = self.corrected(transcript, &mut exports);
+            actual += &format!("```console\n{transcript}```{rest}");
+        }
+        if std::env::var_os("PENNON_FREEZE").is_some() {
+            return std::fs::write(docs().join(name), actual).unwrap();
+        }
+        assert!(actual == self.text, "{name} should be:\n{actual}");
     }
-    assert!(
-        comparable(&actual) == comparable(&written),
-        "{page} should be:\n{actual}"
+}
+
+/// A new node with the environment and the flag that the guides assume.
+fn guide(name: &str) -> (Single, Page) {
+    let node = crate::import::node();
+    for line in ["env create production", "flag create new-search"] {
+        node.run(line).exits(0);
+    }
+    let page = Page::open(name, &node.url);
+    (node, page)
+}
+
+fn replay(name: &str, before: impl Fn(&Single, usize)) {
+    let (node, page) = guide(name);
+    page.replay(|number| before(&node, number));
+}
+
+/// `cargo test` needs only a Rust toolchain, so a page that uses another program is skipped without it.
+#[expect(clippy::print_stderr, reason = "the test harness cannot report a skip")]
+fn lacks(program: &str) -> bool {
+    let is_missing = Command::new(program).arg("--version").output().is_err();
+    if is_missing {
+        eprintln!("skipped: {program} is not installed");
+    }
+    is_missing
+}
+
+#[test]
+fn tutorial() {
+    if lacks("curl") {
+        return;
+    }
+    let folder = Folder::new();
+    let port = free_ports(6);
+    let mut cluster = folder.start(&format!("dev --port {port} --peer-port {}", port + 3), &[]);
+    cluster.says("Pennon is ready");
+    Page::open("getting-started.md", &format!("http://127.0.0.1:{port}")).replay(|_| {});
+}
+
+/// The recipes, in a repository with exported flags and some code.
+fn repository() -> (Single, Page) {
+    let (node, page) = guide("recipes.md");
+    page.run(
+        "author",
+        "pennon rule add new-search -e production --when 'country in DE' --serve on
+        pennon flag enable new-search -e production
+        pennon flag create old-banner
+        pennon env edit production --require-approval true
+        pennon export -f flags
+        mkdir src
+        echo 'flags.is_enabled(\"new-search\", user)' > src/shop.py",
     );
+    let port = free_ports(2);
+    let script = std::fs::read_to_string(page.file("test-flags.sh")).unwrap();
+    let script = script
+        .replace("7480", &port.to_string())
+        .replace("--peer-port 7580", &format!("--peer-port {}", port + 1));
+    std::fs::write(page.file("test-flags.sh"), script).unwrap();
+    (node, page)
+}
+
+#[test]
+fn recipes() {
+    if lacks("jq") {
+        return;
+    }
+    let (_node, page) = repository();
+    page.replay(|_| {});
+}
+
+#[test]
+fn the_ci_recipe_fails_only_on_a_wrong_result() {
+    let (_node, page) = repository();
+    page.run("author", "sh test-flags.sh");
+    let cases = std::fs::read_to_string(page.file("cases.jsonl")).unwrap();
+    std::fs::write(page.file("cases.jsonl"), cases.replace("US", "DE")).unwrap();
+    let output = page.run("author", "sh test-flags.sh || echo exit code $?");
+    assert!(output.contains("exit code 7"), "{output}");
+}
+
+#[test]
+fn skill() {
+    let (node, page) = guide("SKILL.md");
+    node.run("env create staging").exits(0);
+    let (_, block) = page.text.split_once("```sh\n").unwrap();
+    let output = page.run("author", block.split_once("```").unwrap().0);
+    assert!(output.contains("RULE_MATCH"), "{output}");
+}
+
+#[test]
+fn risky_changes() {
+    replay("risky-changes.md", |_, _| {});
 }
 
 fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> bool) {
@@ -127,12 +301,26 @@ fn schedules() {
 
 #[test]
 fn incidents() {
-    replay("incidents.md", |_, _| {});
+    let (_node, page) = guide("incidents.md");
+    page.run(
+        "author",
+        "pennon flag create ranking --type string --variant a=bm25 --variant b=hybrid
+        pennon flag enable ranking -e production
+        pennon flag rollout ranking -e production a=65 b=35
+        pennon flag enable new-search -e production",
+    );
+    page.replay(|_| {});
 }
 
 #[test]
 fn projects() {
-    replay("projects.md", |_, _| {});
+    let (_node, page) = guide("projects.md");
+    page.run(
+        "author",
+        "pennon flag edit new-search --project search --remove-by 2026-06-30
+        pennon token create --kind admin > admin.token",
+    );
+    page.replay(|_| {});
 }
 
 #[test]
@@ -141,7 +329,7 @@ fn everyday() {
 }
 
 /// How each job begins, a command that shows its outcome, and what that prints. Without a command, the job prints it.
-const OUTCOMES: [(&str, &str, &[&str]); 27] = [
+const OUTCOMES: [(&str, &str, &[&str]); 29] = [
     (
         "Create environments",
         "env list",
@@ -150,31 +338,35 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
     (
         "Create a flag",
         "flag list",
-        &["one-page - boolean", "ranking - string"],
+        &["one-page Not set up boolean", "ranking Not set up string"],
     ),
     (
         "Change tags",
         "flag get ranking",
         &["\"search\"", "Ranks results", "\"c\": \"vector\""],
     ),
-    ("Give it a", "flag list", &["one-page checkout ada"]),
+    (
+        "Give it a",
+        "flag list",
+        &["one-page Not set up boolean checkout ada"],
+    ),
     (
         "Add a rule",
         "rule list one-page",
         &[
             "1 rule-1 email ends_with",
-            "2 rule-2 country in \"DE\" 25% on",
+            "2 rule-2 country in \"DE\" 25% true",
         ],
     ),
     (
         "Change a rule",
         "rule list one-page",
-        &["country in \"DE\", \"AT\" 25% on"],
+        &["country in \"DE\", \"AT\" 25% true"],
     ),
     (
         "Reorder or remove",
         "rule list one-page",
-        &["SERVES 1 rule-1 email ends_with \"@example.com\" on - default"],
+        &["SERVES 1 rule-1 email ends_with \"@example.com\" true - default"],
     ),
     (
         "Target individuals",
@@ -184,12 +376,12 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
     (
         "[Review]",
         "rule list one-page",
-        &["default all others off"],
+        &["default all others false"],
     ),
     (
         "Serve a percentage",
         "flag list",
-        &["ada on boolean", "10% on / 90% off"],
+        &["one-page Targeted + 10% boolean"],
     ),
     (
         "Add a prerequisite",
@@ -197,14 +389,14 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
         &["\"flag\": \"one-page\""],
     ),
     (
-        "Undo a change",
+        "[Undo]",
         "policy get ranking || true",
         &["there is no policy ranking"],
     ),
     (
         "Find flags",
         "",
-        &["SERVES one-page checkout", "SERVES ranking - string"],
+        &["OWNER one-page Targeted", "TYPE ranking Not set up"],
     ),
     ("See what one subject", "", &["one-page true on TARGET"]),
     ("[Hide a flag", "flag list", &["string (server-only)"]),
@@ -218,6 +410,12 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
         "eval one-page -e production -s user-2",
         &["one-page = true"],
     ),
+    ("Duplicate", "eval two-page -s user-2", &["DISABLED"]),
+    (
+        "Serve another JSON",
+        "eval pool -s user-1",
+        &["variant large"],
+    ),
     (
         "Run an [experiment]",
         "experiment list",
@@ -226,7 +424,7 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
     (
         "Roll out [with",
         "",
-        &["running at 25%", "cancelled", "10% on / 90% off"],
+        &["running at 25%", "cancelled", "10% true / 90% false"],
     ),
     (
         "[Schedule]",
@@ -236,7 +434,7 @@ const OUTCOMES: [(&str, &str, &[&str]); 27] = [
     (
         "Require [approval]",
         "rule list one-page -e production",
-        &["20% on / 80% off"],
+        &["20% true / 80% false"],
     ),
     ("[Import]", "audit --search import", &["create flag"]),
     ("Find [stale", "", &["one-page unknown"]),
@@ -265,17 +463,9 @@ fn everyday_jobs() {
     let url = format!("http://{receiver}/");
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
     let node = crate::import::at_current_level(node);
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
-    let directory = tempfile::tempdir().unwrap();
-    let here = directory.path();
-    std::fs::write(here.join("users.csv"), "name,id\nAda,user-1\n").unwrap();
-    std::fs::copy(
-        docs.join("examples/migration/unleash.json"),
-        here.join("unleash.json"),
-    )
-    .unwrap();
-    let page = std::fs::read_to_string(docs.join("everyday.md")).unwrap();
-    let (table, _) = page.split_once("\n## ").unwrap();
+    let page = Page::open("everyday.md", &node.url);
+    std::fs::write(page.file("users.csv"), "name,id\nAda,user-1\n").unwrap();
+    let (table, _) = page.text.split_once("\n## ").unwrap();
     let jobs = Vec::from_iter(table.split("\n| ").skip(2));
     assert_eq!(jobs.len(), OUTCOMES.len());
     let first = |line: &str, field: &str| {
@@ -295,13 +485,7 @@ fn everyday_jobs() {
         } else {
             "author"
         };
-        let output = shell(
-            &node,
-            here,
-            user,
-            &format!("export PENNON_ENV=staging; {line} && echo DONE"),
-        );
-        assert!(output.ends_with("DONE\n"), "{line}\n{output}");
+        let output = page.run(user, &format!("export PENNON_ENV=staging; {line}"));
         assert!(!output.contains("nothing to change"), "{line}");
         Vec::from_iter(output.split_whitespace()).join(" ")
     };
