@@ -7,7 +7,7 @@ import { test } from './fixtures.js';
 
 const valueOf = async (cluster, key) => (await cluster.call(`flags/${key}`)).value;
 
-const keysOf = (page) => page.locator('tbody td:first-child > a');
+const keysOf = (page) => page.locator('tbody td:first-child a');
 
 test('tag, move and archive many flags, each in one change set', async ({ page, ui, cluster }) => {
   await cluster.furnish();
@@ -46,7 +46,7 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await ui.choose('Action', 'Archive');
   await ui.click('Review');
   await ui.confirm('Archive');
-  await ui.choose('Status', 'archived');
+  await ui.choose('Show', 'archived');
   await expect(keysOf(page)).toHaveText(['pay', 'rank']);
   expect((await cluster.evaluate('u')).variant).toBe('off');
 
@@ -56,7 +56,7 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await page.getByRole('checkbox').check();
   await ui.fill('Tag name', 'many');
   await ui.click('Review');
-  await ui.sees('Nothing was changed. One change can hold at most 500 flags.');
+  await ui.sees('Nothing was changed. One change can have at most 500 flags.');
   await page.getByRole('checkbox').uncheck();
   await ui.click('Review');
   await expect(page.getByRole('dialog').getByRole('button', { name: 'Add tag' })).toBeInViewport();

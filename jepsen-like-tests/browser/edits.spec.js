@@ -91,12 +91,12 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.open('flags/checkout/targeting');
   await ui.field('Edit as JSON').check();
   await ui.fill('JSON', '{"enabled": tr');
-  await leaveAndReturn('Test', 'Targeting');
+  await leaveAndReturn('Explain', 'Targeting');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"enabled": tr');
   await ui.sees('Unsaved changes');
   await ui.fill('JSON', JSON.stringify({ enabled: true, rules: [{ when: [], serve: { variant: 'gone' } }], default: { variant: 'gone' } }));
   await ui.click('Review and save');
-  await expect(page.locator('.problem :is(p, li)')).toHaveText([/^Rule 1: .*"gone".* \(and 1 more\)$/, /^Default rule: /]);
+  await expect(page.locator('.problem :is(p, li)')).toHaveText([/^Rule 1: .*"gone"/, /^Default rule: /]);
   await ui.click('Discard');
   await expect(ui.field('JSON')).toHaveValue(/"enabled": true/);
 
@@ -107,7 +107,7 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await expect(ui.field('Value')).toHaveValue('{"seats": ');
   await ui.field('Edit as JSON').click();
   await expect(ui.field('Edit as JSON')).not.toBeChecked();
-  await leaveAndReturn('Test', 'Variants');
+  await leaveAndReturn('Explain', 'Variants');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"seats": ');
   expect(await ui.refusal('Value')).toContain('Enter a JSON object');
 
@@ -115,7 +115,7 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.fill('Value', '{"seats": 3}');
   await ui.fill('Name', 'small');
   await ui.click('Review and save');
-  await ui.click('Test');
+  await ui.click('Evaluate');
   await expect(page.locator('dialog td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
   await ui.confirm();
   expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({ variant: 'small', value: { seats: 3 } });
@@ -134,7 +134,7 @@ test('a link to something that does not exist says so', async ({ page, ui, clust
   await expect(page.getByRole('switch')).toHaveCount(0);
   await ui.inspect('unknown-environment');
   await page.getByRole('link', { name: 'Open this page in production' }).click();
-  await expect(page.locator('.switch-in')).toHaveText(['Offproduction']);
+  await expect(page.locator('[data-label=production] .switch-in')).toHaveText(['OffNot set up']);
   for (const [place, text] of [
     ['segments/gone', 'This segment does not exist in staging.'], ['metrics/gone', 'This metric does not exist.'],
     ['flags/checkout/clients', 'no tab named clients'], ['flag', 'no page named flag'],

@@ -1,7 +1,8 @@
-// The analysis options of an experiment, from its form to its results.
+// An experiment's audience, length and analysis options, from its form to its results.
 
+import { readFileSync } from 'node:fs';
 import { expect } from '@playwright/test';
-import { put } from './cluster.js';
+import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
 test('a ratio by organization, with a breakdown, a plan and a stop', async ({ page, ui, cluster }) => {
@@ -14,10 +15,10 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
   await ui.save();
   await ui.open('experiments/+');
   for (const [label, text] of [['Key', 'retry'], ['Bucket by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
-  await ui.fill('Weight of on', '2');
+  await ui.fill('Weight of true', '2');
   await ui.leaveAndReturn();
-  await expect(ui.field('Weight of on')).toHaveValue('2');
-  await ui.fill('Weight of on', '1');
+  await expect(ui.field('Weight of true')).toHaveValue('2');
+  await ui.fill('Weight of true', '1');
   await ui.click('Start experiment');
   await ui.confirm('Start');
   for (let part = 0; part < 8; part += 1) {
@@ -39,4 +40,75 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
   await ui.click('Stop');
   await ui.confirm('Stop');
   await ui.sees('The results are not final before');
+});
+
+const EXPERIMENT = 'environments/staging/experiments/layout';
+
+async function furnish(cluster) {
+  await cluster.furnish();
+  await cluster.write(put('metric', 'orders', { kind: 'conversion', window_seconds: 3600 }), put('metric', 'visits', { kind: 'count' }), put('flag', 'another', BOOLEAN));
+}
+
+const start = (cluster) => cluster.call(`${EXPERIMENT}:start`, { flag: 'checkout', control: 'off', metrics: ['orders'] });
+
+test('a test starts from its flag, for an audience and until a set time', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await ui.open('flags/checkout');
+  await page.getByRole('link', { name: 'Run a test' }).click();
+  await expect(ui.field('Flag')).toHaveValue('checkout');
+  await ui.fill('Key', 'layout');
+  await ui.click('Add condition');
+  await ui.fill('Attribute', 'country');
+  await ui.fill('Values', 'DE, AT');
+  await ui.choose('The test ends', 'At a set time');
+  await ui.fill('End', new Date(Date.now() + 14 * 86_400_000).toISOString().slice(0, 16));
+  await ui.leaveAndReturn();
+  await ui.inspect('experiment-audience');
+  await ui.click('Start experiment');
+  await ui.confirm('Start');
+  await ui.sees('The final answer is due at');
+  expect((await cluster.evaluate('u', { country: 'AT' })).experiment).toBe('layout');
+  expect((await cluster.evaluate('u', { country: 'US' })).experiment).toBeUndefined();
+});
+
+test('results show earlier phases and other metrics, and download as CSV', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await start(cluster);
+  const { value: policy } = await cluster.call('environments/staging/policies/checkout');
+  policy.rules[0].serve.rollout.weights[0].weight *= 3;
+  await cluster.write(put('policy', 'checkout', policy));
+  await ui.open('experiments/layout');
+  await ui.sees(/^Phase 1.*: $/);
+  await ui.choose('Exploratory metric', 'visits');
+  await ui.sees('Mean of visits');
+  await ui.inspect('experiment-phases');
+  const [file] = await Promise.all([page.waitForEvent('download'), ui.click('Download CSV')]);
+  expect(readFileSync(await file.path(), 'utf8')).toMatch(/variant.*\n.*visits/s);
+  await ui.choose('Phase', '1');
+  await ui.sees('Phase 1 on');
+});
+
+test('older results stay in view while newer ones are computed', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await start(cluster);
+  const json = { ...await cluster.call(`${EXPERIMENT}/results`), age_seconds: 600, computing: { seconds: 3, expected_seconds: 20 } };
+  await page.route('**/results?*', (route) => route.fulfill({ json }));
+  await ui.open('experiments/layout');
+  await ui.sees('Computing newer results: 3 s of about 20 s');
+  await ui.sees('Rate of orders');
+  await page.unroute('**/results?*');
+  await expect(page.getByText('Computing')).toHaveCount(0);
+  await ui.sees('Computed at');
+});
+
+test('the list says that an experiment is paused, and its page which variant was shipped', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await start(cluster);
+  await ui.open('experiments');
+  await cluster.call('environments/staging/flags/checkout:disable', {});
+  await expect(page.locator('[data-label=State]')).toHaveText('paused');
+  await cluster.call('environments/staging/flags/checkout:enable', {});
+  await cluster.call(`${EXPERIMENT}:ship`, { variant: 'on' });
+  await ui.open('experiments/layout');
+  await ui.sees('The variant on (true) was shipped.');
 });

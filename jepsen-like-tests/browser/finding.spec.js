@@ -6,7 +6,7 @@ import { test } from './fixtures.js';
 
 const OWNER = 'Zoë & <b>co</b>/?#';
 
-const keysOf = (page) => page.locator('tbody td:first-child > a');
+const keysOf = (page) => page.locator('tbody td:first-child a');
 
 /** What an input suggests. */
 const suggestionsOf = async (input) => {
@@ -23,9 +23,9 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
     put('policy', 'pay', { enabled: true, default: { variant: 'on' } }),
   );
   await ui.open('flags');
-  await expect(page.locator('[data-label=Ownership]').first())
-    .toHaveText(`shopOwner: ${OWNER}Overdue since 2020-01-31`);
-  await expect(page.getByText('2020-01-31')).toHaveCSS('white-space', 'nowrap');
+  await expect(page.locator('tbody tr').first()).toContainText(/overdue.*shop/);
+  await ui.choose('Sort by', 'remove_by');
+  await expect(page.locator('[data-label="Remove by"]').first()).toHaveText('2020-01-31');
   await ui.inspect('flag-filters');
   for (const [query, keys] of [
     ['owner=(none)', ['rank']],
@@ -149,7 +149,7 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'country=DE');
   await ui.click('Evaluate');
-  await expect(page.locator('[data-label=Serves]')).toHaveText(['off false', 'The default in the code', 'on true', /region_11/]);
+  await expect(page.locator('[data-label=Serves]')).toHaveText(['false', 'The default in the code', 'true', /region_11/]);
   await expect(page.getByRole('row', { name: 'new' })).toContainText((await cluster.evaluate('ada', {}, 'new')).reason);
   await ui.inspect('subject');
   await ui.choose('Reason', 'RULE_MATCH');
@@ -159,7 +159,7 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await ui.sees('The configuration has changed');
   await keysOf(page).click();
   await expect(ui.field('Attributes')).toHaveValue('country=DE');
-  await ui.sees('Serves on (true)');
+  await ui.sees('Serves true');
 });
 
 test('the history is searched by text, actor, key and time, and says how far', async ({ page, ui, cluster }) => {

@@ -32,6 +32,6 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
 
   await ui.click('Cancel rollout');
   await ui.confirm('Cancel rollout');
-  await expect(page.locator('.activity')).toContainText(/Suspended: enable checkout.*was taken back/);
+  await expect(page.locator('.activity')).toContainText(/Suspended: turn on.*was taken back/);
   await ui.inspect('stopped-change');
 });

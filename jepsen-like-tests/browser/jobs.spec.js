@@ -27,7 +27,7 @@ test('create flags, target one while it is off, and roll it out', { tag: '@core'
     await ui.confirm('Turn on');
     expect((await cluster.evaluate('u', {}, `my/${type}`)).value).toEqual(value);
   }
-  await ui.choose('Serve', 'A percentage rollout');
+  await ui.choose('Serve', 'A percentage split');
   const steps = [];
   for (const shares of [{ control: 80, treatment: 10, third: 10 }, { control: 40, treatment: 30, third: 30 }]) {
     for (const [name, share] of Object.entries(shares)) await ui.fill(`${name} %`, String(share));
@@ -44,14 +44,14 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await cluster.write(put('flag', 'payments', BOOLEAN));
   const ada = () => cluster.variant('ada', { email: 'ada@example.com', os: '22.04' });
   await ui.open('flags/checkout/targeting');
-  await ui.choose('Serve', 'A percentage rollout');
-  await ui.field('on %').clear();
-  await ui.field('on %').pressSequentially('1,5');
+  await ui.choose('Serve', 'A percentage split');
+  await ui.field('true %').clear();
+  await ui.field('true %').pressSequentially('1,5');
   await ui.click('Add rule');
   await page.getByLabel('Remove rule').click();
-  await expect(ui.field('on %')).toHaveValue('1,5');
-  expect(await ui.refusal('on %')).toBe('Enter a number, such as 2.5.');
-  await ui.fill('off %', '90');
+  await expect(ui.field('true %')).toHaveValue('1,5');
+  expect(await ui.refusal('true %')).toBe('Enter a number, such as 2.5.');
+  await ui.fill('false %', '90');
   for (const [attribute, op, values] of [['email', 'ends_with', '@example.com'], ['os', 'semver_lt', '24.04']]) {
     await ui.click('Add rule');
     await ui.fill('Attribute', attribute);
@@ -66,8 +66,8 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.sees('10% move');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
-  await ui.click('Test');
-  await expect(page.locator('dialog td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'off false', 'on true']);
+  await ui.click('Evaluate');
+  await expect(page.locator('dialog td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'false', 'true']);
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();
@@ -115,6 +115,11 @@ test('fill a segment, and promote it with its flag to a protected environment', 
   await ui.save();
   const buffer = Buffer.from('\ufeffName;Login\r\n"A; B";zoë\r\n', 'utf16le');
   await page.locator('[type=file]').setInputFiles({ name: 'users.csv', mimeType: 'text/csv', buffer });
+  await expect(async () => {
+    await ui.fill('Subject keys', '');
+    await ui.field('CSV column').focus();
+    expect(await ui.field('CSV column').evaluate(({ list }) => [...list.options].map(({ value }) => value))).toEqual(['Name', 'Login']);
+  }).toPass();
   await ui.fill('CSV column', 'login');
   await ui.save();
   await ui.inspect('segment');
@@ -164,7 +169,7 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
     await ui.sees(expected);
   }
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
-  await expect(page.getByRole('row', { name: /^off control/ })).toContainText('10.00%');
+  await expect(page.getByRole('row', { name: /^off \(false\) control/ })).toContainText('10.00%');
   await ui.inspect('experiment');
   await ui.open('flags/checkout/targeting');
   await ui.sees('in experiment one-page, except holdout holdout');
@@ -251,9 +256,9 @@ test('roll out and turn off with the keyboard alone', async ({ page, ui, cluster
     for (const key of keys) await page.keyboard.press(key);
   };
   await press(page.getByRole('link', { name: 'checkout' }), 'Enter');
-  await press(page.getByRole('link', { name: 'Edit targeting' }), 'Enter');
+  await press(page.getByRole('link', { name: /^Target / }), 'Enter');
   await press(ui.field('Serve'), 'End');
-  await press(ui.field('on %'), '9', '9', 'Enter');
+  await press(ui.field('true %'), '9', '9', 'Enter');
   await press(ui.field('Reason'), 'Enter');
   await ui.sees('Saved as version');
   expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'SPLIT' });

@@ -17,16 +17,17 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await cluster.write(put('policy', 'checkout', ON));
   const dialog = page.getByRole('dialog');
   const record = /disabled and held by ana at .* \(version \d+\): <b>INC-7<\/b>/;
-  await ui.open('flags/checkout/test');
+  const shown = /^Turned off and held by ana on .*: <b>INC-7<\/b>$/;
+  await ui.open('flags/checkout/explain');
   await page.getByRole('switch').click();
   await ui.fill('Reason', '<b>INC-7</b>');
   await ui.fill('Your name', 'ana');
   await dialog.getByLabel('Hold').check();
-  await expect(dialog).toContainText('from on to off');
+  await expect(dialog).toContainText('from true to false');
   await ui.inspect('turn-off');
   await ui.confirm('Turn off');
   await ui.click('Evaluate');
-  await expect(page.locator('.kill-switch')).toHaveText([record, record]);
+  await expect(page.locator('.kill-switch')).toHaveText([shown, shown]);
   await ui.inspect('kill-switch');
 
   await ui.open('history');
@@ -37,13 +38,13 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await ui.inspect('undo-held');
 
   await ui.open('flags');
-  await expect(page.locator('td .kill-switch')).toHaveAttribute('title', record);
+  await expect(page.locator('[data-code=turned_off]')).toHaveAttribute('title', shown);
   await ui.inspect('kill-switch-list');
   await page.getByRole('switch', { name: 'checkout in staging' }).click();
   await expect(dialog.locator('.notice:visible')).toHaveText([record]);
   await ui.inspect('turn-on');
   await ui.confirm('Turn on');
-  await expect(page.locator('.kill-switch')).toHaveCount(0);
+  await expect(page.locator('[data-code=turned_off]')).toHaveCount(0);
   expect(await cluster.variant('u')).toBe('on');
 });
 
@@ -145,7 +146,7 @@ test('advance a rollout, and keep it at its percentage', async ({ page, ui, clus
   await ui.click('Keep at this percentage');
   await ui.inspect('keep');
   await ui.confirm('Keep at this percentage');
-  await ui.sees('End the rollout of checkout at its current percentage in staging');
+  await ui.sees('End the rollout at its current percentage');
   await expect(page.getByRole('button', { name: 'Advance' })).toHaveCount(0);
   expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value).toMatchObject({ state: 'applied', step: 2 });
 });
@@ -158,7 +159,7 @@ test('advancing a rollout needs the usual approval', async ({ page, ui, cluster 
   await ui.click('Advance');
   await ui.click('Request approval');
   await page.getByRole('link', { name: 'View the pending change' }).click();
-  await expect(page.locator('h1')).toHaveText('Advance the rollout of checkout in staging');
+  await expect(page.locator('h1')).toHaveText('checkout in staging: advance the rollout');
   await ui.inspect('advance-request');
   expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value.step).toBe(1);
 });

@@ -133,7 +133,7 @@ test('a conflict ends the live review of an edit', async ({ page, ui, cluster })
 test('saving does not wait, and a kill switch starts no live review', async ({ page, ui }) => {
   await page.route(LIVE, () => {});
   await openEnable(page, ui);
-  await ui.sees('Asking applications');
+  await ui.sees('Asking clients');
   await ui.confirm('Turn on');
   await Promise.all([expectNoPolling(page), page.getByRole('switch').click()]);
   await ui.sees('Effect on 1 flag');
@@ -168,7 +168,7 @@ test('an ended review says what it could not count', async ({ page, ui }) => {
 test('an empty review disappears without moving the buttons', async ({ page, ui }) => {
   const requested = new Promise((resolve) => { page.route(LIVE, resolve); });
   await openEnable(page, ui);
-  await ui.sees('Asking applications');
+  await ui.sees('Asking clients');
   const before = await buttonBox(page);
   await (await requested).fulfill({ json: { live: { environments: [] } } });
   await expect(panel(page)).toHaveCount(0);

@@ -31,14 +31,14 @@ test('the list and the flag page follow rollouts, schedules, approvals and exper
   await cluster.call('environments/staging/experiments/ranking:start', { flag: 'search', control: 'off', metrics: ['errors'] });
   await cluster.call('environments/production/flags/search:enable?approval=request&reason=launch', {});
   const link = (name) => page.getByRole('link', { name });
-  await expect(link('Rolling out on: 5%')).toHaveAttribute('href', `#/staging/releases/${pending}`);
-  await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/experiments/ranking');
+  await expect(link('Rolling out true: 5%')).toHaveAttribute('href', '#/staging/flags/checkout');
+  await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/flags/search');
   await ui.inspect('flags-activity');
   await ui.choose('Environment', 'production');
-  await expect(page.locator('[data-label=production]').getByRole('link')).toHaveText([/^Awaiting approval/]);
+  await expect(page.locator('[data-label=production]').getByRole('img')).toHaveAccessibleName(/^Awaiting approval/);
   await ui.open('flags/checkout/targeting');
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
-  for (const name of ['Rolling out on: 5%', /Scheduled: .* at Jan \d, 2999/]) await expect(link(name)).toBeVisible();
+  for (const name of ['Rolling out true: 5%', /Scheduled: .* at Jan \d, 2999/]) await expect(link(name)).toBeVisible();
   await ui.inspect('managed-rollout');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
   await expect(page.locator('.activity a')).toHaveText([/Scheduled/]);
@@ -49,7 +49,7 @@ test('only a change with a time is called scheduled', async ({ page, ui, cluster
   await cluster.furnish();
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
   await ui.open('releases');
-  const row = page.getByRole('row', { name: 'Disable checkout in staging' });
+  const row = page.getByRole('row', { name: 'checkout in staging: turn off' });
   await expect(row).toContainText('scheduled');
   // A change without a time is applied too soon to be seen, so the node's response loses the time instead.
   await page.route(/\/pending-changes\?/, async (route) => {
@@ -66,12 +66,12 @@ test('a paused change is overdue once its time has passed', async ({ page, ui, c
   await cluster.furnish();
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
   await ui.open('releases');
-  await page.getByRole('link', { name: 'Disable checkout in staging' }).click();
+  await page.getByRole('link', { name: 'checkout in staging: turn off' }).click();
   await page.getByRole('button', { name: 'Pause' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Pause' }).click();
   await expect(page.getByRole('button', { name: 'Resume' })).toBeVisible();
   await ui.open('releases');
-  const row = page.getByRole('row', { name: 'Disable checkout in staging' });
+  const row = page.getByRole('row', { name: 'checkout in staging: turn off' });
   await expect(row).toContainText('paused');
   await expect(row).not.toContainText('overdue');
   await page.clock.setFixedTime('2999-01-05T09:01:00Z');
@@ -83,8 +83,8 @@ test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
   await ui.open('flags');
-  await ui.choose('Status', 'archived');
-  await expect(page.locator('[data-label=staging]')).toHaveText('OffstagingArchived');
+  await ui.choose('Show', 'archived');
+  await expect(page.locator('[data-label=staging]')).toHaveText('OffArchived');
   await ui.open('flags/checkout/targeting');
   await expect(page.getByRole('switch')).not.toBeChecked();
 });
@@ -115,7 +115,7 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
   await cluster.furnish();
   const pending = await startRollout(cluster, [40, 100]);
   await ui.open('flags/checkout/targeting');
-  await expect(ruleBox(page, 1)).toContainText('all subjects → 40% on');
+  await expect(ruleBox(page, 1)).toContainText('all subjects → 40% true');
   await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
   await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
   await addRule(page, ui, 1, 'country', 'DE', 'off');
@@ -144,10 +144,10 @@ test('a draft outlives the start, a step and the end of a rollout', async ({ pag
   await ui.open('flags/checkout/targeting');
   await addRule(page, ui, 1, 'country', 'DE', 'off');
   const pending = await startRollout(cluster, [10, 60, 100], { every_seconds: 20 });
-  await expect(ruleBox(page, 2)).toContainText('10% on');
+  await expect(ruleBox(page, 2)).toContainText('10% true');
   await ui.save();
   await addRule(page, ui, 2, 'country', 'AT', 'off');
-  await expect(ruleBox(page, 3)).toContainText('60% on');
+  await expect(ruleBox(page, 3)).toContainText('60% true');
   await cluster.call(`pending-changes/${pending}:pause`, {});
   await ui.save();
   expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({ variant: 'on', weight: 6000 });
@@ -176,10 +176,10 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await cluster.furnish();
   await cluster.write(put('flag', 'search', BOOLEAN));
   await ui.open('flags/search/targeting');
-  await ui.sees('Turning it on now gives them all the variant on. If you save targeting first, its default is off');
+  await ui.sees('Turning it on now gives them all true. If you save targeting first, its default is false');
   await addRule(page, ui, 1, 'role', 'staff', 'on');
   await page.getByRole('switch').click();
-  await expect(page.getByRole('dialog')).toContainText('100% go from the default in the code to on');
+  await expect(page.getByRole('dialog')).toContainText('100% go from the default in the code to true');
   await expect(page.getByRole('dialog')).toContainText('You have unsaved changes to search');
   await ui.inspect('switch-with-draft');
   await ui.confirm('Turn on');
@@ -273,7 +273,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   const reviewed = await page.locator('dialog .notice:visible').allTextContents();
   const response = page.waitForResponse(/:start$/);
   await ui.click('Start');
-  const { warnings } = await (await response).json();
+  const warnings = (await (await response).json()).warnings.filter(({ code }) => code !== 'note');
   expect(warnings).not.toEqual([]);
   await ui.sees('Saved as version');
   // Each is shown once: in the review, or else in the notice.

@@ -41,7 +41,7 @@ test('one person requests a change, and only another approves it', { tag: '@core
   const bob = user(other, cluster);
   await signIn(other, cluster, 'bob');
   await other.getByRole('link', { name: 'Releases' }).click();
-  await other.getByRole('link', { name: 'Enable checkout in production' }).click();
+  await other.getByRole('link', { name: 'checkout in production: turn on' }).click();
   await bob.sees('+ State: on');
   await bob.inspect('approval');
   await bob.click('Approve');

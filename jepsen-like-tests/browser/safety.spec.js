@@ -8,8 +8,8 @@ import { test } from './fixtures.js';
 test('a draft survives a conflict, navigation and a lost quorum, and keeps a kill switch', { tag: '@core' }, async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await ui.open('flags/checkout/targeting');
-  await ui.choose('Serve', 'A percentage rollout');
-  await ui.fill('on %', '0.025');
+  await ui.choose('Serve', 'A percentage split');
+  await ui.fill('true %', '0.025');
   await ui.click('Review and save');
   await ui.sees('0.025% move');
   await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
@@ -24,7 +24,7 @@ test('a draft survives a conflict, navigation and a lost quorum, and keeps a kil
   await ui.click('Review and save');
   await expect(page.locator('.problem')).toBeVisible();
   await expect(page.locator('.state')).toContainText('stale');
-  await expect(ui.field('on %')).toHaveValue('0.025');
+  await expect(ui.field('true %')).toHaveValue('0.025');
   await cluster.start(1, 2);
   await ui.click('Review and save');
   await ui.click('Review overwriting their change');
@@ -70,7 +70,7 @@ test('10,000 flags arrive live, page, and stay text', async ({ page, ui, cluster
   const described = page.waitForRequest((request) => request.url().includes('staging/describe') && !request.postData().includes('checkout'));
   await ui.click('Next');
   expect((await described).postDataJSON().flags).toHaveLength(50);
-  await expect(page.getByText('Serves: on')).toHaveCount(50);
+  await expect(page.locator('[data-label=staging] [data-code=everyone]')).toHaveCount(50);
   await ui.sees('51–100 of 10000');
   await ui.fill('Search', 'flag-9998');
   await expect(page.locator('tbody tr')).toHaveCount(1);
@@ -119,7 +119,7 @@ test('opening and saving any policy of the decision catalogue changes nothing', 
 test('the code snippet names the node, the environment and the flag in every language', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await ui.open('flags/checkout/delivery');
-  const code = page.locator('.card', { hasText: 'Connect an application' }).locator('pre').first();
+  const code = page.locator('.card', { hasText: 'Connect a client' }).locator('pre').first();
   const calls = { Java: 'Subject.builder', 'Node.js': 'Client.connect', Python: 'pennon.Client', Rust: 'Subject::new', Go: 'pennon.Connect' };
   for (const [language, call] of Object.entries(calls)) {
     await ui.choose('Language', language);

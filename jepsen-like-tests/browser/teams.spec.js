@@ -33,7 +33,7 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   }
   await ui.inspect('team-flag');
   await ui.open('flags');
-  await expect(page.getByText('Serves: on')).toHaveCount(2);
+  await expect(page.locator('[data-label=staging] [data-code=everyone]')).toHaveCount(2);
   expect(await namesOf(page.getByRole('switch'))).toEqual(['one-page in staging']);
 
   for (const [at, { page: own, ui: person }] of teams.entries()) {
@@ -125,16 +125,16 @@ test('tokens get roles, and their holders see only the controls that work', asyn
     ['flags/checkout', editor, ['Period']], ['flags/checkout/targeting', editor, ['Show as JSON']], ['incident', editor, ['Since', 'Project', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day']],
     ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
     ['flags/+', editor, []], ['segments', editor, []], ['segments/beta', editor, ['Search']], ['experiments', editor, []],
-    ['experiments/layout', editor, ['Refresh']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],
+    ['experiments/layout', editor, ['Refresh', 'Download CSV']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],
     ['environments/staging', editor, ['Show as JSON']], ['import', editor, []], [`releases/${pending}`, 'needs the approver role', []],
     ['tokens', 'needs the admin role', []], ['webhooks', 'needs the admin role', []],
   ]) {
     await ui.open(place);
     await ui.sees(text);
-    expect(await namesOf(controlsOf(page)), place).toEqual(controls);
+    await expect.poll(() => namesOf(controlsOf(page)), place).toEqual(controls);
   }
   await ui.open('flags');
-  await expect(page.locator('.switch-in')).toHaveText(['Onstaging', 'Offstaging']);
+  await expect(page.locator('.switch-in > :first-child')).toHaveText(['On', 'Off']);
   await expect(page.getByRole('switch')).toHaveCount(0);
   await ui.inspect('viewer');
 
@@ -149,5 +149,5 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await ui.click('Turn off selected');
   await page.getByRole('dialog').getByLabel('Hold').check();
   await ui.confirm('Turn off');
-  await ui.sees('disabled and held');
+  await expect(page.getByTitle('Turned off and held').first()).toHaveText('Turned off');
 });

@@ -30,11 +30,11 @@ test('the overview lists what needs a person, and empties when that is done', as
   await report(cluster, [{ flag: 'chekout', result: 'not_found', count: 3 }]);
   const items = page.locator('.attention li');
   await expect(items).toHaveText([
-    /^Turned offsearch.*<b>INC-7<\/b>/, /^Approval.*serve 30% on \/ 70% off by defaultRequested by ada/, /^Mistakeshop reads chekout.*Did you mean checkout/,
+    /^Approval.*serve 30% true \/ 70% false by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did you mean checkout/,
   ]);
   await expect(page.getByText('Nothing needs attention')).toBeHidden();
   await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);
-  await expect(page.locator('.changes summary').first()).toContainText('search in staging: turn off');
+  await expect(page.locator('.changes summary').first()).toContainText('search: turn off');
   const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
   await ui.sees('0 of 1 connected client has this');
   await cluster.call('environments/staging/receipts', { client: 'shop-1', version: (await cluster.evaluate('u')).snapshot_version });
@@ -66,11 +66,11 @@ test('a flag reads as sentences, with one timeline in local time that includes w
   await cluster.call('environments/staging/flags/base:disable?at=2099-01-08T20:00:00Z', {});
   await ui.open('flags/checkout');
   await expect(page.locator('.sentences > li')).toHaveText([
-    'If base does not serve on, serve off false', 'If country is DE or FR and email does not match @x$, serve on true',
-    'If the subject is in the segment beta, serve on true', 'Otherwise, serve a split10% on true90% off false',
+    'If base does not serve true, serve false', 'If country is DE or FR and email does not match @x$, serve true',
+    'If the subject is in the segment beta, serve true', 'Otherwise, serve a split10% true90% false',
   ]);
-  await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00Disable base/, /^6 Jan.*serve 50% on/, /^4 Jan 2099, 18:00.*serve 25% on/]);
-  await expect(page.locator('.story summary').first()).toContainText('Changed segment beta in staging: Included (1): bob');
+  await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00base: turn off/, /^6 Jan.*Serve 50% true/, /^4 Jan 2099, 18:00.*Serve 25% true/]);
+  await expect(page.locator('.story summary').first()).toContainText('Changed segment beta: Included (1): bob');
   await ui.inspect('flag');
   await ui.open('flags/checkout/targeting');
   await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');
@@ -80,7 +80,7 @@ test('a flag reads as sentences, with one timeline in local time that includes w
   await ui.click('Schedule change');
   await ui.sees('The change is not applied yet');
   await ui.open('releases');
-  await expect(page.locator('tbody td:first-child')).toHaveText([/serve 25% on/, /serve 50% on/, /serve 10% on/, /^Disable base/]);
+  await expect(page.locator('tbody td:first-child')).toHaveText([/serve 25% true/, /serve 50% true/, /serve 10% true/, /^base in staging: turn off/]);
   await ui.open('flags/checkout/history');
   await expect(page.locator('.tabs [aria-current]')).toHaveText('Overview');
 });
@@ -95,7 +95,7 @@ test('the incident view undoes a period in one review, and keeps a kill switch',
   await cluster.write(put('policy', 'checkout', serving({ variant: 'on' })));
   await cluster.write(put('policy', 'checkout', serving({ variant: 'on' }), 'production'));
   await cluster.call('environments/staging/flags/search:disable', {});
-  await expect(page.locator('.changes summary')).toHaveText([/search in staging: turn off/, /serve on by default/, /serve 50% on/]);
+  await expect(page.locator('.changes summary')).toHaveText([/search: turn off/, /serve true by default/, /serve 50% true/]);
   await ui.inspect('incident');
   await ui.click('Undo these changes');
   await ui.confirm('Undo these changes');
@@ -140,8 +140,8 @@ test('the list has traffic, and fits six environments', async ({ page, ui, clust
   await ui.open('flags');
   const row = page.getByRole('row', { name: /One-page checkout/ });
   await expect(row.locator('.sparkline + p')).toHaveText('1,200');
-  await expect(row.locator('.elsewhere')).toHaveCount(5);
-  await expect(row.locator('.elsewhere.on')).toHaveText('integration');
+  await expect(row.locator('.status')).toHaveCount(6);
+  await expect(row.locator('[data-label=integration]')).toHaveText('Everyone');
   await ui.inspect('six-environments');
   expect(await page.locator('.table').evaluate((one) => one.scrollWidth - one.clientWidth)).toBe(0);
 });

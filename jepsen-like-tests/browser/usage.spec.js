@@ -40,7 +40,7 @@ test('a flag\'s usage shows variants, services, changes and gaps', async ({ page
   await ui.inspect('usage-empty');
   await report(cluster, 'shop', [read('variant', 'on', 300), read('variant', 'off', 600), read('missing_attribute', 'email', 40)]);
   await report(cluster, MARKUP, [read('wrong_type', undefined, 100)], 7);
-  await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([/^off60060.0%/, /^on30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
+  await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([/^false60060.0%/, /^true30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
   await expect(rowOf(page, MARKUP)).toContainText('just now');
   await expect(page.locator('.marks line')).toHaveCount(1);
   await ui.sees('up to 7 evaluations');
@@ -48,7 +48,7 @@ test('a flag\'s usage shows variants, services, changes and gaps', async ({ page
   for (const [label, buckets] of [['1 day', 24], ['30 days', 720]]) {
     await ui.choose('Period', { label });
     await expect(page.getByRole('slider')).toHaveAttribute('aria-valuemax', String(buckets - 1));
-    await expect(page.getByRole('slider')).toHaveAttribute('aria-valuetext', /on: 300/);
+    await expect(page.getByRole('slider')).toHaveAttribute('aria-valuetext', /true: 300/);
   }
 });
 
@@ -70,9 +70,9 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   const chart = page.getByRole('slider');
   const { width } = await chart.boundingBox();
   await chart.hover({ position: { x: (width * 60.5) / 180, y: 50 } });
-  await expect(chart).toHaveAttribute('aria-valuetext', /on: 72; Targeting changed in version 8$/);
+  await expect(chart).toHaveAttribute('aria-valuetext', /true: 72; Targeting changed in version 8$/);
   await chart.press('ArrowLeft');
-  await expect(chart).toHaveAttribute('aria-valuetext', /on: 0$/);
+  await expect(chart).toHaveAttribute('aria-valuetext', /true: 0$/);
   await ui.inspect('usage-history');
 });
 
@@ -86,7 +86,7 @@ test('the chart keeps its focus and selection through updates and errors', async
   await page.route('**/usage?*', (route) => route.abort(), { times: 1 });
   await ui.sees('Cannot update the usage');
   await report(cluster, 'shop', [read('variant', 'on', 41)]);
-  await expect(rowOf(page, 'shop')).toContainText('on: 42');
+  await expect(rowOf(page, 'shop')).toContainText('true: 42');
   await expect(page.getByText('Cannot update the usage')).toHaveCount(0);
   await expect(chart).toBeFocused();
   await expect(chart).toHaveAttribute('aria-valuetext', selection);

@@ -185,15 +185,15 @@ export const liveCounts = async ({ method, where, text, query }, signal) => (
 /** UTF-8 for a header: a browser takes a character there for a byte. @param {string} text */
 const bytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));
 
-/** Reads a list to its last page. Returns its items, and the version of the first page. @param {string} where @param {AbortSignal} [signal] */
-export async function list(where, signal) {
+/** Reads a list to its last page. Returns its items, and the version of the first page. @param {string} where @param {AbortSignal} [signal] @param {Query} [query] */
+export async function list(where, signal, query) {
   const items = [];
   /** @type {string | undefined} */
   let after;
   /** @type {number | undefined} */
   let version;
   do {
-    const page = await read(where, { after, limit: 10_000 }, signal);
+    const page = await read(where, { ...query, after, limit: 10_000 }, signal);
     items.push(...page.items);
     version ??= page.version;
     after = page.next;

@@ -1,11 +1,11 @@
-// A change, from the question to the last application that has it.
+// A change, from the question to the last client that has it.
 //
 // What must hold: a write is sent again only with the key that it had, as long as it is not known whether it
 // happened; once it certainly did not, the next try is a new one, which a person asks for. Of several attempts with one
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { fill, h, inLocalTime, keeper, zonedTime } from './dom.js';
+import { capitalized, fill, h, keeper, zonedTime } from './dom.js';
 import { mayOverride, personalMap } from './session.js';
 import { showSaved } from './ui/saved.js';
 
@@ -21,7 +21,7 @@ export const forgetCancelled = () => cancelled.clear();
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, about (what it means), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * needsTime (can only be scheduled), request (see `api.write`), first (requests that precede it; they need no approval),
- * environments (whose applications are waited for), objects (where the address of the request
+ * environments (whose clients are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
  * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
  * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
@@ -92,7 +92,7 @@ export function change(plan) {
       const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
       fill(reviewed, view);
-      fill(outcome, error && (plan.urgent ? h('p', { class: 'about' }, `No review: ${plain(error.message)}`) : problem(error)));
+      fill(outcome, error && (plan.urgent ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
       offerApproval(isGated === true);
       allowSaving(plan.urgent || allowed !== false);
     };
@@ -164,7 +164,7 @@ function announce(plan, written, { at, approval }, reviewed) {
   showSaved(waits || (before === version ? `Unchanged since version ${before}` : saved), [
     plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
     waits && h('p', null, `The change is not applied yet. ${when}`),
-    warningList(warnings.filter(({ message }) => ![message, inLocalTime(message)].some((text) => reviewed.textContent.includes(text)))),
+    warningList(warnings.filter(({ message }) => !reviewed.textContent.includes(message))),
     pending && !plan.request.where.startsWith('v1/pending-changes') && h('p', null, h(
       'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` }, 'View the pending change',
     )),
@@ -211,39 +211,32 @@ function placeOf(pointer) {
     else if (part === 'default') names.push(name);
     else if (name !== '' || names.length === 0) names.push(part.replaceAll('_', ' '));
   }
-  return names.join(', ').replace(/^./, (letter) => letter.toUpperCase());
+  return capitalized(names.join(', '));
 }
 
-const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : inLocalTime(message));
+const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : message);
 
-/** A message of the node, without the terms of its API. */
-const plain = (message) => inLocalTime(message)
-  .replace(/(?<=^|: )\/[^\s:]+(?=: )/, placeOf)
-  .replace('; see faults)', ')')
-  .replace('setting protect_read_flags', 'setting "Protect flags in use"')
-  .replace(', or in the same change set (POST /v1/changes)', '');
+/** A problem's own message is in the terms of the HTTP API, so its fields take precedence. */
+function messageOf(why) {
+  const { code, faults = [], users = [], object, current } = why.fields ?? {};
+  if (code === 'version-conflict') return `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
+  if (object && users.length > 0) return `The ${object.kind} ${object.key} is still used by ${users.join('; ')}. Change those first.`;
+  return faults[0]?.pointer || faults.length > 1 ? faultText(faults[0]) : why.message;
+}
 
 /** Whether a warning only informs, and names no risk. */
 export const isNote = ({ code, pointer }) => code === 'note' && !pointer;
 
 /** The node's warnings about a change, and its notes as hints. */
-export const warningList = (warnings) => (warnings ?? []).map((one) => h(
-  'p', { class: isNote(one) ? 'about note' : `notice${one.pointer || /^\S*[._/-]/.test(one.message) ? ' pointed' : ''}` }, faultText(one),
-));
-
-/** How many users of an object the message of a problem names. */
-const USERS_NAMED = 3;
+export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, faultText(one)));
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
-  const { code, faults = [], users = [], current } = why.fields ?? {};
-  const isRace = code === 'version-conflict';
-  const race = `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
+  const { faults = [] } = why.fields ?? {};
   return h(
     'div', { class: 'problem', role: 'alert' },
-    h('p', { class: why.message.startsWith('/') ? 'no pointed' : 'no' }, isRace ? race : plain(why.message)),
+    h('p', { class: 'no' }, messageOf(why)),
     // The first is the message.
     faults.length > 1 && h('ul', null, faults.slice(1).map((one) => h('li', null, faultText(one)))),
-    users.length > USERS_NAMED && h('p', null, `Used by ${users.join(', ')}.`),
   );
 }

@@ -53,14 +53,8 @@ export const shortTime = (when) => {
 /** The same as an element, whose tooltip has the seconds and the zone. @param {number | string} when */
 export const clock = (when) => h('time', { class: 'clock', datetime: new Date(when).toISOString(), title: zonedTime(when) }, shortTime(when));
 
-/** A sentence of the node, whose times are in UTC, with local ones. Quoted values stay. @param {string} text */
-export const inLocalTime = (text) => text.replaceAll(
-  /(?<=\b(?:at|since|for|until) )(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d(?:\.\d+)?)?)(?:Z| UTC)/g,
-  (whole, date, time) => (Number.isNaN(Date.parse(`${date}T${time}Z`)) ? whole : shortTime(`${date}T${time}Z`)),
-);
-
-/** @param {string} text */
-export const capitalized = (text) => text.replace(/^./, (letter) => letter.toUpperCase());
+/** Only for text that never starts with an identifier. @param {string} text */
+export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 
 /** A moment, as how long ago it was; `main.js` keeps these up to date. */
 export function moment(text) {

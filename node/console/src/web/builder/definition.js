@@ -5,7 +5,7 @@ import { evaluate, requestKey } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
-import { button, checkbox, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
+import { button, checkbox, explained, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
 import { recordRenames, variantRenames } from '../ui/followers.js';
@@ -193,8 +193,8 @@ export const definition = async (page, key) => {
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
       row(
-        option('Record exposures outside experiments', flag, 'track'),
-        option('Server-only: hide from browser tokens', flag, 'server_only'),
+        explained(option('Record exposures outside experiments', flag, 'track'), 'An exposure records which subject got which variant.'),
+        explained(option('Server-only: hide from browser tokens', flag, 'server_only'), 'For flags whose key or value web pages must not see.'),
       ),
     );
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {

@@ -5,7 +5,8 @@ import { path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
-import { button, choices, field, input, numberInput, option, select } from '../ui/controls.js';
+import { button, choices, explained, field, input, numberInput, option, select } from '../ui/controls.js';
+import { variantLabel, variantOptions } from '../ui/description.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, live, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
@@ -35,15 +36,15 @@ export const percentage = ({ percentages, rollout }, variant) => (percentages
   ? new Map(Object.entries(percentages)).get(variant) ?? 0
   : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) / (weightOf(rollout.weights) || 1));
 
-/** @param {Json} serve @param {string[]} variants */
+/** @param {Json} serve @param {string[][]} variants Their names and labels. */
 function splitFields(serve, variants) {
-  const shares = variants.map((name) => rounded(percentage(serve, name)));
+  const shares = variants.map(([name]) => rounded(percentage(serve, name)));
   const total = () => rounded(shares.reduce((sum, share) => sum + share, 0));
   if (!serve.percentages) shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
   const picture = h('div');
   let isMirroring = false;
   const draw = () => fill(picture, splitBar(shares), total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`));
-  const controls = variants.map((name, at) => numberInput(`${name} %`, shares[at], (share) => {
+  const controls = variants.map(([, label], at) => numberInput(`${label} %`, shares[at], (share) => {
     const other = variants.length === 2 && controls[1 - at].querySelector('input');
     shares[at] = share;
     if (other && !isMirroring) {
@@ -52,7 +53,7 @@ function splitFields(serve, variants) {
       other.dispatchEvent(new Event('input'));
       isMirroring = false;
     }
-    serve.percentages = Object.fromEntries(variants.map((variant, n) => [variant, shares[n]]));
+    serve.percentages = Object.fromEntries(variants.map(([variant], n) => [variant, shares[n]]));
     draw();
   }, { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share series-${at % 6}` }));
   const by = input('Split by', [serve.rollout?.bucket_by ?? []].flat().join(', '), (text) => {
@@ -60,15 +61,18 @@ function splitFields(serve, variants) {
     (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
   }, { placeholder: 'subject_key' });
   const experiment = serve.rollout?.experiment?.key;
-  return [row(controls, by), draw(), experiment && notice(`This splits the subjects in experiment ${experiment}. Others continue with the next rule.`)];
+  return [
+    row(controls, explained(by, 'Subjects that share this attribute get the same variant.')), draw(),
+    experiment && notice(`This splits the subjects in experiment ${experiment}. Others continue with the next rule.`),
+  ];
 }
 
-/** @type {(parent: Json, name: string, variants: string[], redraw: () => void) => unknown} */
+/** @type {(parent: Json, name: string, variants: string[][], redraw: () => void) => unknown} */
 const serveFields = (parent, name, variants, redraw) => {
   const serve = parent[name];
   const isSplit = serve.rollout || serve.percentages;
   return [row(
-    select('Serve', isSplit ? '' : serve.variant, [...variants, ['', 'A percentage rollout']], (variant) => {
+    select('Serve', isSplit ? '' : serve.variant, [...variants, ['', 'A percentage split']], (variant) => {
       parent[name] = variant ? { variant } : { ...serve, percentages: { [serve.variant]: 100 } };
       redraw();
     }),
@@ -78,7 +82,8 @@ const serveFields = (parent, name, variants, redraw) => {
 
 /** @type {(needed: Json, flags: Map<string, Item>, remove: HTMLElement) => HTMLElement} */
 const prerequisiteFields = (needed, flags, remove) => {
-  const draw = () => choices('Must serve', Object.keys(flags.get(needed.flag)?.value.variants ?? {}), needed.variants);
+  const required = () => flags.get(needed.flag)?.value;
+  const draw = () => choices('Must serve', Object.keys(required()?.variants ?? {}), needed.variants, (name) => variantLabel(required(), name));
   const variants = h('div', null, draw());
   return row(picker('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
     Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
@@ -86,7 +91,7 @@ const prerequisiteFields = (needed, flags, remove) => {
   }, { owner: needed }), variants, option('Require the opposite', needed, 'negate'), remove);
 };
 
-/** @type {(target: Json, variants: string[], remove: HTMLElement) => HTMLElement} */
+/** @type {(target: Json, variants: string[][], remove: HTMLElement) => HTMLElement} */
 const targetFields = (target, variants, remove) => {
   const known = new Set(target.subjects);
   return row(input('Subject keys', target.subjects.join('\n'), (text) => {
@@ -119,7 +124,7 @@ async function returnButton(page, { key, value: { project } }, saved) {
 /** @param {Watched} page Its result is the flag's detailed description. @param {Item} flag */
 export async function targeting(page, flag) {
   const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
-  const [variants, off] = [Object.keys(flag.value.variants), policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant];
+  const [variants, off] = [variantOptions(flag.value), policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant];
   const variant = suggested(flag.value);
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
@@ -137,10 +142,10 @@ export async function targeting(page, flag) {
     /** @type {Json[][]} */
     const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
     return [
-      prerequisites.length > 0 && card('Prerequisites', hint(`Subjects that fail one get ${off}.`), prerequisites.map(
+      prerequisites.length > 0 && card('Prerequisites', hint(`A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(flag.value, off)}.`), prerequisites.map(
         (one, at) => prerequisiteFields(one, flags, removeButton('Remove prerequisite', prerequisites, at, redraw)),
       )),
-      targets.length > 0 && card('Individual targets', targets.map(
+      targets.length > 0 && card('Individual targets', hint('These subjects get their variant whatever the rules say.'), targets.map(
         (one, at) => targetFields(one, variants, removeButton('Remove target', targets, at, redraw)),
       )),
       row(
@@ -154,7 +159,7 @@ export async function targeting(page, flag) {
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),
-      card('Default rule', managed.default(policy, base, serveFields(policy, 'default', variants, redraw)), returning),
+      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw)), returning),
     ];
   }, hooks);
 }

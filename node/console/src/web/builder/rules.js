@@ -2,7 +2,7 @@
 // The rule list of a policy or segment. Edited values are sent as text, which the node reads.
 
 import { h } from '../dom.js';
-import { button, field, iconButton, input, option, select } from '../ui/controls.js';
+import { button, explained, field, iconButton, input, option, select } from '../ui/controls.js';
 import { badge, card, hint, refill, row } from '../ui/layout.js';
 import { picker, suggesting } from '../ui/picker.js';
 /** @import { Json } from '../store.js' */
@@ -20,13 +20,13 @@ const NAMES = Object.entries({ ...OPERATORS, exists: 'exists', in_segment: 'is i
 const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
 const COMPARING = Object.keys(OPERATORS);
 
-/** Each option with its label and operators. @type {[string, string, string[]][]} */
+/** Each option with its label, operators and explanation. @type {[string, string, string[], string][]} */
 export const OPTIONS = [
-  ['ignore_case', 'Ignore case', TEXT],
-  ['inclusive', 'Include the exact time', ['before', 'after']],
-  ['lenient', 'Accept loose formats', COMPARING],
-  ['if_missing', 'Match if missing', COMPARING],
-  ['whole_items', 'Whole list items', ['contains']],
+  ['ignore_case', 'Ignore case', TEXT, 'Treats DE and de as the same.'],
+  ['inclusive', 'Include the exact time', ['before', 'after'], 'Also matches at that very moment.'],
+  ['lenient', 'Accept loose formats', COMPARING, 'Also reads numbers sent as text, and versions such as 24.04.'],
+  ['if_missing', 'Match if missing', COMPARING, 'Also matches subjects without this attribute.'],
+  ['whole_items', 'Whole list items', ['contains'], 'In a list, an item must equal the value.'],
 ];
 
 /** The words that give these values. An unquoted number stands for the number and its digits. @param {Json} clause */
@@ -108,7 +108,7 @@ const clauseFields = (clause, segments, redraw, remove, known) => {
     op !== 'exists' && values, remove,
   ), suggest(), options.length > 0 && h(
     'details', { open: options.some(([name]) => clause[name]) },
-    h('summary', null, 'Options'), row(options.map(([name, label]) => option(label, clause, name))),
+    h('summary', null, 'Options'), row(options.map(([name, label, , text]) => explained(option(label, clause, name), text))),
   ));
 };
 
@@ -123,6 +123,14 @@ export const addButton = (label, object, name, item, redraw) => button(label, ()
   (object[name] ??= []).push(item);
   redraw();
 });
+
+/** The conditions in `owner.when`. @type {(owner: Json, segments: string[], redraw: () => void, suggestions?: Suggestions) => unknown} */
+export const conditionFields = (owner, segments, redraw, suggestions) => [
+  owner.when?.length > 0
+    ? [...owner.when].map((clause, at) => clauseFields(clause, segments, redraw, removeButton('Remove condition', owner.when, at, redraw), suggestions))
+    : hint('No conditions.'),
+  addButton('Add condition', owner, 'when', { op: 'in', values: '' }, redraw),
+];
 
 /** @type {(at: number, actions: unknown, ...content: unknown[]) => HTMLElement} */
 const ruleBox = (at, actions, ...content) => h(
@@ -161,12 +169,7 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
       at < rules.length - 1 && iconButton('↓', 'Move down', () => move(at, 1)),
       removeButton('Remove rule', rules, at, redraw),
     ],
-    rule.when?.length > 0
-      ? [...rule.when].map((clause, n) => clauseFields(
-        clause, segments, redraw, removeButton('Remove condition', rule.when, n, redraw), suggestions,
-      ))
-      : hint('No conditions.'),
-    addButton('Add condition', rule, 'when', { op: 'in', values: '' }, redraw),
+    conditionFields(rule, segments, redraw, suggestions),
     outcome(rule),
   );
   const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map(

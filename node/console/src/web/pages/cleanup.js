@@ -3,27 +3,36 @@
 
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, h, inLocalTime, moment } from '../dom.js';
+import { counted, h, moment } from '../dom.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button } from '../ui/controls.js';
+import { variantLabel } from '../ui/description.js';
 import { Filters, labelsIn } from '../ui/filters.js';
 import { badge, heading, hint, linkTo, notice, pagedTable, refill, row } from '../ui/layout.js';
-import { ownership } from './flags.js';
 /** @import { CleanupItem, CleanupList } from '../openapi.js' */
-/** @import { Item, Page } from '../store.js' */
+/** @import { Item, Json, Page } from '../store.js' */
 
 const REASONS = [['', 'Any reason'], ['overdue', 'Overdue'], ['unused', 'Unused'], ['rolled_out', 'Rolled out']];
 
 /** The address may hold any other period that the node accepts. */
 const PERIODS = [['7d', '7 days'], ['', '30 days'], ['90d', '90 days']];
 
-/** @param {CleanupItem} item */
-function advice({ can_archive: canArchive, usage, variant }) {
+/** A flag's project, owner and removal date. @param {Json} flag */
+function ownership({ project, owner, remove_by: date }) {
+  const isOverdue = date < new Date().toISOString().slice(0, 10);
+  return [
+    project ?? hint('No project'), owner && hint(`Owner: ${owner}`),
+    date && h('p', { class: isOverdue ? 'warn' : 'about' }, isOverdue ? 'Overdue since ' : 'Remove by ', h('span', { class: 'date' }, date)),
+  ];
+}
+
+/** @param {CleanupItem} item @param {Json} flag */
+function advice({ can_archive: canArchive, usage, variant }, flag) {
   if (canArchive) return 'It can be archived.';
   if (usage === 'unused') return 'Another flag, an experiment or a pending change needs it.';
   if (usage === 'unknown') return 'It may still be in use.';
   if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
-  return variant ? `Replace it in the code with the variant ${variant}.` : 'Remove it from the code first.';
+  return variant ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.` : 'Remove it from the code first.';
 }
 
 /** @param {Page} page */
@@ -71,7 +80,7 @@ export async function cleanupPage(page) {
     ownership(flag.value),
     REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [badge(label, 'warn'), ' ']),
     [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
-    [advice(item), item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null],
+    [advice(item, flag.value), item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null],
   ];
   function draw() {
     const fault = filters.fault(definitions());
@@ -86,7 +95,7 @@ export async function cleanupPage(page) {
     });
     const doubts = survey.unknown_because;
     return [
-      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${inLocalTime(doubts.join('; '))}.`),
+      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
       h(
         'div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()),
         selection.offer(found.filter(({ item }) => item.can_archive).map(({ flag }) => flag)),

@@ -1,19 +1,23 @@
 // @ts-check
 // Starting experiments, their results, and shipping a variant.
 
-import { path, read } from '../api.js';
+import { list, path, read } from '../api.js';
+import { conditionFields } from '../builder/rules.js';
+import { ruleSuggestions } from '../builder/suggestions.js';
 import { problem } from '../change.js';
 import { download, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
-import { KEY, button, choices, field, form, numberField, option, select, submit } from '../ui/controls.js';
+import { KEY, button, choices, explained, field, form, numberField, option, select, submit } from '../ui/controls.js';
+import { nameWithLabel, variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row, watch } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
 import { figures, outlook, recency } from './results.js';
-/** @import { ExperimentConfig, ExperimentResults, FlagConfig } from '../openapi.js' */
+/** @import { Suggestions } from '../builder/suggestions.js' */
+/** @import { ExperimentConfig, ExperimentResults, FlagConfig, PauseRecord } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
 
@@ -21,22 +25,31 @@ const POLL_MS = 1000;
 /** Opening the page does not compute results again that are this recent. */
 const RECENT_MS = 10_000;
 
-/** @param {ExperimentConfig} value */
-const stateOf = ({ shipped, phases = [] }) => {
-  if (shipped) return `shipped ${shipped}`;
+/** @param {ExperimentConfig} value @param {FlagConfig} [flag] @param {PauseRecord} [record] */
+const stateOf = ({ shipped, phases = [] }, flag, record) => {
+  if (shipped) return `shipped ${variantLabel(flag, shipped)}`;
   const last = phases.at(-1);
-  if (last && !last.ended_ms) return last.sums ? 'decided' : 'running';
-  return last?.sums ? 'stopped' : 'ended';
+  if (!last || last.ended_ms) return last?.sums ? 'stopped' : 'ended';
+  if (last.sums) return 'test ended';
+  return record?.pauses.some((pause) => !pause.until_ms) ? 'paused' : 'running';
 };
 
 /** @param {Page} page */
-export const experimentsPage = async (page) => [
-  heading('Experiments', createLink(page, 'experiment')), hint(`Compare the variants of a flag in ${page.env} by their metrics.`),
-  lackNotice(lackedCreator(page.env)),
-  objectTable(page, await page.store.list('experiment', page.env), ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
-    [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value)), linkTo(page, 'flags', value.flag), value.metrics.join(', '),
-  ]),
-];
+export async function experimentsPage(page) {
+  // The store follows the audit log, which leaves out pauses.
+  const [experiments, flags, pauses] = await Promise.all([
+    page.store.list('experiment', page.env), page.store.list('flag'), watch(page, () => list(path('environments', page.env, 'pauses'), page.signal)),
+  ]);
+  const pausesOf = (/** @type {string} */ key) => pauses.result?.items.find((one) => one.key === key)?.value;
+  return [
+    heading('Experiments', createLink(page, 'experiment')), hint(`Compare the variants of a flag in ${page.env} by their metrics.`),
+    lackNotice(lackedCreator(page.env)),
+    objectTable(pauses, experiments, ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
+      [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value, flags.get(value.flag)?.value, pausesOf(key))),
+      linkTo(page, 'flags', value.flag), value.metrics.join(', '),
+    ]),
+  ];
+}
 
 /** The control and the weights that a flag starts with. @param {string} flag @param {Map<string, Item<FlagConfig>>} flags */
 function armsOf(flag, flags) {
@@ -55,10 +68,11 @@ function variantsCard(page, values, flags, keys) {
     const fresh = armsOf(flag, flags);
     // The variants may have changed since the weights were entered.
     if (flag !== values.flag || String(namesOf(fresh)) !== String(namesOf(values))) Object.assign(values, fresh);
+    const config = flags.get(flag)?.value;
     return fill(arms, row(
-      select('Control', values.control, namesOf(values), (name) => { values.control = name; }),
-      [...values.weights].map((one) => numberField(`Weight of ${one.variant}`, one, 'weight', { min: 0, step: 1, required: true })),
-    ));
+      select('Control', values.control, variantOptions(config), (name) => { values.control = name; }),
+      [...values.weights].map((one) => numberField(`Weight of ${variantLabel(config, one.variant)}`, one, 'weight', { min: 0, step: 1, required: true })),
+    ), hint('The other variants are compared with the control. Equal weights split the subjects evenly, and 0 leaves a variant out.'));
   };
   const whyNot = (/** @type {string} */ key) => {
     const flag = flags.get(key)?.value;
@@ -87,26 +101,42 @@ function lengthCard(values) {
   return card('Length', row(select('The test ends', values.length, LENGTHS, choose)), choose(values.length ?? LENGTHS[0]));
 }
 
-/** @param {Page} page */
-async function creation(page) {
+/** @param {Json} values @param {string[]} segments @param {Suggestions} suggestions */
+function audienceCard(values, segments, suggestions) {
+  const conditions = h('div');
+  /** @returns {HTMLElement} */
+  const redraw = () => refill(conditions, conditionFields(values, segments, redraw, suggestions));
+  const holdout = picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values });
+  return card('Audience', hint('Only subjects that match all conditions take part.'), redraw(), row(
+    explained(numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), 'The share of those subjects that takes part.'),
+    explained(field('Layer', values, 'layer', { placeholder: 'Optional' }), 'Experiments in one layer share no subjects.'),
+    explained(holdout, 'A segment that stays out of the experiment.'),
+  ));
+}
+
+/** @param {Page} page @param {string} [wanted] The flag from whose page the user came. */
+async function creation(page, wanted = '') {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
   if (lackedCreator(page.env)) return lackNotice(lackedCreator(page.env), 'Creating an experiment');
   const keys = sorted(flags).filter(({ value }) => !value.archived && mayEdit(page.env, value.project)).map(({ key }) => key);
   if (keys.length === 0 || metrics.size === 0) {
     return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }
-  const initial = { primary: sorted(metrics)[0].key, metrics: [], length: LENGTHS[0], target: 5, ...armsOf(keys[0], flags) };
-  return keptForm(page.link('experiments', '+'), initial, (kept) => (
-    creationForm(page, kept, variantsCard(page, kept.values, flags, keys), [...metrics.keys()], [...segments.keys()])
+  if (wanted && !keys.includes(wanted)) return notice(`The flag ${wanted} does not exist, is archived, or is not yours to edit.`);
+  const suggestions = await ruleSuggestions(page);
+  const initial = { primary: sorted(metrics)[0].key, metrics: [], when: [], length: LENGTHS[0], target: 5, ...armsOf(wanted || keys[0], flags) };
+  return keptForm(page.link('experiments', '+', wanted), initial, (kept) => creationForm(
+    page, kept, variantsCard(page, kept.values, flags, keys), audienceCard(kept.values, [...segments.keys()], suggestions), [...metrics.keys()],
   ));
 }
 
-/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {string[]} metrics @param {string[]} segments */
-function creationForm(page, { values, reset }, variants, metrics, segments) {
+/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {HTMLElement} audience @param {string[]} metrics */
+function creationForm(page, { values, reset }, variants, audience, metrics) {
   const start = async () => {
     const { key, primary, weights, target, cupedDays, attributes, length, ends, ...body } = values;
     if (length === LENGTHS[0]) body.until = 'auto';
     if (length === LENGTHS[1]) Object.assign(body, { until: new Date(ends).toISOString(), stop_early: true });
+    if (body.when.length === 0) delete body.when;
     body.target_effect = target && target / 100;
     body.cuped_seconds = cupedDays && Math.round(cupedDays * 86_400);
     body.breakdowns = attributes?.split(',').map((/** @type {string} */ name) => name.trim()).filter(Boolean);
@@ -120,35 +150,32 @@ function creationForm(page, { values, reset }, variants, metrics, segments) {
   };
   return form(
     start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
-    variants,
+    variants, audience,
     card(
-      'Metrics', row(select('Primary metric', values.primary, metrics, (key) => { values.primary = key; })),
+      'Metrics', row(explained(select('Primary metric', values.primary, metrics, (key) => { values.primary = key; }), 'It decides which variant wins.')),
       choices('Also measure', metrics, values.metrics),
     ),
     lengthCard(values),
-    card('Audience', row(
-      numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), field('Layer', values, 'layer', { placeholder: 'Optional' }),
-      picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values }),
-    )),
     card('Analysis', row(
-      field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }),
-      numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'Off' }),
+      explained(field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), 'Subjects that share this attribute get the same variant.'),
+      explained(field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }), 'Shows results by up to three attributes.'),
+      explained(numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'None' }), 'Uses what subjects did before the test to get an answer sooner.'),
     ), row(
-      option('Means per bucketing value', values, 'per_unit'),
-      option('One-time treatment, such as an email', values, 'one_time'),
-    ), hint('Exposures carry the values of the bucketing attribute and of up to three breakdowns.')),
+      explained(option('Means per bucketing value', values, 'per_unit'), 'For example, compares revenue per company instead of per user.'),
+      explained(option('One-time treatment, such as an email', values, 'one_time'), 'Outcomes still count after you stop the test.'),
+    ), hint('Exposures carry the values of the bucketing attribute and of the breakdowns.')),
     row(submit('Start experiment'), button('Discard', reset)),
   );
 }
 
-/** @param {Page} page @param {string} where @param {ExperimentResults} results */
-function decision(page, where, { state, verdict, control, variants, flag, earlier_phases: earlier = [] }) {
+/** @param {Page} page @param {string} where @param {ExperimentResults} results @param {FlagConfig} [config] */
+function decision(page, where, { state, verdict, control, variants, flag, earlier_phases: earlier = [] }, config) {
   const body = { variant: verdict.winner ?? earlier.map((one) => one.verdict.winner).filter(Boolean).at(-1) ?? control };
   return ['running', 'stopped'].includes(state) && row(
-    select('Variant to ship', body.variant, [...variants].map((one) => one.variant), (name) => { body.variant = name; }),
+    select('Variant to ship', body.variant, variants.map(({ variant }) => [variant, nameWithLabel(config, variant)]), (name) => { body.variant = name; }),
     button('Ship', async () => act(page, page.env, `${where}:ship`, {
-      title: `Ship ${body.variant} in ${page.env}?`, label: 'Ship', body,
-      about: [`The experiment ends, and ${flag} serves ${body.variant} to its audience.`, unsavedNotice(page.env, flag)],
+      title: `Ship ${variantLabel(config, body.variant)} in ${page.env}?`, label: 'Ship', body,
+      about: [`The experiment ends, and ${flag} serves ${variantLabel(config, body.variant)} to its audience.`, unsavedNotice(page.env, flag)],
     }), { class: 'primary' }),
     state === 'running' && button('Stop', () => act(page, page.env, `${where}:stop`, {
       title: `Stop the experiment in ${page.env}?`, danger: true,
@@ -157,39 +184,41 @@ function decision(page, where, { state, verdict, control, variants, flag, earlie
   );
 }
 
-/** @param {Page} page @param {string} key */
-export async function experimentPage(page, key) {
-  if (key === '+') return [heading('Create experiment', environmentBadge(page, page.env)), await creation(page)];
+/** @param {Page} page @param {string} key @param {string} [flag] Of a new experiment. */
+export async function experimentPage(page, key, flag) {
+  if (key === '+') return [heading('Create experiment', environmentBadge(page, page.env)), await creation(page, flag)];
   const [where, element] = [path('environments', page.env, 'experiments', key), h('div')];
   const experiments = await page.store.list('experiment', page.env);
   const lacked = await lackedRole(page, { kind: 'experiment', environment: page.env, key });
   let shown = experiments.get(key);
-  const metrics = await page.store.list('metric');
+  const [metrics, flags] = await Promise.all([page.store.list('metric'), page.store.list('flag')]);
   const source = path('environments', page.env, 'experiments', key, 'results');
-  const status = h('p', { class: 'about', role: 'status' });
+  const status = h('p', { class: 'about', role: 'status' }, 'Loading …');
   /** @type {{phase?: number, metric?: string}} */
   const query = {};
   const show = (/** @type {typeof query} */ change) => Object.assign(query, change) && load();
   const saveCsv = async () => download(`${key}.csv`, String(await read(source, { ...query, format: 'csv', max_age: '1d' })));
   const draw = (/** @type {ExperimentResults} */ results) => {
+    const config = flags.get(results.flag)?.value;
     const hasData = !results.computing || results.age_seconds !== undefined;
     const others = [...metrics.keys()].filter((metric) => !shown?.value.metrics.includes(metric));
     return [
       hint(badge(results.paused && results.state === 'running' ? 'paused' : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
       results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
-      hasData && [...results.warnings].map((text) => notice(text)),
+      hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)),
       card(
         'Verdict', h('p', null, results.verdict.text), outlook(results),
+        shown?.value.shipped && h('p', null, 'The variant ', h('b', null, nameWithLabel(config, shown.value.shipped)), ' was shipped.'),
         results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.text)),
-        lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results),
+        lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),
       ),
       row(
         Number(shown?.value.phases?.length) > 1
           && select('Phase', String(results.phase), shown?.value.phases?.map((one) => String(one.number)) ?? [], (phase) => show({ phase: Number(phase) })),
-        others.length > 0 && select('Exploratory metric', query.metric ?? '', ['', ...others], (metric) => show({ metric })),
-        hasData && button('Download CSV', saveCsv),
+        others.length > 0 && select('Exploratory metric', query.metric ?? '', [['', 'None'], ...others], (metric) => show({ metric })),
+        hasData && form(saveCsv, h('button', null, 'Download CSV')),
       ),
-      hasData && figures(results),
+      hasData && figures(results, config),
     ];
   };
   let loads = 0;
@@ -201,10 +230,16 @@ export async function experimentPage(page, key) {
     for (let maxAge = oldestMs; !page.signal.aborted; maxAge = oldestMs + Math.ceil(performance.now() - began) + POLL_MS) {
       const found = await read(source, { ...query, max_age: `${maxAge}ms` }).then(withPlainNumbers, (why) => ({ why }));
       if (number !== loads) return;
-      if ('why' in found) refill(element, problem(found.why));
-      else if (maxAge === oldestMs || !found.computing) refill(element, draw(found));
-      fill(status, !('why' in found) && recency(found));
-      if ('why' in found || !found.computing) return;
+      if ('why' in found) {
+        // The error replaces the controls, so Refresh must not repeat the choice that failed.
+        Object.assign(query, { phase: undefined, metric: undefined });
+        refill(element, problem(found.why));
+        fill(status);
+        return;
+      }
+      if (maxAge === oldestMs || !found.computing) refill(element, draw(found));
+      fill(status, recency(found));
+      if (!found.computing) return;
       await new Promise((resolve) => { setTimeout(resolve, POLL_MS); });
     }
   };

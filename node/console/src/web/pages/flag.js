@@ -9,12 +9,12 @@ import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { mayDisable, mayEdit } from '../session.js';
 import { isOpen, upcomingRow } from '../ui/agenda.js';
-import { button, option, select } from '../ui/controls.js';
-import { activityList, describe, killSwitch } from '../ui/description.js';
+import { KEY, button, explained, field, form, option, select, submit } from '../ui/controls.js';
+import { activityList, describe, killSwitch, statusBadge, variantLabel } from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { policyDeletions } from '../ui/followers.js';
-import { badge, card, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
-import { diffLines, diffView, reviewButton } from '../ui/review.js';
+import { badge, card, environmentBadge, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
+import { diffLines, diffView, proceed, review, reviewButton } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
 import { sentences } from '../ui/sentences.js';
 import { flagSnippet } from '../ui/snippet.js';
@@ -27,27 +27,51 @@ import { flagUsage } from './usage.js';
 /** @import { Page } from '../store.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
-/** Former tabs, whose addresses now show the overview. */
-const MERGED_TABS = ['history', 'usage'];
+/** The addresses of former tabs still work. */
+const FORMER_TABS = new Map([['history', 'overview'], ['usage', 'overview'], ['test', 'explain']]);
+
+/** @param {Page} page @param {string} key */
+function tasks(page, key) {
+  /** @type {(name: string, href: string, text: string) => HTMLElement} */
+  const task = (name, href, text) => h('a', { href }, h('b', null, name), h('span', { class: 'about' }, text));
+  return [h('h2', null, 'What do you want to do?'), h(
+    'div', { class: 'tasks' },
+    task('Target', page.link('flags', key, 'targeting'), 'Choose who gets it: named users, a group or a fixed percentage.'),
+    task('Roll out', page.link('flags', key, 'releases'), 'Raise the percentage in steps. A guard can roll it back.'),
+    task('Run a test', page.link('experiments', '+', key), 'Start an experiment that measures which variant does better.'),
+  )];
+}
+
+/** @param {Page} page @param {string} key */
+function duplication(page, key) {
+  const duplicate = { flag: key, to: `${key}-copy` };
+  const save = async () => {
+    const written = await review(page, `Duplicate ${key} as ${duplicate.to}?`, { duplicate }, { label: 'Duplicate' });
+    proceed(page, written, page.link('flags', duplicate.to));
+  };
+  return [
+    heading(`Duplicate ${key}`),
+    hint('The copy has the same variants, and the same targeting in every environment. It starts turned off, and its percentages pick subjects anew.'),
+    form(save, row(field('New key', duplicate, 'to', KEY), submit('Review and save'))),
+  ];
+}
 
 /** @param {Watched<FlagDescription>} page @param {string} key @param {() => FlagConfig} flag */
 async function overview(page, key, flag) {
-  const [policies, agenda, past] = await Promise.all([
-    page.store.list('policy', page.env), flagAgenda(page, key, page.result?.created_at), changeList(page, { environment: page.env, flag: key, limit: 20 }),
+  const [flags, policies, agenda, past] = await Promise.all([
+    page.store.list('flag'), page.store.list('policy', page.env),
+    flagAgenda(page, key, page.result?.created_at), changeList(page, { environment: page.env, flag: key, limit: 20 }),
   ]);
   const targetingCard = () => {
     const policy = policies.get(key)?.value;
-    const link = mayEdit(page.env, flag().project) && h('a', { class: 'button', href: page.link('flags', key, 'targeting') }, policy ? 'Edit targeting' : 'Add targeting');
-    return h(
-      'section', { class: 'card' }, h('div', { class: 'heading' }, h('h2', null, `Targeting in ${page.env}`), link), unsavedNotice(page.env, key),
-      policy ? sentences(page, flag(), policy, page.result) : hint('None yet.'),
-    );
+    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'));
   };
   const future = agenda.live((entries) => {
     const open = entries.filter(isOpen);
     return h('div', { class: 'changes future' }, open.toReversed().map((entry) => upcomingRow(page, entry)), open.length > 0 && h('p', { class: 'now' }, 'Now'));
   });
   return [
+    live(page, () => mayEdit(page.env, flag().project) && !flag().archived && tasks(page, key)),
     h('div', { class: 'columns' }, live(page, targetingCard), await rolloutCard(page, agenda, key)), flagUsage(page, key, flag, page.result?.created_at),
     h('h2', null, 'Timeline'), hint('With the segments and prerequisites that it uses. Open a past change to see or undo it.'), h('div', { class: 'story' }, future, past),
   ];
@@ -77,16 +101,16 @@ async function comparison(page, key, project) {
     live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
     [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && card('Promotion options', row(
       select('Segments that differ', '', segments, (word) => { edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined); }),
-      option('Leave the flag on or off as it is', edit, 'keep_state'),
+      explained(option('Leave the flag on or off as it is', edit, 'keep_state'), 'Copies the rules, but not the position of the switch.'),
     )),
   ];
 }
 
-/** @param {Page} page @param {string} key */
-async function delivery(page, key) {
+/** @param {Page} page @param {string} key @param {FlagConfig} flag */
+async function delivery(page, key, flag) {
   const element = h('div');
   const load = () => ask(path('environments', page.env, 'status', key)).then((status) => fill(
-    element, receipts(status), status.exposures?.map((one) => hint(`${one.variant}: ${counted(one.count, 'exposure')}`)),
+    element, receipts(status), status.exposures?.map((one) => hint(`${variantLabel(flag, one.variant)}: ${counted(one.count, 'exposure')}`)),
   ), (why) => fill(element, hint(why.message)));
   await load();
   page.onChange(load);
@@ -96,9 +120,9 @@ async function delivery(page, key) {
 /** Why a flag's targeting does not apply. @type {(env: string, off: string, description: FlagDescription) => string | undefined} */
 const idleText = (env, off, { state, default: first }) => ({
   archived: 'This flag is archived. All subjects get the default in the code.',
-  off: `This flag is off in ${env}. Targeting applies once you turn it on. All subjects get the variant "${off}".`,
+  off: `This flag is off in ${env}, so all subjects get ${off}. Targeting applies once you turn it on.`,
   unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now gives them all `
-    + `the variant ${first}. If you save targeting first, its default is ${off} unless you choose another.`,
+    + `${first}. If you save targeting first, its default is ${off} unless you choose another.`,
 })[String(state)];
 
 /** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription, action?: unknown) => HTMLElement} */
@@ -124,6 +148,7 @@ export async function flagPage(page, key, tab) {
   const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const flag = flags.get(key);
   if (!flag) return [heading(key), hint('This flag does not exist. ', h('a', { href: `${page.link('history')}?${new URLSearchParams({ key })}` }, 'Search the history'), ' to undo a deletion.')];
+  if (tab === 'duplicate') return duplication(page, key);
   const now = () => flags.get(key) ?? flag;
   const object = /** @type {const} */ ({ kind: 'flag', key });
   const [described, lacked] = await Promise.all([
@@ -131,8 +156,9 @@ export async function flagPage(page, key, tab) {
   ]);
   const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
   const deleteButton = reviewButton(page, 'Delete flag', deletion, page.link('flags'));
+  const headline = live(described, () => !described.error && described.result && statusBadge(described.result));
   const header = live(page, () => [
-    heading(key, flagSwitch(page, page.env, now(), policies)),
+    heading(key, headline, h('span', { class: 'switch-in' }, flagSwitch(page, page.env, now(), policies), environmentBadge(page, page.env))),
     hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
   ]);
   // The other tabs name the missing role beside their own controls.
@@ -147,21 +173,24 @@ export async function flagPage(page, key, tab) {
   const status = live(described, () => {
     const { result, error } = described;
     if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
-    const idle = result && idleText(page.env, policies.get(key)?.value.off_variant ?? now().value.off_variant, result);
+    const idle = result && idleText(page.env, variantLabel(now().value, policies.get(key)?.value.off_variant ?? now().value.off_variant), result);
     return [result && [killSwitch(result), activityList(page.env, { activity: result.activity.filter(isNews) })], idle && notice(idle)];
   });
   // These act in all environments, so they stand apart from the switch.
-  const edit = () => !lacked && h('div', { class: 'heading' }, h('a', { class: 'button', href: page.link('flags', key, 'variants') }, 'Edit details'), archiveButton(page, now()), deleteButton);
+  const edit = () => !lacked && h(
+    'div', { class: 'heading' }, h('a', { class: 'button', href: page.link('flags', key, 'variants') }, 'Edit details'),
+    h('a', { class: 'button', href: page.link('flags', key, 'duplicate') }, 'Duplicate'), archiveButton(page, now()), deleteButton,
+  );
   return [header, live(described, () => [facts(page, now().value, described.result, edit()), rights()]), status, await tabs(page, ['flags', key], {
     Overview: () => overview(described, key, () => now().value),
     Targeting: () => targeting(described, flag),
     Variants: async () => {
       const own = policies.get(key)?.value.off_variant;
-      return [own && notice(`When off, ${page.env} serves ${own}, whatever you choose here: its policy has its own off variant.`), await definition(page, key)];
+      return [own && notice(`When turned off, ${page.env} serves ${variantLabel(now().value, own)}, whatever you choose here: its policy has its own off variant.`), await definition(page, key)];
     },
     Releases: () => flagReleases(page, flag, described.result?.created_at),
-    Test: () => [unsavedNotice(page.env, key), tester(page, key)],
+    Explain: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
-    Delivery: () => delivery(page, key),
-  }, MERGED_TABS.includes(tab ?? '') ? undefined : tab)];
+    Delivery: () => delivery(page, key, now().value),
+  }, FORMER_TABS.get(tab ?? '') ?? tab)];
 }

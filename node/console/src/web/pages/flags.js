@@ -1,23 +1,27 @@
 // @ts-check
-// The flag table: the selected environment in full, and the state in the others.
+// The flag table: one line for each flag, and one column for each environment.
 
-import { read } from '../api.js';
+import { list as readAll, path, read } from '../api.js';
 import { problem } from '../change.js';
-import { download, address, counted, fill, h, inLocalTime } from '../dom.js';
+import { download, address, counted, fill, h } from '../dom.js';
 import { pretty } from '../json.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button, input } from '../ui/controls.js';
-import { activityList, describe, describedCells, descriptions, killSwitch } from '../ui/description.js';
+import { activityText, describe, describedCells, descriptions, statusBadge } from '../ui/description.js';
 import { Filters, LABELS, labelsIn } from '../ui/filters.js';
 import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
 import { sparkline } from '../ui/plots.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
 import { flagSwitch } from '../ui/switch.js';
+/** @import { FlagDescription } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 
-const STATES = [['', 'All active'], ['on', 'On'], ['off', 'Off'], ['archived', 'Archived']];
+/** A search of the rules waits this long for the next keystroke. */
+const TYPING_MS = 250;
+
+const STATES = [['', 'All active'], ['on', 'Turned on'], ['off', 'Not turned on'], ['archived', 'Archived']];
 
 const ORDERS = [
   ['', 'Key, A to Z'], ['-key', 'Key, Z to A'], ['project', 'Project'], ['owner', 'Owner'],
@@ -53,21 +57,27 @@ const ordered = (flags, policies, order) => {
   return [...groups.keys()].sort(new Intl.Collator().compare).flatMap((name) => groups.get(name) ?? []);
 };
 
-/** A flag's project, owner and removal date. @param {Json} flag */
-export function ownership({ project, owner, remove_by: date }) {
-  const isOverdue = date < new Date().toISOString().slice(0, 10);
-  return [
-    project ?? hint('No project'), owner && hint(`Owner: ${owner}`),
-    date && h('p', { class: isOverdue ? 'warn' : 'about' }, isOverdue ? 'Overdue since ' : 'Remove by ', h('span', { class: 'date' }, date)),
-  ];
+/** The second column has the field that the list is sorted by, or else the project. @type {Record<string, string>} */
+const DETAILS = { project: 'Project', owner: 'Owner', remove_by: 'Remove by' };
+
+/** @param {Page} page @param {Item} flag @param {unknown} checkbox */
+function nameCell(page, { key, value }, checkbox) {
+  const isOverdue = value.remove_by < new Date().toISOString().slice(0, 10);
+  return h(
+    'div', { class: 'flag-name', title: [key, value.description].join('\n') }, checkbox, linkTo(page, 'flags', key),
+    value.server_only && badge('server-only', 'warn'), isOverdue && badge('overdue', 'warn'),
+    h('span', { class: 'about' }, value.description, ' ', [...value.tags ?? []].map((tag) => badge(tag))),
+  );
 }
 
-/** @type {(env: string, description: Json) => unknown} */
-const summaryCell = (env, description) => {
-  const { state, summary } = description;
-  const text = { on: `Serves: ${summary}`, off: `When on: ${summary}`, archived: 'Archived' }[String(state)];
-  return [killSwitch(description, ''), hint(text ?? `No targeting. When on: ${description.default}`), activityList(env, description)];
-};
+/** @param {string} env @param {FlagDescription} description */
+function statusLink(env, description) {
+  const { key, activity } = description;
+  const title = activity.map(activityText).join('\n');
+  const tone = activity.some(({ obstacle }) => obstacle) ? 'warn' : 'about';
+  const marker = activity.length > 0 && h('span', { class: `in-progress ${tone}`, role: 'img', title }, '◷');
+  return h('a', { href: address(env, 'flags', key) }, statusBadge(description), marker);
+}
 
 /** @param {{reads?: number[]}} description */
 function readsCell({ reads = [] }) {
@@ -75,10 +85,34 @@ function readsCell({ reads = [] }) {
   return total > 0 ? [sparkline(reads), hint(total.toLocaleString())] : hint('None');
 }
 
-/** A link to the flag in another environment, which shows its state there. @type {(flag: Item, env: string, policy?: Item) => HTMLElement} */
-const stateLink = ({ key, value }, env, policy) => {
-  const state = (!policy && 'no targeting') || (policy?.value.enabled && !value.archived ? 'on' : 'off');
-  return h('a', { href: address(env, 'flags', key), class: `elsewhere ${state === 'on' ? 'on' : ''} ${policy ? '' : 'absent'}`, title: `${env}: ${state}`, 'aria-label': `${env}: ${state}` }, env);
+/**
+ * The filters that the node applies. The returned function narrows a list, and returns nothing until the response has arrived.
+ * @type {(page: Page, filters: Filters, redraw: () => void) => (flags: Item[]) => Item[] | Error | undefined}
+ */
+const nodeFilter = (page, filters, redraw) => {
+  /** @type {{id: string, keys: Set<string> | Error} | undefined} */
+  let found;
+  let requested = '';
+  /** @param {Json} query @param {string} id @param {string} request */
+  async function load(query, id, request) {
+    requested = request;
+    await new Promise((resolve) => { setTimeout(resolve, TYPING_MS); });
+    if (requested !== request) return;
+    const keys = await readAll(path('flags'), page.signal, query).then(({ items }) => new Set(items.map(({ key }) => key)), (why) => why);
+    if (requested !== request) return;
+    found = { id, keys };
+    redraw();
+  }
+  return (flags) => {
+    const query = { environment: page.env, mentions: filters.get('mentions').trim(), differs_from: filters.get('differs_from') };
+    if (!query.mentions && !query.differs_from) return flags;
+    const id = JSON.stringify(query);
+    const request = `${page.store.version} ${id}`;
+    if (requested !== request) load(query, id, request);
+    if (found?.id !== id) return undefined;
+    const { keys } = found;
+    return keys instanceof Error ? keys : flags.filter(({ key }) => keys.has(key));
+  };
 };
 
 /** The input of the OpenFeature CLI. It needs the token, so a plain link would not do. */
@@ -86,63 +120,62 @@ const downloadManifest = async () => download('flags.json', pretty(await read('v
 
 /** @param {Page} page */
 export async function flagsPage(page) {
-  const allowed = { search: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: ORDERS, page: null };
+  const others = [...page.environments.keys()].filter((env) => env !== page.env);
+  const allowed = { search: null, mentions: null, differs_from: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: ORDERS, page: null };
   const filters = new Filters(page, 'flags', allowed);
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const selection = await bulkSelection(page, flags, redraw);
-  const others = [...page.environments.keys()].filter((env) => env !== page.env);
-  /** @type {Map<string, Map<string, Item>>} */
-  const elsewhere = new Map();
+  const narrow = nodeFilter(page, filters, redraw);
   const definitions = () => [...flags.values()].map(({ value }) => value);
-  const [controls, errors, list, gaps] = [h('div', { class: 'filters' }), h('div'), h('div', { class: 'flag-list' }), h('div')];
-  const summary = describedCells(page, (keys) => describe(page, page.env, keys), (found) => summaryCell(page.env, found));
+  const [controls, list, gaps] = [h('div'), h('div', { class: 'flag-list' }), h('div')];
+  const [status, ...otherStatuses] = [page.env, ...others].map((env) => describedCells(page, (keys) => describe(page, env, keys), (found) => statusLink(env, found)));
   const reads = describedCells(page, async (keys) => {
     const found = await descriptions(page, page.env, keys, { with_reads: true });
-    fill(gaps, found.gaps && hint(`The reads may be too low: ${inLocalTime(found.gaps.join('; '))}.`));
+    fill(gaps, found.gaps && hint(`The reads may be too low: ${found.gaps.join('; ')}.`));
     return found.items;
   }, readsCell);
-  const columns = ['Flag', 'Ownership', page.env, 'Reads in 30 minutes', ...others.length > 0 ? ['Other environments'] : []];
+  const detail = () => (filters.get('sort') in DETAILS ? filters.get('sort') : 'project');
   /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
   const cells = (flag, _, shown) => {
     const keys = shown.map(({ key }) => key);
     return [
-      [selection.box(flag), linkTo(page, 'flags', flag.key), ' ', flag.value.server_only && badge('server-only', 'warn'),
-        hint([...flag.value.tags ?? []].map((tag) => badge(tag)), flag.value.description)],
-      ownership(flag.value),
-      [flagSwitch(page, page.env, flag, here), summary(flag.key, keys)],
+      nameCell(page, flag, selection.box(flag)),
+      flag.value[detail()],
+      h('div', { class: 'switch-in' }, flagSwitch(page, page.env, flag, here), status(flag.key, keys)),
+      ...otherStatuses.map((cell) => cell(flag.key, keys)),
       reads(flag.key, keys),
-      [...elsewhere].map(([env, policies]) => stateLink(flag, env, policies.get(flag.key))),
-    ].slice(0, columns.length);
+    ];
   };
   function draw() {
     const fault = filters.fault(definitions());
-    const found = fault ? [] : ordered(matching(flags, here, filters), here, filters.get('sort'));
-    const selectAll = selection.offer(found);
+    const found = fault ? [] : narrow(ordered(matching(flags, here, filters), here, filters.get('sort')));
+    const selectAll = selection.offer(Array.isArray(found) ? found : []);
     if (fault) return fault;
-    if (flags.size === 0) {
-      const text = 'No flags yet. Create one, or bring yours with pennon import.';
-      return [h('p', { class: 'nothing' }, text), snippet(page)];
-    }
+    if (!found) return hint('Searching …');
+    if (found instanceof Error) return [problem(found), filters.clearLink()];
+    if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or ', h('a', { href: page.link('import') }, 'import yours'), '.'), snippet(page)];
     return [
       h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
-      found.length > 0 && pagedTable(columns, found, cells, filters),
+      found.length > 0 && pagedTable(['Flag', DETAILS[detail()], page.env, ...others, 'Reads, 30 min'], found, cells, filters),
     ];
   }
   function redraw() {
     refill(list, draw());
   }
-  const search = input('Search', filters.get('search'), (text) => {
-    filters.type('search', text);
+  /** @type {(label: string, name: string, placeholder: string) => HTMLElement} */
+  const textFilter = (label, name, placeholder) => input(label, filters.get(name), (text) => {
+    filters.type(name, text);
     redraw();
-  }, { type: 'search', placeholder: 'Any text' });
+  }, { type: 'search', placeholder });
   let drawnLabels = '';
   function follow() {
     const labels = LABELS.map((name) => labelsIn(definitions(), name));
     // Replacing a select closes it, so that happens only when its options change.
     if (drawnLabels !== JSON.stringify(labels)) {
       refill(controls, row(
-        search, LABELS.map((name, at) => filters.labelSelect(name, labels[at], redraw)),
-        filters.select('Status', 'state', redraw), filters.select('Sort by', 'sort', redraw),
+        LABELS.map((name, at) => filters.labelSelect(name, labels[at], redraw)),
+        others.length > 0 && filters.select('Differs from', 'differs_from', redraw, [['', 'No comparison'], ...others.map((env) => [env, env])]),
+        filters.select('Show', 'state', redraw), filters.select('Sort by', 'sort', redraw),
       ));
     }
     drawnLabels = JSON.stringify(labels);
@@ -150,12 +183,13 @@ export async function flagsPage(page) {
   }
   page.onChange(follow);
   follow();
-  Promise.all(others.map((env) => page.store.list('policy', env))).then((lists) => {
-    lists.forEach((policies, at) => elsewhere.set(others[at], policies));
-    if (others.length > 0) redraw();
-  }, (why) => fill(errors, problem(why)));
+  const filterBar = h(
+    'div', { class: 'filters flag-filters' },
+    row(textFilter('Search', 'search', 'Key or description'), textFilter('Targeting mentions', 'mentions', 'A customer or value')),
+    h('details', { open: matchMedia('(width > 720px)').matches }, h('summary', null, 'More filters'), controls),
+  );
   return [
     heading('Flags', createLink(page, 'flag')), lackNotice(lackedCreator(page.env), 'Editing flags'),
-    controls, errors, list, gaps, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
+    filterBar, list, gaps, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
   ];
 }

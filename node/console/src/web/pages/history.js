@@ -5,6 +5,7 @@ import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { capitalized, clock, counted, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
+import { pendingTitle } from '../ui/agenda.js';
 import { button, field, form, select, submit, timeField } from '../ui/controls.js';
 import { Filters } from '../ui/filters.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
@@ -21,11 +22,16 @@ function diffOf({ kind, key, environment, version, ...line }) {
   return line.values_omitted ? fill(place, form(load, h('button', null, 'Show the change'))) : show(line);
 }
 
-/** @param {Json} line */
-function sentence({ kind, environment, key, op, title }) {
-  if (kind === 'pending' && title) return capitalized(title);
-  const name = [h('b', null, key), environment && ` in ${environment}`];
-  if (kind === 'kill-switch') return [op === 'delete' ? 'Lifted the kill switch of ' : 'Kill switch on ', name];
+/** @param {Json} line @param {Json} scope The flag and environment that the page already names. */
+function sentence({ kind, environment, key, op, title, short_title, after }, scope) {
+  if (kind === 'pending' && title) return pendingTitle({ title, short_title }, after, scope);
+  if (key === scope.flag) {
+    if (kind === 'kill-switch') return op === 'delete' ? 'Lifted the kill switch' : 'Turned off';
+    if (kind === 'policy') return title && op !== 'delete' ? capitalized(title) : `${capitalized(op)}d the targeting`;
+    if (kind === 'flag') return [`${capitalized(op)}d the flag`, title && op === 'change' && `: ${title}`];
+  }
+  const name = [h('b', null, key), environment && environment !== scope.environment && ` in ${environment}`];
+  if (kind === 'kill-switch') return [op === 'delete' ? 'Lifted the kill switch of ' : 'Turned off ', name];
   if (title && op !== 'delete' && kind === 'policy') return [name, `: ${title}`];
   return [`${capitalized(op)}d ${kind} `, name, title && op === 'change' && `: ${title}`];
 }
@@ -41,7 +47,7 @@ const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op =
   // The experiment that a guard creates follows from its rollout.
   ?? lines.find(({ kind, op }) => (op === 'create' && kind === 'experiment' ? lines.every((one) => one.kind !== 'pending') : isOwnChange(kind, op)))
   ?? lines.find(({ kind }) => kind === 'kill-switch')
-  ?? lines.find(({ kind, title }) => kind === 'pending' && !/^(suspended|lapsed):/.test(title))
+  ?? lines.find(({ kind, event }) => kind === 'pending' && !['suspended', 'lapsed'].includes(event))
   ?? lines[0];
 
 /** @param {Page} page @param {Json} line */
@@ -94,13 +100,13 @@ async function entryBody(page, lines, all) {
   ];
 }
 
-/** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. */
-function entry(page, lines, isWhole) {
+/** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. @param {Json} scope */
+function entry(page, lines, isWhole, scope) {
   const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
   // A hold has a line beside that of its policy, and so has the rollout that takes a step.
   const more = new Set(lines.filter((line) => line === headline(lines) || affectsFlags(line)).map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
   const details = h('details', null, h('summary', null, clock(at), h(
-    'span', null, sentence(headline(lines)), more > 0 && ` (and ${counted(more, 'other object')})`,
+    'span', null, sentence(headline(lines), scope), more > 0 && ` (and ${counted(more, 'other object')})`,
     h('span', { class: 'about' }, `Version ${version} by ${by} `,
       approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason)),
   )));
@@ -154,7 +160,7 @@ function changes(page, query, fits, isSearch) {
       const sets = Map.groupBy(lines, changeSetOf);
       const areWhole = !wanted.key && !wanted.search && !wanted.environment && lines.length === items.length;
       matches = (before ? matches : 0) + sets.size;
-      refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole))]);
+      refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole, wanted))]);
       refill(footer, wanted.from && !next && !isSearch() ? matches === 0 && hint('Nothing has changed since then.') : ending(isSearch(), matches, next, () => load(next)));
     } catch (why) {
       if (mine === latest) fill(footer, problem(why), button('Retry', () => load(before)));

@@ -20,6 +20,9 @@ const SDKS = { launchdarkly: ['python'], unleash: ['unleash-legacy', 'node'], fl
 /** @type {Record<string, string>} */
 const TONES = { exact: 'yes', approximated: 'warn', pruned: '' };
 
+/** On screen, only a kill switch is "held". @param {string} status */
+const statusWord = (status) => (status === 'held' ? 'blocked' : status);
+
 /** Decodes UTF-8 or UTF-16, as the CLI does. @param {File} file */
 async function readText(file) {
   const bytes = new Uint8Array(await file.arrayBuffer());
@@ -36,7 +39,7 @@ async function readText(file) {
 /** `3 flags: 2 exact, 1 refused`. @type {(results: ImportedObject[], kind: string) => string} */
 const tally = (results, kind) => {
   const statuses = [...new Set(results.map(({ status }) => status))].sort();
-  const counts = statuses.map((status) => `${results.filter((one) => one.status === status).length} ${status}`);
+  const counts = statuses.map((status) => `${results.filter((one) => one.status === status).length} ${statusWord(status)}`);
   return `${counted(results.length, kind)}: ${counts.join(', ')}`;
 };
 
@@ -48,7 +51,7 @@ const resultTable = (results, title) => results.length > 0 && [
   h('h3', null, tally(results, title.toLowerCase())),
   pagedTable([title, 'Result', 'Details'], [...results].sort((a, b) => rank(a) - rank(b)), ({ key, status, details, differs }) => [
     key,
-    [badge(status, TONES[status] ?? 'no'), differs && hint('Differs from the vendor')],
+    [badge(statusWord(status), TONES[status] ?? 'no'), differs && hint('Differs from the vendor')],
     details.map((text) => h('p', null, text)),
   ]),
 ];

@@ -2,10 +2,11 @@
 // The kinds that need only a list and a form.
 
 import { moment } from '../dom.js';
-import { checkbox, field, numberField, option, select, tagsField } from '../ui/controls.js';
+import { checkbox, explained, field, numberField, option, select, tagsField } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
+import { nextStep } from './overview.js';
 /** @import { ValueOf } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
@@ -22,29 +23,36 @@ const KINDS = {
       value.live_review === false && badge('no live review'),
     ],
     fields: (value) => [
-      field('Name', value, 'name'), numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }),
-      option('Protected', value, 'protected'), option('Require approval', value, 'require_approval'), option('Hold every disable', value, 'hold_disables'),
-      option('Protect flags in use', value, 'protect_read_flags'),
-      checkbox('Live review', value.live_review !== false, (on) => { value.live_review = on ? undefined : false; }),
+      explained(field('Name', value, 'name'), 'Shown in the sidebar instead of the key.'),
+      explained(numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }), 'A client that is out of contact for longer reports STALE.'),
+      explained(option('Protected', value, 'protected'), 'Changes ask for a reason.'),
+      explained(option('Require approval', value, 'require_approval'), 'Another person approves changes, except turning a flag off.'),
+      explained(option('Hold every disable', value, 'hold_disables'), 'A flag that is turned off stays off until someone turns it on.'),
+      explained(option('Protect flags in use', value, 'protect_read_flags'), 'Refuses to archive or delete a flag that clients still read.'),
+      explained(checkbox('Live review', value.live_review !== false, (on) => { value.live_review = on ? undefined : false; }), 'Clients try a change while you review it.'),
     ],
   },
   application: {
-    about: 'An application receives only the flags with its tags.',
+    about: 'An application is a set of tags. Its clients receive only the flags with those tags.',
     initial: { tags: [] },
     cell: (value) => value.tags.map((tag) => badge(tag)),
     fields: tagsField,
   },
   metric: {
-    about: 'Outcomes that applications report, and that experiments compare.',
+    about: 'Outcomes that clients report, and that experiments compare.',
     initial: { kind: 'conversion' },
     cell: (value) => `${value.kind}${value.event ? ` of ${value.event}` : ''}${value.denominator ? ` per ${value.denominator}` : ''}, should ${value.direction ?? 'increase'}`,
     fields: (value) => [
-      select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { Object.assign(value, { kind }); }),
-      select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { Object.assign(value, { direction }); }),
-      field('Event', value, 'event', { placeholder: 'The key' }), field('Denominator', value, 'denominator', { placeholder: 'Another metric' }),
-      numberField('Delay (seconds)', value, 'delay_seconds'), numberField('Window (seconds)', value, 'window_seconds'),
-      numberField('Floor per subject', value, 'floor'), numberField('Cap per subject', value, 'cap'),
-      numberField('Only values above', value, 'above'), option('Events with the value 0 count too', value, 'any_event'),
+      explained(select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { Object.assign(value, { kind }); }), 'Whether a subject had the event, how often, or its total value.'),
+      explained(select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { Object.assign(value, { direction }); }), 'The direction that is better.'),
+      explained(field('Event', value, 'event', { placeholder: 'The key' }), 'The name that your code reports.'),
+      explained(field('Denominator', value, 'denominator', { placeholder: 'Another metric' }), 'Makes a ratio, such as errors per request.'),
+      explained(numberField('Delay (seconds)', value, 'delay_seconds'), 'Counting starts this long after a subject first gets a variant.'),
+      explained(numberField('Window (seconds)', value, 'window_seconds'), 'How long the events of a subject count.'),
+      explained(numberField('Floor per subject', value, 'floor'), 'A lower total counts as this value.'),
+      explained(numberField('Cap per subject', value, 'cap'), 'A higher total counts as this value, which limits outliers.'),
+      explained(numberField('Only values above', value, 'above'), 'Ignores other events, for example to count slow requests.'),
+      option('Events with the value 0 count too', value, 'any_event'),
       option('Guards may use browser events, which anyone can forge', value, 'browser_events'),
     ],
   },
@@ -54,14 +62,15 @@ const KINDS = {
 export const objectPage = (kind) => async (page, key) => {
   const { about, initial, cell, fields } = /** @type {Kind<Json>} */ (KINDS[kind]);
   if (key && key !== '+' && !(await page.store.list(kind)).has(key)) return [heading(key), hint(`This ${kind} does not exist.`)];
+  const guidance = kind === 'environment' && await nextStep(page);
   if (key) {
     return [
-      heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about),
+      heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about), guidance,
       await editor(page, { kind, key }, initial, (value) => card('Settings', row(fields(value)), field('Description', value, 'description'))),
     ];
   }
   return [
-    heading(`${kind[0].toUpperCase()}${kind.slice(1)}s`, createLink(page, kind)), hint(about), lackNotice(lackedEditor('*')),
+    heading(`${kind[0].toUpperCase()}${kind.slice(1)}s`, createLink(page, kind)), hint(about), guidance, lackNotice(lackedEditor('*')),
     objectTable(page, await page.store.list(kind), ['Key', 'Settings', 'Updated'], (item) => [
       [linkTo(page, `${kind}s`, item.key), hint(item.value.description)], cell(item.value), moment(item.updated_at),
     ]),

@@ -5,7 +5,7 @@ import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
 import { ABSENT_STATES, INCOMPLETE, unknownRefusedText } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
-import { badge, card, environmentBadge, heading, hint, linkTo, poll, watch } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
 import { affectsFlags, changeList } from './history.js';
 import { mistakeText } from './usage.js';
@@ -19,7 +19,8 @@ const SHOWN_MAX = 5;
 const CHANGES_MAX = 12;
 const CLIENTS_EVERY_MS = 5000;
 const MISTAKES_EVERY_MS = 15_000;
-const ROLLBACK_SHOWN_MS = 86_400_000;
+/** How long a rollback or a disable needs attention. */
+const RECENT_MS = 86_400_000;
 
 /** @type {(label: string, tone: string, title: unknown, ...detail: unknown[]) => HTMLElement} */
 const item = (label, tone, title, ...detail) => h('li', null, badge(label, tone), h('div', null, title, hint(detail)));
@@ -32,13 +33,13 @@ const some = (all, draw, href, total = all.length) => [
 /** The label, tone and cause of a pending change that needs a person. @param {Entry} entry @returns {[string, string, unknown] | undefined} */
 function obstacle({ value: { state, held, blind, evidence, timeline, authors, reason }, at }) {
   if (state === 'awaiting_approval') return ['Approval', 'warn', [`Requested by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)]];
-  if (state === 'rolled_back') return Date.parse(at) > Date.now() - ROLLBACK_SHOWN_MS ? ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]] : undefined;
+  if (state === 'rolled_back') return Date.parse(at) > Date.now() - RECENT_MS ? ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]] : undefined;
   const cause = [...timeline].findLast(({ event }) => event === state)?.detail;
   if (state === 'suspended') return ['Suspended', 'warn', cause];
   if (state === 'lapsed') return ['Lapsed', 'no', cause];
   if (state !== 'active' && state !== 'paused') return undefined;
   if (blind) return ['Guard is blind', 'no', blind];
-  return held ? ['Held', 'warn', held] : undefined;
+  return held ? ['Waiting', 'warn', held] : undefined;
 }
 
 /** @param {Page} page @param {Entry[]} entries */
@@ -47,6 +48,8 @@ function pendingItems(page, entries) {
     const own = obstacle(entry);
     return own ? [{ entry, own }] : [];
   });
+  const rank = (/** @type {Entry} */ { value }) => (value.state === 'awaiting_approval' ? 0 : 1);
+  found.sort((a, b) => rank(a.entry) - rank(b.entry));
   const groups = Map.groupBy(found, ({ own: [label] }) => label);
   return [...groups.values()].flatMap((group) => some(group, ({ entry, own: [label, tone, cause] }) => item(label, tone, entryLink(page, entry), cause), page.link('releases')));
 }
@@ -54,10 +57,20 @@ function pendingItems(page, entries) {
 /** Whether the list may lack clients that are gone. @param {ClientList} clients */
 const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete: isIncomplete, missing_members: missing }) => isIncomplete || Boolean(missing) || others.length < total;
 
+/** The connected clients, and the absent ones that may still serve flags. @param {ClientList} clients */
+const servingClients = ({ items, others = [] }) => [...items, ...others.filter(({ state, excused }) => ABSENT_STATES.has(state) && !excused)];
+
+/** @param {Item<KillSwitch>} record @param {Map<string, Item>} flags @param {ClientList} [clients] */
+function needsAttention({ key, value }, flags, clients) {
+  if (clients && servingClients(clients).some(({ version }) => version < value.version)) return true;
+  if (flags.get(key)?.value.archived) return false;
+  return value.hold || Number(value.at_ms) > Date.now() - RECENT_MS;
+}
+
 /** How many of the clients that evaluate locally have a version. @param {ClientList} clients @param {number} version */
 function receiptText(clients, version) {
   const { items, total, others = [] } = clients;
-  const listed = [...items, ...others.filter(({ state, excused }) => ABSENT_STATES.has(state) && !excused)];
+  const listed = servingClients(clients);
   const have = listed.filter((one) => one.version >= version).length;
   const isPartial = items.length < total || mayOmitAbsent(clients) || Boolean(clients.unknown_refused);
   const gone = others.filter((one) => (one.excused || one.state === 'probably-exited') && one.version < version).length;
@@ -115,12 +128,13 @@ const polledItems = (page, what, everyMs, request, draw) => {
   return element;
 };
 
-/** The kill switches with their receipts, and the clients that are gone. @param {Watched<{items: Item<KillSwitch>[]}>} page */
-function deliveryItems(page) {
+/** The kill switches with their receipts, and the clients that are gone. @param {Watched<{items: Item<KillSwitch>[]}>} page @param {Map<string, Item>} flags */
+function deliveryItems(page, flags) {
   const switches = h('ul');
   /** @type {ClientList | undefined} */
   let clients;
-  const draw = () => setItems(switches, page.error ? unknownItem('kill switches', page.error) : killSwitchItems(page, page.result?.items ?? [], clients));
+  const records = () => (page.result?.items ?? []).filter((one) => needsAttention(one, flags, clients));
+  const draw = () => setItems(switches, page.error ? unknownItem('kill switches', page.error) : killSwitchItems(page, records(), clients));
   const request = async () => {
     // Receipts must not outlast a failed request.
     const found = await ask(path('environments', page.env, 'clients'), {}, page.signal).catch((why) => why);
@@ -141,27 +155,38 @@ function upcoming(page, entries) {
   return [
     waiting.length === 0 && hint('No rollout is running, and nothing is scheduled.'),
     waiting.slice(0, SHOWN_MAX).map((entry) => (
-      isRunning(entry) ? h('div', { class: 'running' }, entryLink(page, entry), hint(status(entry.value)), rolloutView(entry.value)) : upcomingRow(page, entry)
+      isRunning(entry) ? h('div', { class: 'running' }, entryLink(page, entry), hint(status(entry)), rolloutView(entry.value)) : upcomingRow(page, entry)
     )),
     more > 0 && h('p', null, h('a', { href: page.link('releases') }, `… and ${more} more`)),
   ];
 }
 
+/** What to do next, until the cluster has a flag. @param {Page} page */
+export async function nextStep(page) {
+  if (!page.env) return card('Welcome to Pennon', hint('First create an environment, such as production. Then you can create a flag and read it in your code.'));
+  const flags = await page.store.list('flag');
+  return live(page, () => flags.size === 0 && card(
+    'Next: create your first flag', hint('A flag lets you change what your code does without a deployment. Its Delivery tab then shows the code that reads it.'),
+    h('div', { class: 'row' }, createLink(page, 'flag'), h('a', { class: 'button', href: page.link('import') }, 'Import flags')),
+  ));
+}
+
 /** @param {Page} page */
 export async function overviewPage(page) {
   const { env, signal } = page;
-  const [agenda, switches, changes] = await Promise.all([
+  const [flags, agenda, switches, changes] = await Promise.all([
+    page.store.list('flag'),
     watchAgenda(page), watch(page, () => list(path('environments', env, 'kill-switches'), signal)), changeList(page, { environment: env, limit: CHANGES_MAX }, affectsFlags),
   ]);
   const attention = h(
     'div', { class: 'attention' },
-    deliveryItems(switches),
     agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
+    deliveryItems(switches, flags),
     polledItems(page, 'mistakes', MISTAKES_EVERY_MS, () => ask(path('environments', env, 'usage'), { period: '1h' }, signal), (found) => mistakeItems(page, found)),
     h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
   );
   return [
-    heading('Overview', environmentBadge(page, env)), hint(page.environments.get(env)?.value.description),
+    heading('Overview', environmentBadge(page, env)), hint(page.environments.get(env)?.value.description), await nextStep(page),
     h('div', { class: 'columns' }, card('Needs attention', attention), card('Coming next', agenda.live((entries) => upcoming(page, entries)))),
     h('div', { class: 'heading' }, h('h2', null, `Recent changes in ${env}`), h('a', { href: page.link('incident') }, 'Undo a period')), changes,
   ];

@@ -20,7 +20,7 @@ import { rolloutForm } from './rollout.js';
 
 /** @param {Page} page @param {Entry[]} entries */
 const list = (page, entries) => (entries.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Author', 'Updated'], entries, (entry) => [
-  [entryLink(page, entry), hint(entry.value.reason)], status(entry.value), entry.value.authors.at(-1)?.actor, moment(entry.updated_at),
+  [entryLink(page, entry), hint(entry.value.reason)], status(entry), entry.value.authors.at(-1)?.actor, moment(entry.updated_at),
 ]));
 
 /** What is still to come with the next first, then what has ended with the latest first. @param {Entry[]} entries */
@@ -38,7 +38,7 @@ export async function releasesPage(page) {
   };
   return [heading('Releases'), hint('Changes in all environments that wait for an approval, a time or a guard.'), agenda.live((entries) => {
     const groups = Object.entries(sections).map(([title, fits]) => ({ title, own: nearestFirst(entries.filter(({ value }) => fits(value.state))) }));
-    if (entries.length === 0) return h('p', { class: 'nothing' }, 'None yet. Start a rollout on a flag\'s Releases tab, or choose "Apply later" in a review.');
+    if (entries.length === 0) return h('p', { class: 'nothing' }, 'None yet. Choose "Roll out" on a flag\'s page, or "Apply later" in a review.');
     return groups.map(({ title, own }) => own.length > 0 && [h('h2', null, title), list(page, own)]);
   })];
 }
@@ -75,7 +75,7 @@ function actions(page, entry, lacked) {
     const review = ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
       { view: await reviewOf(key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
     ));
-    await change({ title: `${label}: ${title}?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
+    await change({ title: `${label} "${title}"?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
     await page.refresh();
   }, more);
   const [{ key: flag, environment }] = value.writes;
@@ -86,7 +86,7 @@ function actions(page, entry, lacked) {
     about: h('p', null, about), label, immediate: true,
   }));
   const move = () => act(page, env, `${api.path('pending-changes', key)}:move`, {
-    title: `Move: ${title}?`, label: 'Schedule change', needsTime: true,
+    title: `Move "${title}"?`, label: 'Schedule change', needsTime: true,
     about: value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
   });
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
@@ -121,7 +121,7 @@ export async function releasePage(page, key) {
   const [{ kind, key: flag }] = first.value.writes;
   const flagLink = ['flag', 'policy'].includes(kind) && h('p', null, h('a', { href: address(first.value.writes[0].environment ?? page.env, 'flags', flag) }, `Open the flag ${flag}`));
   return [
-    live(agenda.page, () => [heading(now().title, actions(page, now(), lacked)), hint(status(now().value)), flagLink, limits(now().value, lacked)]),
+    live(agenda.page, () => [heading(now().title, actions(page, now(), lacked)), hint(status(now())), flagLink, limits(now().value, lacked)]),
     first.value.rollout && card('Rollout', live(agenda.page, () => rolloutView(now().value)), openGuards(agenda.page, now)),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     followLiveReview(agenda.page, now),
@@ -154,7 +154,7 @@ export async function rolloutCard(page, agenda, key, more) {
   const readings = openGuards(agenda.page, () => latestRollout(agenda, key));
   return live(agenda.page, () => {
     const latest = latestRollout(agenda, key);
-    return latest && card('Latest rollout', hint(status(latest.value)), rolloutView(latest.value), readings, row(actions(page, latest, lacked)), more?.(latest));
+    return latest && card('Latest rollout', hint(status(latest)), rolloutView(latest.value), readings, row(actions(page, latest, lacked)), more?.(latest));
   });
 }
 

@@ -2,9 +2,10 @@
 // The figures of an experiment's results. Every interval shown is the one that decides.
 
 import { h, shortTime } from '../dom.js';
+import { nameWithLabel } from '../ui/description.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-/** @import { Breakdown, Comparison, ExperimentResults, MetricResult, OutcomeCounts } from '../openapi.js' */
+/** @import { Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts } from '../openapi.js' */
 
 /** @param {number} count */
 const grouped = (count) => count.toLocaleString();
@@ -52,12 +53,13 @@ export function outlook(results) {
   const days = left === undefined ? '' : `: ${left <= 1 ? 'less than a day more' : `${Math.ceil(left)} more days`} at the current rate`;
   return [
     isOpen && hint(
-      `The data so far can detect an effect of ${percent(plan.detectable_effect)}.`,
+      `The data can detect an effect of ${percent(plan.detectable_effect)}.`,
       plan.units_needed && plan.target_effect !== undefined && plan.target_effect < plan.detectable_effect
         && ` One of ${percent(plan.target_effect)} needs about ${grouped(plan.units_needed)} ${unit ? `values of ${unit}` : 'subjects'}${days}.`,
     ),
     schedule(results),
     finalAt && hint(`Provisional: the results are not final before ${shortTime(finalAt)}.`),
+    !finalAt && results.backend === 'final' && hint('These results are final.'),
   ];
 }
 
@@ -71,11 +73,11 @@ function meanText(result) {
   return isRate(result) ? `${(100 * mean).toPrecision(4)}%` : mean.toPrecision(4);
 }
 
-/** @param {ExperimentResults} results */
-function variantTable({ variants, control, unit }) {
+/** @param {ExperimentResults} results @param {FlagConfig} [flag] */
+function variantTable({ variants, control, unit }, flag) {
   const titles = variants[0].metrics.map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `${isRate(one) ? 'Rate' : 'Mean'} of ${one.metric}`));
   return table(['Variant', 'Subjects', ...titles], variants.map((arm) => [
-    [arm.variant, ' ', arm.variant === control && badge('control')],
+    [nameWithLabel(flag, arm.variant), ' ', arm.variant === control && badge('control')],
     [grouped(arm.subjects), unit && hint(`${grouped(arm.units ?? 0)} values of ${unit}`)],
     ...arm.metrics.map((one) => [
       meanText(one),
@@ -84,13 +86,13 @@ function variantTable({ variants, control, unit }) {
   ]));
 }
 
-/** The first metric by the values of an attribute. @param {Breakdown} breakdown */
-function breakdownCard({ attribute, groups, omitted_subjects: omitted }) {
+/** The first metric by the values of an attribute. @param {Breakdown} breakdown @param {FlagConfig} [flag] */
+function breakdownCard({ attribute, groups, omitted_subjects: omitted }, flag) {
   const metric = groups[0].comparisons[0]?.metric;
   const rows = groups.flatMap((group) => group.comparisons.filter((one) => one.metric === metric).map((one) => ({ group, one })));
   const limit = limitOf(rows.map(({ one }) => one));
   return card(`${metric} by ${attribute}`, table(['Value', 'Subjects', 'Variant', 'Lift', '95% interval', 'Result'], rows.map(({ group, one }) => [
-    group.value ?? h('i', { class: 'about' }, 'no value'), grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), one.variant, ...judged(one, limit),
+    group.value ?? h('i', { class: 'about' }, 'no value'), grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), nameWithLabel(flag, one.variant), ...judged(one, limit),
   ])), omitted > 0 && hint(`Subjects with rarer values: ${grouped(omitted)}`));
 }
 
@@ -100,8 +102,8 @@ const outcomeCard = (outcomes) => card('Outcomes', table(
   outcomes.map((one) => [one.metric, ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped)]),
 ));
 
-/** @param {ExperimentResults} results */
-export function figures(results) {
+/** @param {ExperimentResults} results @param {FlagConfig} [flag] */
+export function figures(results, flag) {
   const { comparisons, daily, breakdowns = [], outcomes } = results;
   const limit = limitOf(comparisons);
   const named = (/** @type {string} */ key) => [key, results.variants[0].metrics.some((one) => one.metric === key && one.exploratory) && hint('Exploratory')];
@@ -110,12 +112,12 @@ export function figures(results) {
       const lift = all[at] && liftOf(all[at]);
       return lift ? [{ date, lift }] : [];
     });
-    return days.length > 0 && card(`${metric}: ${variant} over time`, timePlot(days));
+    return days.length > 0 && card(`${metric}: ${nameWithLabel(flag, variant)} over time`, timePlot(days));
   });
   return [
-    variantTable(results),
-    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), one.variant, ...judged(one, limit)])),
-    hint(results.fixed_interval ? `Intervals are for the end of the test at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they hold however often you look.'),
-    h('div', { class: 'columns' }, timelines), breakdowns.map(breakdownCard), outcomes && outcomeCard(outcomes),
+    variantTable(results, flag),
+    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), nameWithLabel(flag, one.variant), ...judged(one, limit)])),
+    hint(results.fixed_interval ? `Intervals are for the end of the test at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they are valid however often you look.'),
+    h('div', { class: 'columns' }, timelines), breakdowns.map((one) => breakdownCard(one, flag)), outcomes && outcomeCard(outcomes),
   ];
 }

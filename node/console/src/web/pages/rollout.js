@@ -4,7 +4,8 @@
 import { path } from '../api.js';
 import { suggested } from '../builder/policy.js';
 import { h } from '../dom.js';
-import { button, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
+import { button, explained, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
+import { variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
 import { card, hint, refill, row } from '../ui/layout.js';
 import { act } from '../ui/review.js';
@@ -30,9 +31,11 @@ function guardList(guards, metrics) {
   const list = h('div');
   const fields = (/** @type {Guard} */ guard) => (guard.unit ? [
     select('Guard metric', guard.metric ?? '', [...metrics.keys()], (metric) => { guard.metric = metric; }),
-    numberField('Tolerated loss', guard, 'loss', { required: true, min: 0 }), select('Unit', guard.unit, UNITS, (unit) => { guard.unit = unit; }),
+    explained(numberField('Tolerated loss', guard, 'loss', { required: true, min: 0 }), 'The largest loss, over all traffic, that a step may risk.'),
+    select('Unit', guard.unit, UNITS, (unit) => { guard.unit = unit; }),
   ] : [
-    field('Prometheus query', guard, 'query', { required: true }), numberField('Minimum', guard, 'min'), numberField('Maximum', guard, 'max'),
+    explained(field('Prometheus query', guard, 'query', { required: true }), 'A result outside the bounds rolls back.'),
+    numberField('Minimum', guard, 'min'), numberField('Maximum', guard, 'max'),
   ]);
   /** @type {(start: number, removed: number, ...added: Guard[]) => void} */
   const splice = (...edit) => {
@@ -49,7 +52,7 @@ function guardList(guards, metrics) {
 
 /** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics @param {Kept<Json>} kept */
 function startForm(page, { key, value }, metrics, { values: typed, reset }) {
-  const variants = Object.keys(value.variants);
+  const variants = variantOptions(value);
   /** @type {Guard[]} */
   const guards = typed.guards;
   const start = async () => {
@@ -62,7 +65,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       guards: guards.length > 0 ? guards.map(requested) : undefined,
     };
     const written = await act(page, page.env, `${path('environments', page.env, 'flags', key)}:rollout`, {
-      title: `Roll out ${typed.variant} of ${key} in ${page.env}?`, label: 'Start', body, about: unsavedNotice(page.env, key),
+      title: `Roll out ${variantLabel(value, typed.variant)} for ${key} in ${page.env}?`, label: 'Start', body, about: unsavedNotice(page.env, key),
     });
     if (written) reset();
   };
@@ -73,14 +76,16 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
       field('Steps (%)', typed, 'steps', { required: true, pattern: `${STEP}(,${STEP})*`, title: 'Enter percentages with commas, such as 5, 25, 100.' }),
       numberField('Minutes between steps', typed, 'minutes', { required: true }),
-      numberField('Canary hosts', typed, 'canary', { min: 1, max: 100, step: 1, placeholder: 'None' }),
+      explained(numberField('Canary hosts', typed, 'canary', { min: 1, max: 100, step: 1, placeholder: 'None' }), 'This many hosts go first. Repeated crashes or hangs there roll back.'),
     ),
-    hint('With canary hosts, only that many hosts serve the variant first. The rollout is rolled back if their processes keep crashing or hanging. To catch errors too, add a guard.'),
-    hint('Each guard must allow a step, and rolls back on a regression. A flag that already has a split continues from there.'),
+    hint('Each step is the percentage of subjects who get the variant. A flag that already has a split continues from there.'),
+    hint('A guard watches a metric or a query. It must allow each step, and rolls back on a regression.'),
     guardList(guards, metrics),
     h('details', { open: hasMore }, h('summary', null, 'More options'), row(
-      field('Bucket by', typed, 'bucket_by'), field('Continue rule', typed, 'rule'),
-      numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), numberField('Roll back if held (hours)', typed, 'hours', { min: 0 }),
+      explained(field('Bucket by', typed, 'bucket_by'), 'Subjects that share this attribute get the same variant.'),
+      explained(field('Continue rule', typed, 'rule'), 'The name or position of a rule whose split to continue.'),
+      explained(numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), 'How often a query guard must fail to roll back.'),
+      explained(numberField('Longest wait (hours)', typed, 'hours', { min: 0 }), 'Rolls back if a step is still waiting after this long.'),
     )),
     row(submit('Start rollout'), button('Discard', reset)),
   );

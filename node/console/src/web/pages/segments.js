@@ -7,6 +7,7 @@ import { h, moment } from '../dom.js';
 import { KEY, button, field, form, input, numberInput, select, submit } from '../ui/controls.js';
 import { deleteButton, editor, keptForm } from '../ui/draft.js';
 import { card, createLink, environmentBadge, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
+import { suggesting } from '../ui/picker.js';
 import { proceed, review } from '../ui/review.js';
 import { firstProject, lackNotice, lackedCreator, lackedRole, projectField } from '../ui/rights.js';
 import { changeList } from './history.js';
@@ -52,6 +53,21 @@ async function decode(file) {
   }
 }
 
+/** Offers the names in the first row. They are only suggestions, because the node reads the table. @param {Kept<MembersEdit>} kept */
+function columnField({ values: edit, upload }) {
+  let uploaded = '';
+  const readFile = async () => {
+    // Saving reports a file that cannot be decoded.
+    uploaded = upload.files?.[0] ? await decode(upload.files[0]).catch(() => '') : '';
+  };
+  upload.onchange = readFile;
+  readFile();
+  return suggesting(field('CSV column', edit, 'column', { placeholder: 'Detect automatically' }), () => {
+    const [header] = (uploaded || edit.text || '').split(/[\r\n]/, 1);
+    return [...header.matchAll(/\s*"([^"]*)"|[^,;\t]+/g)].map(([cell, quoted]) => quoted ?? cell.trim());
+  });
+}
+
 /** @param {Page} page @param {string} key */
 async function membersForm(page, key) {
   const isNew = key === '+';
@@ -81,7 +97,7 @@ async function membersForm(page, key) {
         ? [field('Key', edit, 'segment', KEY), projectField(page.env, edit, flags)]
         : select('Action', edit.action, actions, (action) => { edit.action = /** @type {MembersEdit['action']} */ (action); })),
       field('Subject keys', edit, 'text', { rows: 4, placeholder: 'Paste one per line' }),
-      row(h('label', null, 'Or a text or CSV file', upload), field('CSV column', edit, 'column', { placeholder: 'Optional' })),
+      row(h('label', null, 'Or a text or CSV file', upload), columnField(kept)),
       row(submit('Review and save'), button('Discard', reset)),
     );
   }));

@@ -40,7 +40,7 @@ function results(page, items) {
   const list = h('div');
   /** @param {Evaluation} item */
   const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
-    h('a', { href: page.link('flags', flag, 'test') }, flag),
+    h('a', { href: page.link('flags', flag, 'explain') }, flag),
     variant === null ? 'The default in the code' : variantView(variant, value),
     [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(`Experiment ${experiment}`), hint(detail)],
   ];

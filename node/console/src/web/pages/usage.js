@@ -1,10 +1,11 @@
 // @ts-check
-// What applications read: the traffic of one flag, and their mistakes.
+// What clients read: the traffic of one flag, and their mistakes.
 
 import { ask, path } from '../api.js';
-import { counted, fill, h, inLocalTime, moment, shortTime } from '../dom.js';
+import { counted, fill, h, moment, shortTime } from '../dom.js';
 import { TimeChart, legendEntry } from '../ui/chart.js';
 import { select } from '../ui/controls.js';
+import { variantLabel } from '../ui/description.js';
 import { hint, linkTo, notice, pagedTable, poll, polled, refill, table } from '../ui/layout.js';
 /** @import { FlagConfig, FlagTraffic, LastChange, Mistake, ResultSeries, ServiceReads, UsageList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
@@ -19,9 +20,9 @@ const PERIODS = [['15', '15 minutes'], ['180', '3 hours'], ['1440', '1 day'], ['
 /** These are counted beside another result, so they are no part of the total. */
 const ATTRIBUTE_RESULTS = ['missing_attribute', 'wrong_attribute_type'];
 
-/** @param {Pick<ServiceReads, 'result' | 'name'>} read */
-const resultText = ({ result, name }) => ({
-  variant: name,
+/** @param {Pick<ServiceReads, 'result' | 'name'>} read @param {FlagConfig} [flag] */
+const resultText = ({ result, name = '' }, flag) => ({
+  variant: variantLabel(flag, name),
   default: 'Default in the code',
   not_found: 'Flag not found',
   wrong_type: 'Read with the wrong type',
@@ -41,7 +42,7 @@ function servedSeries(series, flag) {
   const removed = series.filter(({ result }) => result === 'variant').map(({ name }) => name);
   const variants = [...new Set([...Object.keys(flag.variants), ...removed])];
   return series.filter(({ result, total }) => total > 0 && !ATTRIBUTE_RESULTS.includes(result)).map((one) => ({
-    ...one, label: resultText(one), tone: `series-${one.result === 'variant' ? variants.indexOf(one.name) % 6 : one.result}`,
+    ...one, label: resultText(one, flag), tone: `series-${one.result === 'variant' ? variants.indexOf(one.name) % 6 : one.result}`,
   }));
 }
 
@@ -57,13 +58,13 @@ function totalsTable(served, series) {
   ]);
 }
 
-/** @param {ServiceReads[]} readers @param {{at: number}} position */
-function readersTable(readers, position) {
+/** @param {ServiceReads[]} readers @param {{at: number}} position @param {FlagConfig} flag */
+function readersTable(readers, position, flag) {
   if (readers.length === 0) return hint('No service reported a read in this period.');
   const services = [...Map.groupBy(readers, ({ service }) => service)].sort(([a], [b]) => a.localeCompare(b));
   return pagedTable(['Read by', 'Running totals', 'Last read'], services, ([service, reads]) => [
     service,
-    reads.map((one) => h('div', null, `${resultText(one)}: ${one.count.toLocaleString()}`)),
+    reads.map((one) => h('div', null, `${resultText(one, flag)}: ${one.count.toLocaleString()}`)),
     moment(reads.map((one) => one.last_at).sort().at(-1)),
   ], position);
 }
@@ -107,10 +108,10 @@ export function flagUsage(page, key, flag, createdAt) {
     const marks = found.changes.map((one) => ({ at: Date.parse(one.updated_at), label: changeText(one) }));
     chart.update({ start, stepMs, buckets: periodMs / stepMs, series, marks });
     gaps.show(found.gaps, () => found.gaps.length > 0 && h(
-      'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, inLocalTime(gap)))),
+      'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, gap))),
     ));
     totals.show([series, found.series], () => totalsTable(series, found.series));
-    readers.show(found.readers, () => readersTable(found.readers, position));
+    readers.show(found.readers, () => readersTable(found.readers, position, flag()));
   }
 
   /** @param {string} minutes */

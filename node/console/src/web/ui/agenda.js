@@ -11,7 +11,7 @@ import { badge, hint, live, watch } from './layout.js';
 /** @import { Item, Page } from '../store.js' */
 
 /**
- * @typedef {Item<PendingChange> & {title: string, at: string}} Entry
+ * @typedef {Item<PendingChange> & {title: string, label: string, outcome?: string, at: string}} Entry Its label omits what the page already names.
  * @typedef {object} Agenda
  * @property {Page} page Its `onChange` waits for the node's response.
  * @property {() => Entry[]} entries The earliest first.
@@ -26,24 +26,36 @@ const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', ro
 /** @param {{value: PendingChange}} entry */
 export const isOpen = ({ value }) => OPEN.includes(value.state);
 
+/**
+ * The title of a pending change, without the flag and environment that the page already names.
+ * @param {{title: string, short_title?: string}} titles @param {PendingChange} [change] @param {Query} [scope]
+ */
+export function pendingTitle({ title, short_title: short }, change, scope = {}) {
+  const [write, ...others] = change?.writes ?? [];
+  if (!short || write?.kind !== 'policy' || others.length > 0) return capitalized(title);
+  if (write.environment !== scope.environment) return `${write.key} in ${write.environment}: ${short}`;
+  return write.key === scope.flag ? capitalized(short) : `${write.key}: ${short}`;
+}
+
 /** A canary is a step of 0%. @param {Pick<PendingChange, 'rollout' | 'step'>} value */
 export const isAtCanary = ({ rollout, step }) => withPlainNumbers(rollout?.steps ?? [])[step - 1] === 0;
 
-/** @param {string} name */
-export const words = (name) => name.replace('_', ' ');
+/** A state or event. On screen, only a kill switch is "held". @param {string} name */
+export const words = (name) => (name === 'held' ? 'waiting' : name.replace('_', ' '));
 
 /** @param {number} ms */
 const time = (ms) => shortTime(Number(ms));
 
-/** @param {PendingChange} value */
-export function status({ state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at }) {
+/** @param {Entry} entry */
+export function status({ value, outcome }) {
+  const { state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at } = value;
   if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
   if (['suspended', 'lapsed'].includes(state)) {
     return [badge(state, TONES[state]), at && !step && `for ${time(at)}: `, [...events].findLast(({ event }) => event === state)?.detail];
   }
   const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
-  if (state !== 'active') return [badge(words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
-  if (held) return [badge('held', 'warn'), held];
+  if (state !== 'active') return [badge(outcome ?? words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
+  if (held) return [badge('waiting', 'warn'), held];
   if (isAtCanary({ rollout, step })) return [badge('running', 'yes'), 'at the canary step'];
   if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
@@ -53,22 +65,22 @@ export function status({ state, step, held, blind, rollout, timeline: events, du
 /** @param {Page} page @param {Query} [query] @returns {Promise<Agenda>} */
 export async function watchAgenda(page, query) {
   const [all, watched] = await Promise.all([page.store.list('pending'), watch(page, () => read(path('agenda'), query, page.signal))]);
-  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, title, at }) => {
+  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, outcome, at, ...titles }) => {
     const item = all.get(pending);
-    return item ? [{ ...item, title: capitalized(title), at }] : [];
+    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, query), outcome, at }] : [];
   });
   return { page: watched, entries, live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))) };
 }
 
 /** @type {(page: Page, entry: Entry) => HTMLElement} */
-export const entryLink = (page, { key, title }) => h('a', { href: page.link('releases', key) }, title);
+export const entryLink = (page, { key, label }) => h('a', { href: page.link('releases', key) }, label);
 
 /** A row of a timeline. Its time says all about a change that only waits for it. @type {(page: Page, entry: Entry) => HTMLElement} */
 export const upcomingRow = (page, entry) => {
   const { state, step, held, blind, at_ms: at, reason, authors } = entry.value;
   const isPlain = state === 'active' && !step && !held && !blind && at;
   return h('div', { class: 'upcoming' }, at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'), h(
-    'div', null, entryLink(page, entry), !isPlain && hint(status(entry.value)),
+    'div', null, entryLink(page, entry), !isPlain && hint(status(entry)),
     hint(isPlain ? [badge('scheduled'), ' by '] : 'Requested by ', authors.at(-1)?.actor, reason && h('q', null, reason)),
   ));
 };

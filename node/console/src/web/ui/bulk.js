@@ -129,7 +129,7 @@ export async function bulkSelection(page, flags, redrawList, { actions = [...may
   const typed = { action: actions[0] };
   const [status, argument] = [h('div', { role: 'status' }), h('div')];
   const drawArgument = () => refill(argument, argumentField(flags, typed, ACTIONS[typed.action]?.asks));
-  const tooMany = () => selected.size > FLAGS_MAX && `One change can hold at most ${FLAGS_MAX} flags. Select fewer.`;
+  const tooMany = () => selected.size > FLAGS_MAX && `One change can have at most ${FLAGS_MAX} flags. Select fewer.`;
 
   function update() {
     const hidden = [...selected].filter((key) => !listed.has(key)).length;

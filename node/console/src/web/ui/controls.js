@@ -113,9 +113,18 @@ export const checkbox = (label, checked, set, more) => {
 /** A checkbox for a field that defaults to false. @type {(label: string, object: Json, name: string) => HTMLElement} */
 export const option = (label, object, name) => checkbox(label, object[name], (on) => { object[name] = on || undefined; });
 
-/** Checkboxes for the items of a list, and for any others that are chosen. @type {(legend: string, names: string[], chosen: string[]) => HTMLElement} */
-export const choices = (legend, names, chosen) => h('fieldset', { class: 'row' }, h('legend', null, legend), [...new Set([...names, ...chosen])].map(
-  (name) => checkbox(name, chosen.includes(name), (on) => (on ? chosen.push(name) : chosen.splice(chosen.indexOf(name), 1))),
+/** Adds a line of explanation below a labelled control. @type {(label: HTMLElement, text: string) => HTMLElement} */
+export const explained = (label, text) => {
+  label.querySelector('input, select, textarea')?.setAttribute('aria-description', text);
+  return h('div', { class: 'explained' }, label, h('small', null, text));
+};
+
+/**
+ * Checkboxes for the items of a list, and for any others that are chosen.
+ * @type {(legend: string, names: string[], chosen: string[], labelOf?: (name: string) => string) => HTMLElement}
+ */
+export const choices = (legend, names, chosen, labelOf = String) => h('fieldset', { class: 'row' }, h('legend', null, legend), [...new Set([...names, ...chosen])].map(
+  (name) => checkbox(labelOf(name), chosen.includes(name), (on) => (on ? chosen.push(name) : chosen.splice(chosen.indexOf(name), 1))),
 ));
 
 /** A form that shows the errors of its action. @type {(action: () => unknown, ...children: unknown[]) => HTMLFormElement} */

@@ -2,10 +2,10 @@
 // Flags in the node's words.
 
 import { path, read } from '../api.js';
-import { address, h, inLocalTime } from '../dom.js';
+import { address, capitalized, h, shortTime } from '../dom.js';
 import { hint, refill } from './layout.js';
 /** @import { DescribeRequest, FlagDescription, FlagDescriptions } from '../openapi.js' */
-/** @import { Page } from '../store.js' */
+/** @import { Json, Page } from '../store.js' */
 
 /** @type {(page: Page, env: string, flags: string[], options?: Omit<DescribeRequest, 'flags'>) => Promise<FlagDescription[]>} */
 export const describe = async (...request) => (await descriptions(...request)).items;
@@ -16,13 +16,37 @@ export const descriptions = (page, env, flags, options) => read(path('environmen
 /** The address of the pending change or experiment that a description names. @type {(env: string, named: {pending?: string, rollout?: string, experiment?: string}) => string} */
 export const addressOf = (env, { pending, rollout, experiment }) => address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
 
-/** Who turned a flag off, when and why. @type {(described: {kill_switch?: string}, more?: string) => unknown} */
-export const killSwitch = ({ kill_switch: record }, more = 'notice') => record && h('p', { class: `kill-switch ${more}`, title: record }, `Kill switch: ${inLocalTime(record)}`);
+/** A boolean's variants `on` and `off` read as their values, because those words name the switch. @type {(name: string, value: unknown) => string} */
+export const valueLabel = (name, value) => (typeof value === 'boolean' && ['on', 'off'].includes(name) ? String(value) : name);
+
+/** @type {(flag: Json | undefined, name: string) => string} */
+export const variantLabel = (flag, name) => valueLabel(name, flag?.variants[name]);
+
+/** `on (true)`, for use beside a sentence of the node that has the name. @type {(flag: Json | undefined, name: string) => string} */
+export const nameWithLabel = (flag, name) => (variantLabel(flag, name) === name ? name : `${name} (${variantLabel(flag, name)})`);
+
+/** Each variant's name and label. @type {(flag?: Json) => string[][]} */
+export const variantOptions = (flag) => Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
+
+/** Who turned a flag off, when and why. @param {NonNullable<FlagDescription['turned_off']>} record */
+const turnedOffText = ({ by, at, reason, held }) => `Turned off${held ? ' and held' : ''} by ${by} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
+
+/** @type {(described: Pick<FlagDescription, 'turned_off'>, more?: string) => unknown} */
+export const killSwitch = ({ turned_off: record }, more = 'notice') => record && h('p', { class: `kill-switch ${more}` }, turnedOffText(record));
+
+/** Who gets the feature. @param {FlagDescription} description */
+export function statusBadge({ status, state, summary, turned_off: record }) {
+  const title = record ? turnedOffText(record) : state === 'on' && `Serves ${summary}`;
+  return h('span', { class: 'status', 'data-code': status?.code, title }, status?.text);
+}
+
+/** @param {FlagDescription['activity'][number]} activity */
+export const activityText = ({ title = '', at }) => capitalized(title) + (at ? ` at ${shortTime(at)}` : '');
 
 /** What is happening to a flag. @type {(env: string, description: Partial<FlagDescription>) => unknown} */
 export const activityList = (env, { activity = [] }) => activity.length > 0 && h(
   'ul', { class: 'activity' }, activity.map((one) => h('li', null, h(
-    'a', { href: addressOf(env, one) }, inLocalTime(one.text), one.reason && h('small', null, one.reason),
+    'a', { href: addressOf(env, one) }, activityText(one), one.reason && h('small', null, one.reason),
   ))),
 );
 

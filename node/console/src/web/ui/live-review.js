@@ -2,9 +2,10 @@
 // The live review: how many of each service's reads a change would move, counted while the user looks at it.
 
 import * as api from '../api.js';
-import { capitalized, counted, fill, h, inLocalTime } from '../dom.js';
+import { counted, fill, h } from '../dom.js';
 import { withPlainNumbers } from '../store.js';
 import { isOpen } from './agenda.js';
+import { variantLabel } from './description.js';
 import { hint, notice, poll } from './layout.js';
 import { svg } from './plots.js';
 /** @import { FlagConfig, LiveEnvironment, LiveFlag, LiveResult, LiveReview, LiveService, PendingChange } from '../openapi.js' */
@@ -42,7 +43,7 @@ function bar(results, colorOf) {
 /** @param {LiveService} service @param {ColorOf} colorOf */
 function serviceView(service, colorOf) {
   const picture = service.reads > 0 ? bar(service.results, colorOf) : h('span', null, service.not_covered ? 'Not covered' : 'Unknown');
-  const clauses = service.summary.split(/(?<=; )/).map((text) => h('div', null, text));
+  const clauses = (service.clauses ?? [service.summary]).map((text) => h('div', null, text));
   return h(
     'li', null, h('b', null, service.service), h('div', { class: 'live-bar', 'aria-hidden': 'true' }, picture),
     h('div', { class: service.attributes.length > 0 ? 'warn' : !moves(service) && 'about' }, clauses),
@@ -55,13 +56,13 @@ function flagView({ flag, services, summary }, environment, config) {
   const variants = [...new Set([...Object.keys(config?.variants ?? {}), ...seen])];
   /** @type {ColorOf} */
   const colorOf = (variant) => `series-${variant ? variants.indexOf(variant) % 6 : 'default'}`;
-  const legend = seen.map((variant) => h('span', { class: `legend ${colorOf(variant)}`, 'aria-hidden': 'true' }, variant ?? 'default in code'));
+  const legend = seen.map((variant) => h('span', { class: `legend ${colorOf(variant)}`, 'aria-hidden': 'true' }, variant ? variantLabel(config, variant) : 'default in code'));
   /** @param {LiveService[]} lines */
   const list = (lines) => lines.length > 0 && h('ul', null, withFirst(lines, needsAttention).map((one) => serviceView(one, colorOf)));
   const bulk = list(services.filter((one) => one.bulk));
   return h(
     'div', { class: 'live-flag' }, h('div', { class: 'shares' }, h('h4', null, h('code', null, flag), ` in ${environment}`), legend),
-    summary && hint(capitalized(inLocalTime(summary))), list(services.filter((one) => !one.bulk)),
+    summary && hint(summary), list(services.filter((one) => !one.bulk)),
     bulk && [hint('Bulk reads of all flags at once. These services may not use this flag.'), bulk],
   );
 }
@@ -111,7 +112,7 @@ function patchChildren(shown, wanted) {
 export const liveReview = (page, closed, flagCount, request) => {
   const finished = new AbortController();
   const signal = AbortSignal.any([page.signal, closed, finished.signal]);
-  const status = h('span', { role: 'status' }, 'Asking applications …');
+  const status = h('span', { role: 'status' }, 'Asking clients …');
   const elapsed = h('small');
   const lines = h('div', { class: 'live-lines', role: 'group', tabindex: 0, 'aria-label': 'Reads by flag and service' });
   const element = h(

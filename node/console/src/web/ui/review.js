@@ -56,7 +56,7 @@ function beforeAndAfter(page, edit) {
       rows.push([one.subject_key + attributes.join(''), `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
     }
     fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
-  }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Test')), results);
+  }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Evaluate')), results);
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
@@ -135,7 +135,7 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
   const request = { method: 'POST', where, text: JSON.stringify(body), query };
   const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
     const preview = await api.dryRun(request, at);
-    // A kill switch asks nothing of applications, and a change that needs a time does not apply to what is served now.
+    // A kill switch asks nothing of clients, and a change that needs a time does not apply to what is served now.
     return presented(preview, !plan.urgent && !plan.needsTime && liveReviewOf(page, closed, request, preview));
   };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });

@@ -4,12 +4,12 @@
 import { percentage } from '../builder/policy.js';
 import { OPERATORS, OPTIONS } from '../builder/rules.js';
 import { h } from '../dom.js';
-import { addressOf } from './description.js';
+import { addressOf, variantLabel } from './description.js';
 import { hint, linkTo } from './layout.js';
 import { splitBar } from './plots.js';
 import { variantView } from './subject.js';
 /** @import { FlagConfig, FlagDescription, RuleDescription } from '../openapi.js' */
-/** @import { Json, Page } from '../store.js' */
+/** @import { Item, Json, Page } from '../store.js' */
 
 const LISTED_MAX = 6;
 
@@ -59,15 +59,15 @@ function served(env, flag, serve, described = {}) {
   ];
 }
 
-/** @param {Page} page @param {FlagConfig} flag @param {Json} policy @param {FlagDescription} [description] */
-export function sentences(page, flag, policy, description) {
+/** @param {Page} page @param {FlagConfig} flag @param {Json} policy @param {Map<string, Item>} flags @param {FlagDescription} [description] */
+export function sentences(page, flag, policy, flags, description) {
   const { prerequisites = [], targets = [], rules = [] } = policy;
   /** @type {(what: Json, described?: RuleDescription) => unknown} */
   const serve = (what, described) => served(page.env, flag, what, described);
   const off = { variant: policy.off_variant ?? flag.off_variant };
   const steps = [
     ...prerequisites.map((/** @type {Json} */ { flag: key, variants, negate }) => [
-      'If ', linkTo(page, 'flags', key), negate ? ' serves ' : ' does not serve ', codes(variants), ', serve ', serve(off),
+      'If ', linkTo(page, 'flags', key), negate ? ' serves ' : ' does not serve ', codes([...variants].map((name) => variantLabel(flags.get(key)?.value, name))), ', serve ', serve(off),
     ]),
     ...targets.map((/** @type {Json} */ { subjects, variant }) => ['If the subject is ', codes(subjects), ', serve ', serve({ variant })]),
     ...rules.map((/** @type {Json} */ rule, /** @type {number} */ at) => [
@@ -77,8 +77,8 @@ export function sentences(page, flag, policy, description) {
   ];
   const last = [steps.length > 0 ? 'Otherwise, serve ' : 'To all subjects, serve ', serve(policy.default)];
   return [
-    !policy.enabled && hint('Once it is on:'),
+    !policy.enabled && hint('Once it is turned on:'),
     h('ol', { class: 'sentences' }, [...steps, last].map((step) => h('li', null, step))),
-    h('div', { class: 'about' }, 'While it is off, serve ', serve(off)),
+    h('div', { class: 'about' }, 'While it is turned off, serve ', serve(off)),
   ];
 }

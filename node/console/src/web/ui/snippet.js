@@ -73,7 +73,7 @@ export const snippet = (page, { key, getter, fallback, attributes } = EXAMPLE) =
     refill(code, CLIENTS[language](literals));
   });
   return card(
-    'Connect an application', row(choice), code,
+    'Connect a client', row(choice), code,
     hint(attributes.size > 0 && 'The targeting needs these attributes; their values are examples. ', 'A cluster with tokens needs a server token.'),
     hint('Other languages: give an OpenFeature OFREP provider this base URL.'), h('pre', null, `${base}${path('environments', page.env)}/`),
   );

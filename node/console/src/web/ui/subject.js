@@ -7,7 +7,7 @@ import { fill, h, zonedTime } from '../dom.js';
 import { parse, pretty, short } from '../json.js';
 import { personalMap } from '../session.js';
 import { field, form, submit, timeField } from './controls.js';
-import { killSwitch } from './description.js';
+import { killSwitch, valueLabel } from './description.js';
 import { badge, card, notice, row } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
 
@@ -47,6 +47,8 @@ export const numberNotices = () => [...(typed().attributes ?? '').matchAll(/([^\
 
 /** A variant and its value. A long value opens to its full text. @type {(variant: string, value: unknown) => unknown} */
 export const variantView = (variant, value) => {
+  const label = valueLabel(variant, value);
+  if (label === JSON.stringify(value)) return h('b', null, label);
   const line = h('code', null, short(value));
   const isWhole = short(value) === JSON.stringify(value);
   return [h('b', null, variant), ' ', isWhole ? line : h('details', null, h('summary', null, line), h('pre', null, pretty(value)))];
@@ -71,8 +73,8 @@ export function tester(page, key) {
   const query = { as_of: '' };
   const explain = async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject(), query);
-    const variant = found.variant === null ? 'the default in the code' : `${found.variant} (${short(found.value)})`;
-    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', h('b', null, variant), ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
+    const variant = found.variant === null ? h('b', null, 'the default in the code') : variantView(found.variant, found.value);
+    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', variant, ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
   };
   if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
   return card('Test targeting', form(explain, row(subjectFields(), timeField('At an earlier time (optional)', query, 'as_of'), submit('Evaluate')), result));

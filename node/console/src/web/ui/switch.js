@@ -3,12 +3,11 @@
 
 import { path } from '../api.js';
 import { h } from '../dom.js';
-import { short } from '../json.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
 import { button, checkbox } from './controls.js';
 import { unsavedNotice } from './draft.js';
-import { environmentBadge } from './layout.js';
 import { act, reviewButton } from './review.js';
+import { variantView } from './subject.js';
 /** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Action } from './review.js' */
@@ -24,28 +23,25 @@ export const turnOff = (page, env, where, plan) => {
   return act(page, env, where, { ...plan, query, fields, label: 'Turn off', danger: true, urgent: true });
 };
 
-/** @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
-const control = (page, env, { key, value }, policies) => {
+/** A user who may not use it sees only its position. @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
+export const flagSwitch = (page, env, { key, value }, policies) => {
   const isOn = policies.get(key)?.value.enabled === true && !value.archived;
   if (!(isOn ? mayDisable : mayEdit)(env, value.project)) {
     const title = `Turning it ${isOn ? 'off' : 'on'} needs ${roleWords('editor', env, value.project)}.`;
-    return h('span', { class: `fixed-state ${isOn ? 'yes' : ''}`, title }, isOn ? 'On' : 'Off');
+    return h('span', { class: 'fixed-state', title }, isOn ? 'On' : 'Off');
   }
   const where = path('environments', env, 'flags', key);
   return button(isOn ? 'On' : 'Off', () => {
     if (!isOn) return act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
     const off = policies.get(key)?.value.off_variant ?? value.off_variant;
-    const served = value.variants[off] === null ? 'the default in the code' : short(value.variants[off]);
+    const served = value.variants[off] === null ? 'the default in the code' : variantView(off, value.variants[off]);
     return turnOff(page, env, `${where}:disable`, {
       title: `Turn off ${key} in ${env}?`,
-      about: [h('p', null, `All subjects will get the variant "${off}": ${served}.`), unsavedNotice(env, key)],
+      about: [h('p', null, 'All subjects will get ', served, '.'), unsavedNotice(env, key)],
       immediate: !mayEdit(env, value.project),
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
 };
-
-/** The switch and its environment. A user who may not use it sees only the state. @type {typeof control} */
-export const flagSwitch = (page, env, flag, policies) => h('span', { class: 'switch-in' }, control(page, env, flag, policies), environmentBadge(page, env));
 
 /** @type {(page: Page, flag: Item<FlagConfig>) => HTMLElement | false} */
 export const archiveButton = (page, { key, value }) => mayEdit('*', value.project) && reviewButton(page, value.archived ? 'Restore' : 'Archive', () => (
