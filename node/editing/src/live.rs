@@ -16,7 +16,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::caller::Caller;
-use crate::present::diff;
+use crate::present::{diff, words};
 use crate::stored;
 
 pub const DURATION_MAX: std::time::Duration = std::time::Duration::from_secs(15 * 60);
@@ -121,6 +121,8 @@ pub enum Unavailable {
 pub struct FlagPlan {
     pub key: String,
     pub is_new: bool,
+    /// Before and after, how its variants read, where that is not their name.
+    pub labels: [BTreeMap<&'static str, &'static str>; 2],
     /// False if it is affected only through a flag that is off afterwards.
     pub is_gated: bool,
     /// By attribute, the new or changed rule that needs it.
@@ -264,6 +266,12 @@ impl PlannedChange<'_> {
         let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
             is_new: !is_served(&key.as_str()),
             is_gated: gated.contains(&key),
+            labels: [self.before, self.after].map(|view| {
+                let flag = stored::document(view, &ObjectId::flag(key.as_str()));
+                ["on", "off"]
+                    .map(|name| (name, words::label(flag.as_ref(), name)))
+                    .into()
+            }),
             needs: needs::added([self.before, self.after], environment, &key),
             key,
         });

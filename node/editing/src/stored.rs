@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::document::{Document, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -19,6 +19,11 @@ pub fn value(view: &Machine, object: &ObjectId) -> Value {
 /// A flag, policy or segment, if it exists.
 pub fn document<D: Document>(view: &Machine, object: &ObjectId) -> Option<D> {
     D::parse(&view.object(object)?.value).ok()
+}
+
+/// The flag of an object that is a policy.
+pub(crate) fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
+    (object.stored_kind() == Kind::Policy).then(|| document(view, &ObjectId::flag(object.key())))?
 }
 
 /// A metric, if it exists.

@@ -14,9 +14,7 @@ fn objects_are_created_listed_replaced_and_deleted() {
         .exits(0)
         .prints("web/new:ui")
         .prints("boolean");
-    node.run("flag list --env prod")
-        .exits(0)
-        .prints("1 rule, else off");
+    node.run("flag list --env prod").exits(0).prints("Targeted");
     let got = node.run("flag get web/new:ui -o json").exits(0).json();
     let first = got["version"].as_u64().unwrap();
     assert_eq!(
@@ -152,7 +150,7 @@ fn a_new_cluster_says_how_to_get_an_environment() {
     // Who enables a new flag has it on, and is told how to serve something else.
     node.run("flag enable f --env prod")
         .exits(0)
-        .complains("serves on to all subjects");
+        .complains("serves true to all subjects");
     node.run("eval f --env prod --subject u")
         .exits(0)
         .prints("f = true");

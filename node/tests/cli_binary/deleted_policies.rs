@@ -3,7 +3,7 @@
 use crate::support::{Single, eventually};
 
 const SUSPENDED: &str = "is suspended: the policy f in e is no longer as it was shown";
-const UNTARGETED: &str = "+ Default: serve on";
+const UNTARGETED: &str = "+ Default: serve true";
 const ENABLE: &str = "flag enable f -e e --at 2999-01-05T09:00Z";
 
 /// A node where `f` is off in `e`, and has a rule.

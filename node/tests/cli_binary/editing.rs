@@ -58,7 +58,7 @@ fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
     node.run("flag rollout f -e a on=90 --dry-run")
         .exits(0)
         .prints("80% move");
-    node.run("rule list f -e a").prints("10% on / 90% off");
+    node.run("rule list f -e a").prints("10% true / 90% false");
     for (line, expected) in [
         ("target f u --serve off", "off"),
         ("target f u --remove", "on"),
@@ -534,8 +534,8 @@ fn a_list_says_what_a_flag_serves_only_while_it_is_on() {
     node.run("env create e").exits(0);
     node.run("flag create f").exits(0);
     for (change, shown) in [
-        ("flag rollout f on=100 -e e", "when on: on"),
-        ("flag archive f", "the default in the code"),
+        ("flag rollout f on=100 -e e", "Turned off"),
+        ("flag archive f", "Archived"),
     ] {
         node.run(change).exits(0);
         node.run("flag list -e e").prints(shown);

@@ -163,12 +163,12 @@ fn an_early_disable_does_not_turn_the_first_rule_into_a_launch() {
 #[test]
 fn enabling_a_flag_without_targeting_serves_on_as_the_list_says() {
     let node = node();
-    node.run("rule list f -e a").prints("all others  on");
+    node.run("rule list f -e a").prints("all others  true");
     node.run("flag disable f -e b").exits(0);
     for environment in ["a", "b"] {
         node.run(&format!("flag enable f -e {environment}"))
             .exits(0)
-            .complains("serves on to all");
+            .complains("serves true to all");
         assert_eq!(served(&node, &format!("-e {environment}")), 12);
     }
     rule(&node, "-e a --serve on", "plan in staff")
@@ -180,16 +180,16 @@ fn enabling_a_flag_without_targeting_serves_on_as_the_list_says() {
 fn the_flag_list_shows_rollouts_schedules_approvals_and_the_archive() {
     let node = rolling();
     node.run("flag list -e a")
-        .prints("40% on, else off  Rolling out on: 40%");
+        .prints("40%     boolean  Rolling out true: 40%");
     node.run("flag enable f -e b --at 2099-01-05T09:00:00Z")
         .exits(0);
     node.run("flag list -e b")
-        .prints("Scheduled: enable f in b at 2099-01-05 09:00Z");
+        .prints("Scheduled: turn on at 2099-01-05 09:00Z");
     node.run("flag rollout f -e b on=5 --request-approval")
         .exits(0);
     node.run("flag list -e b").prints("Awaiting approval");
     node.run("flag archive f").exits(0);
-    node.run("flag list -e a").prints("f     archived");
+    node.run("flag list -e a").prints("f     Archived");
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn a_comparison_shows_every_difference_and_the_segments() {
         .exits(0)
         .prints(r#""I", "J""#)
         .prints(r#""X", "Y""#)
-        .prints("+ Default: serve 10% on / 90% off (bucket_by org)")
+        .prints("+ Default: serve 10% true / 90% false (bucket_by org)")
         .prints("segment s")
         .prints("- Included (1): v")
         .prints("+ Included (1): u");
@@ -383,5 +383,5 @@ fn the_flag_list_does_not_show_a_lapsed_rollout_as_in_progress() {
     node.run(&format!("policy put f -e a --value {altered}"))
         .exits(0);
     node.run("flag list -e a")
-        .prints("Lapsed: rollout of on at 40%");
+        .prints("Lapsed: rollout of true at 40%");
 }

@@ -338,7 +338,7 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
     let screen = cluster.out();
     for part in [
         "checkout.new-ui",
-        "25% on / 75% off",
+        "Targeted + 25%",
         "pennon watch --env production",
         "curl -N",
         "is_enabled",

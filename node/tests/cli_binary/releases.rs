@@ -239,7 +239,7 @@ fn a_scheduled_edit_starts_from_the_changes_that_are_scheduled_before_it() {
         .exits(0);
     node.run("flag rollout f -e e on=50 --at 2999-01-06T09:00Z")
         .exits(0)
-        .prints("+ Default: serve 50% on / 50% off (bucket_by org)");
+        .prints("+ Default: serve 50% true / 50% false (bucket_by org)");
     node.run("flag rollout f -e e on=100 --at 2999-01-07T09:00Z")
         .exits(0);
     node.run("flag target f u1 -e e --serve off").exits(0);

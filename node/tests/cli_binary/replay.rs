@@ -90,7 +90,7 @@ fn mistakes_do_not_pass() {
         .complains("has no evaluations");
     with_file(&node, "replay -e prodd", &log)
         .exits(3)
-        .complains("--env prod?");
+        .complains("mean prod?");
     with_file(&node, &format!("{REPLAY} --prefix web."), &log)
         .exits(7)
         .complains("--prefix");

@@ -78,7 +78,7 @@ async fn requests_that_are_wrong_in_themselves() {
     let faults = api.get("/v1/flags?limt=3").await.problem(400, "validation");
     let message = faults.json["faults"][0]["message"].as_str().unwrap();
     assert!(
-        message.contains("limit, after, project, owner, consistency, min_version, wait"),
+        message.contains("limit, after, project, owner, mentions, differs_from, environment, consistency, min_version, wait"),
         "{message}"
     );
     for query in [
@@ -493,7 +493,7 @@ fn wrong_values(name: &str, schema: &Value) -> Vec<String> {
     } else if schema["examples"][0] == "5s" {
         wrong.extend(["5", "-1s", "1.5", "soon"].map(str::to_owned));
         wrong.push(
-            if ["period", "late"].contains(&name) {
+            if ["period", "late", "max_age"].contains(&name) {
                 "87601h"
             } else {
                 "2h"

@@ -301,18 +301,6 @@ impl PendingAction {
 }
 
 impl PendingWrite {
-    /// What it does to an experiment, unless it only edits one.
-    pub(crate) fn experiment_verb(&self) -> Option<&'static str> {
-        let read = |value| crate::model::values::ExperimentConfig::deserialize(value).ok();
-        let after = read(&self.value)?;
-        match read(&self.before) {
-            None => Some("start"),
-            Some(before) if before.shipped.is_none() && after.shipped.is_some() => Some("ship"),
-            Some(before) if before.removed_rules.len() < after.removed_rules.len() => Some("stop"),
-            Some(_) => None,
-        }
-    }
-
     /// [`Self::deferred`] for the released form.
     pub fn of(write: &AskedWrite) -> Self {
         Self::deferred(&write.into())

@@ -1,8 +1,9 @@
 //! Asks the node for flags in words.
 
-use pennon_client::api::{DescribeRequest, FlagDescription, ops};
+use pennon_client::api::{DescribeRequest, FlagDescription, ObjectName, ops};
 use pennon_editing::managed::{Owner, Owners};
 use pennon_evaluator::Code;
+use pennon_evaluator::document::{Document, Flag};
 
 use super::connection::Asking;
 use crate::failure::Failure;
@@ -57,6 +58,17 @@ pub(crate) async fn rules(
         .await?
         .pop()
         .unwrap_or_default())
+}
+
+/// The flag of an object that is a policy, for the words of a diff. Without one, the diff names the variants.
+pub(crate) async fn flag_of(asking: &Asking, object: &ObjectName) -> Result<Option<Flag>, Failure> {
+    if object.kind != "policy" {
+        return Ok(None);
+    }
+    let found = asking
+        .find(&ObjectName::new("flag", None, &object.key))
+        .await?;
+    Ok(found.and_then(|flag| Flag::from_json(&flag.value).ok()))
 }
 
 pub(crate) fn owners(flag: &FlagDescription) -> Owners {

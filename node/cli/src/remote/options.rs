@@ -93,7 +93,14 @@ pub async fn explained(
     {
         failure = hints::with_nearest(asking, &missing, failure).await;
     }
-    failure.with_places(|pointer| Some(option_at(pointer)?.label.clone()))
+    failure.with_places(|pointer| match pointer.strip_prefix("/variants/") {
+        // The rest is a place in the user's own value.
+        Some(place) => Some(format!(
+            "{} {place}",
+            find("variants").map_or("variant", |one| &one.label)
+        )),
+        None => Some(option_at(pointer)?.label.clone()),
+    })
 }
 
 /// The objects that an option refers to.

@@ -358,7 +358,9 @@ impl Editor {
             // A note quotes a kill switch that comes back.
             if object.stored_kind() != Kind::KillSwitch {
                 let old = stored::value(before, &object);
-                preview.diffs.push(diff::of(&object, &old, &value));
+                preview
+                    .diffs
+                    .push(diff::in_view(before, &object, &old, &value));
             }
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();

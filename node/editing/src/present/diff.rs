@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use foldhash::HashSet;
 use pennon_client::api::ObjectDiff;
-use pennon_evaluator::document::{Document, IMPORTED, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
 use super::named;
 use super::words::{self, condition, exact_serve, name, names};
+use crate::stored;
 
 const SHOWN_MAX: usize = 20;
 /// With more lines, a diff lists additions and removals without their order.
@@ -29,7 +31,27 @@ pub(crate) struct Outline {
 
 /// The diff of an object. Null is an absent one.
 pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
-    let [old, new] = [before, after].map(|value| Outline::of(object.stored_kind(), value));
+    with_flag(None, object, before, after)
+}
+
+/// The same in the words of the object's flag, so that a boolean serves true or false.
+pub fn in_view(view: &Machine, object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
+    with_flag(
+        stored::flag_of(view, object).as_ref(),
+        object,
+        before,
+        after,
+    )
+}
+
+pub fn with_flag(
+    flag: Option<&Flag>,
+    object: &ObjectId,
+    before: &Value,
+    after: &Value,
+) -> ObjectDiff {
+    let [old, new] =
+        [before, after].map(|value| Outline::with_flag(flag, object.stored_kind(), value));
     let mut lines = old.diff(&new);
     if object.stored_kind() == Kind::Flag && lines.len() > SHOWN_MAX {
         lines.retain(|line| !line.starts_with(' '));
@@ -163,8 +185,14 @@ fn phase(phase: &ExperimentPhase) -> String {
 
 impl Outline {
     pub(crate) fn of(kind: Kind, value: &Value) -> Self {
+        Self::with_flag(None, kind, value)
+    }
+
+    pub(crate) fn with_flag(flag: Option<&Flag>, kind: Kind, value: &Value) -> Self {
         let document = match kind {
-            Kind::Policy => Policy::from_json(value).ok().map(Self::from),
+            Kind::Policy => Policy::from_json(value)
+                .ok()
+                .map(|policy| words::labelled(flag, policy).into()),
             Kind::Segment => Segment::from_json(value).ok().map(Self::from),
             Kind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
             Kind::Webhook => {

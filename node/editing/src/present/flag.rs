@@ -239,8 +239,13 @@ pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec
         |id: &ObjectId| ObjectId::of_kind(id.stored_kind(), Some(other.clone()), id.key()).ok();
     let diff = |id: &ObjectId| {
         let theirs = counterpart(id)?;
-        let [old, new] =
-            [&theirs, id].map(|id| Outline::of(id.stored_kind(), &stored::value(view, id)));
+        let [old, new] = [&theirs, id].map(|id| {
+            Outline::with_flag(
+                stored::flag_of(view, id).as_ref(),
+                id.stored_kind(),
+                &stored::value(view, id),
+            )
+        });
         let mut lines = old.diff(&new);
         lines.extend(old.subjects_shared_with(&new));
         match (view.object(&theirs), view.object(id)) {

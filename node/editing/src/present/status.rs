@@ -50,6 +50,14 @@ pub(super) fn of(
     }
 }
 
+/// One decimal, unless that could round a share to none or all.
+fn brief(percent: f64) -> f64 {
+    match (1.0..99.0).contains(&percent) {
+        true => (10.0 * percent).round() / 10.0,
+        false => rounded(percent),
+    }
+}
+
 /// What a policy serves.
 #[derive(Default)]
 struct Audience<'a> {
@@ -138,7 +146,7 @@ fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceS
         None => {
             let parts = general
                 .iter()
-                .map(|(variant, percent)| format!("{}% {}", rounded(*percent), name(variant)));
+                .map(|(variant, percent)| format!("{}% {}", brief(*percent), name(variant)));
             status("percentage", Vec::from_iter(parts).join(" / "))
         }
     };
@@ -179,7 +187,7 @@ mod tests {
         let [a, b] = ["a", "b"].map(|name| json!({"variant": name}));
         let weights = json!([{"variant": "a", "weight": 1}, {"variant": "b", "weight": 3}]);
         let split = json!({"rollout": {"weights": weights}});
-        let layer = json!({"key": "l", "start": 0, "end": 2_000});
+        let layer = json!({"key": "l", "range": [0, 2_000]});
         let fifth =
             json!({"rollout": {"weights": weights, "experiment": {"key": "x", "layer": layer}}});
         let staff = json!({"when": [{"attribute": "staff", "op": "exists"}], "serve": a});

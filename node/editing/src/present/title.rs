@@ -4,13 +4,15 @@ use pennon_evaluator::Version;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{PendingChange, PendingOp, PendingState, Ramp, StoredValue};
+use pennon_raft_store::values::{
+    PendingChange, PendingEvent, PendingOp, PendingState, Ramp, StoredValue,
+};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::diff;
 use super::words::{condition, cut, label, labelled, serve, shares};
-use crate::stored;
+use crate::stored::flag_of;
 
 const PARTS_MAX: usize = 2;
 const PART_CHARS_MAX: usize = 90;
@@ -22,31 +24,41 @@ pub fn of_past(
     version: Version,
     [before, after]: [&Value; 2],
 ) -> String {
-    match is_rollback(view, object, version) {
-        true => "rolled back".into(),
-        false => with_flag(flag_of(view, object).as_ref(), object, before, after),
-    }
+    let flag = flag_of(view, object);
+    let of_rollout = rollout_events(view, object, version).find_map(|(variant, event)| {
+        let variant = label(flag.as_ref(), variant);
+        match event.event.as_str() {
+            "rolled_back" => Some("rolled back".into()),
+            "cancelled" => Some("cancel the rollout".into()),
+            "step" | "applied" => Some(format!("roll out {variant}: {}", event.detail)),
+            _ => None,
+        }
+    });
+    of_rollout.unwrap_or_else(|| with_flag(flag.as_ref(), object, before, after))
 }
 
-fn flag_of(view: &Machine, object: &ObjectId) -> Option<Flag> {
-    (object.stored_kind() == Kind::Policy)
-        .then(|| stored::document(view, &ObjectId::flag(object.key())))?
+/// What the rollouts of a policy recorded at a version, each with its variant.
+fn rollout_events<'a>(
+    view: &'a Machine,
+    policy: &'a ObjectId,
+    version: Version,
+) -> impl Iterator<Item = (&'a str, PendingEvent)> {
+    view.rollouts_of(policy).flat_map(move |(variant, key)| {
+        let found = view
+            .object(&ObjectId::pending(key))
+            .filter(|found| found.version >= version);
+        // It is in the index, so it parses.
+        let rollout = found.and_then(|found| PendingChange::parse(&found.value).ok());
+        let events = rollout.into_iter().flat_map(|rollout| rollout.timeline);
+        events
+            .filter(move |event| event.version == version.get())
+            .map(move |event| (variant, event))
+    })
 }
 
 /// Whether a guard wrote a policy at this version, to take a rollout back.
 pub(super) fn is_rollback(view: &Machine, policy: &ObjectId, version: Version) -> bool {
-    let stored = view
-        .rollouts_of(policy)
-        .filter_map(|(_, key)| view.object(&ObjectId::pending(key)));
-    // They are in the index, so they parse.
-    let mut rollouts = stored
-        .filter(|found| found.version >= version)
-        .filter_map(|found| PendingChange::parse(&found.value).ok());
-    rollouts.any(|rollout| {
-        rollout
-            .latest("rolled_back")
-            .is_some_and(|event| event.version == version.get())
-    })
+    rollout_events(view, policy, version).any(|(_, event)| event.event == "rolled_back")
 }
 
 /// The state of a pending change in words.

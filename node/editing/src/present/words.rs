@@ -34,20 +34,22 @@ pub(crate) fn name(text: &str) -> Cow<'_, str> {
 
 /// How a variant reads. A boolean's `on` and `off` read as their values, because those words also name the switch.
 pub(crate) fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
-    match flag.and_then(|flag| flag.variants.get(variant)) {
-        Some(Value::Bool(value)) if ["on", "off"].contains(&variant) => {
-            if *value {
-                "true"
-            } else {
-                "false"
-            }
-        }
-        _ => variant,
+    let value = |name| flag?.variants.get(name)?.as_bool();
+    // Two variants must not read alike, or a diff would hide a change between them.
+    match value(variant).filter(|_| ["on", "off"].contains(&variant) && value("on") != value("off"))
+    {
+        Some(true) => "true",
+        Some(false) => "false",
+        None => variant,
     }
 }
 
-/// A policy whose rules and default serve [labels](label), to be put into words.
+/// A policy that serves [labels](label), to be put into words.
 pub(super) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
+    let targeted = policy.targets.iter_mut().map(|target| &mut target.variant);
+    for variant in targeted.chain(&mut policy.off_variant) {
+        *variant = label(flag, variant).into();
+    }
     let serves = policy.rules.iter_mut().map(|rule| &mut rule.serve);
     for serve in serves.chain([&mut policy.default]) {
         if let Serve::Variant(variant) = serve {

@@ -107,7 +107,9 @@ impl Review<'_> {
                 .flat_map(|(shown, now)| shown.differences(&policy, now));
             for (object, sides) in differences {
                 let [shown, now] = with_common_variants(sides);
-                diffs.extend((shown != now).then(|| diff::of(&object, &shown, &now)));
+                diffs.extend(
+                    (shown != now).then(|| diff::in_view(self.view, &object, &shown, &now)),
+                );
             }
         }
         diffs
@@ -144,7 +146,7 @@ impl Review<'_> {
                     vec!["+ End the rollout, and keep the policy as it is".into()]
                 }
                 (_, _, Some(effect)) => {
-                    let mut diff = diff::of(&object, &effect.before, &effect.after);
+                    let mut diff = diff::in_view(self.view, &object, &effect.before, &effect.after);
                     // What has changed may be outside the policy.
                     for (used, value) in effect
                         .used(&object)
@@ -172,7 +174,14 @@ impl Review<'_> {
                 (PendingOp::Members, ..) => {
                     member_lines(MemberEdit::deserialize(&write.value).ok()?, &write.before)
                 }
-                _ => return Some(diff::of(&object, &write.before, &write.value)),
+                _ => {
+                    return Some(diff::in_view(
+                        self.view,
+                        &object,
+                        &write.before,
+                        &write.value,
+                    ));
+                }
             };
         Some(diff::with_lines(&object, lines))
     }

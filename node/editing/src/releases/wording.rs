@@ -22,7 +22,7 @@ pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> 
         .as_ref()
         .map_or(String::new(), |by| format!(" by {by}"));
     let mut lines = vec![format!(
-        "Serve {} instead of {} to {steps}{by}, one step every {}",
+        "Serve variant {} instead of {} to {steps}{by}, one step every {}",
         ramp.variant,
         ramp.control,
         duration(ramp.every_seconds)

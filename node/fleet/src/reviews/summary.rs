@@ -112,7 +112,7 @@ impl<'a> Evidence<'a> {
                     && !lines.contains_key(&(false, service))
                     && line.moved_percent > Some(0.0);
             line.not_covered = line.reads == 0 && coverage.is_some_and(|one| !one.has_covered);
-            let clauses = clauses(&line, coverage);
+            let clauses = clauses(plan, &line, coverage);
             line.summary = clauses.join("; ");
             line.clauses = Some(clauses);
             flag.services.push(line);
@@ -214,10 +214,10 @@ fn count(plan: &FlagPlan, observed: &[(&Observation, &ObservedReads)]) -> LiveSe
     line
 }
 
-fn clauses(line: &LiveService, coverage: Option<&Coverage>) -> Vec<String> {
+fn clauses(plan: &FlagPlan, line: &LiveService, coverage: Option<&Coverage>) -> Vec<String> {
     let reasons = |coverage: &Coverage| some_of(coverage.reasons.iter().cloned());
     let mut clauses = match coverage {
-        _ if line.reads > 0 => figures(line),
+        _ if line.reads > 0 => figures(plan, line),
         Some(coverage) if line.not_covered => {
             return vec![format!("not covered: {}", reasons(coverage))];
         }
@@ -234,16 +234,21 @@ fn clauses(line: &LiveService, coverage: Option<&Coverage>) -> Vec<String> {
     clauses
 }
 
-fn figures(line: &LiveService) -> Vec<String> {
+fn figures(plan: &FlagPlan, line: &LiveService) -> Vec<String> {
     let moves = line
         .results
         .iter()
         .filter(|result| result.moved)
         .map(|result| {
             let share = percentage(result.percent);
-            match [&result.before, &result.after]
-                .map(|name| name.as_deref().unwrap_or("the default in code"))
-            {
+            let names = [&result.before, &result.after]
+                .map(|name| name.as_deref().unwrap_or("the default in code"));
+            match [0, 1].map(|side| {
+                plan.labels[side]
+                    .get(names[side])
+                    .copied()
+                    .unwrap_or(names[side])
+            }) {
                 [before, after] if before == after => {
                     format!("{share} keep {before}, whose value changes")
                 }

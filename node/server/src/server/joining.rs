@@ -182,7 +182,9 @@ impl Shared {
                 continue;
             };
             // A returning member runs for a moment before it is fenced.
-            if self.identity().cluster.is_none() && self.is_replaced(cluster).await {
+            if self.identity().cluster.map(ClusterId::new) != Some(cluster)
+                && self.is_replaced(cluster).await
+            {
                 why = format!("the cluster of {} was replaced", hello.member.name);
                 continue;
             }

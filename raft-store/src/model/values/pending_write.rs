@@ -113,6 +113,18 @@ pub enum PendingOp {
 }
 
 impl PendingWrite {
+    /// What it does to an experiment, unless it only edits one.
+    pub(crate) fn experiment_verb(&self) -> Option<&'static str> {
+        let read = |value| super::ExperimentConfig::deserialize(value).ok();
+        let after = read(&self.value)?;
+        match read(&self.before) {
+            None => Some("start"),
+            Some(before) if before.shipped.is_none() && after.shipped.is_some() => Some("ship"),
+            Some(before) if before.removed_rules.len() < after.removed_rules.len() => Some("stop"),
+            Some(_) => None,
+        }
+    }
+
     /// The form in which a requested write is stored.
     pub fn new(object: &ObjectId, op: PendingOp, value: Value) -> Self {
         Self {

@@ -80,7 +80,8 @@ impl ReviewArgs {
         }
         let name = ObjectName::new(Kind::Environment.as_str(), None, &policy.scope.env);
         let environment: Environment = decode(&asking.get(&name).await?.value)?;
-        let diff = diff::of(&id_of(&policy.place())?, &base, &value);
+        let flag = crate::remote::describe::flag_of(asking, &policy.place()).await?;
+        let diff = diff::with_flag(flag.as_ref(), &id_of(&policy.place())?, &base, &value);
         let mut change = Change::new(diff.object.clone(), Some(value), None);
         change.base = Some(base);
         let preview = build!(Preview {

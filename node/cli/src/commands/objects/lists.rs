@@ -242,13 +242,19 @@ pub(crate) async fn history(
         return asking.terminal.value(&history.json());
     }
     let (id, has_more) = (id_of(place)?, history.next.is_some());
+    let flag = describe::flag_of(asking, place).await?;
     let rows = history.into_inner().items.into_iter().map(|line| {
         let value = match line.value {
             None if line.op == "put" => Cell::painted("(large value)", Paint::Dim),
             None => Cell::painted("deleted", Paint::Warn),
             Some(value) => {
-                let mut lines =
-                    diff::of(&id, line.before.value().unwrap_or(&json!(null)), &value).lines;
+                let mut lines = diff::with_flag(
+                    flag.as_ref(),
+                    &id,
+                    line.before.value().unwrap_or(&json!(null)),
+                    &value,
+                )
+                .lines;
                 lines.retain(|line| !line.starts_with(' '));
                 cut(&lines.join("; "), 2 * TEXT_CHARS_MAX).into()
             }

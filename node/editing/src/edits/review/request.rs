@@ -58,7 +58,7 @@ impl Editor {
                 let [old, new] = [&self.view, after].map(|view| stored::value(view, object));
                 preview
                     .diffs
-                    .extend((old != new).then(|| diff::of(object, &old, &new)));
+                    .extend((old != new).then(|| diff::in_view(&self.view, object, &old, &new)));
             }
         }
         if !asked

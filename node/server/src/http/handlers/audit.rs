@@ -283,7 +283,7 @@ fn line(
         let is_known = change.previous.is_none() || before.value().is_some();
         let title =
             is_known.then(|| title::of_past(view, &change.object, change.version, [old, new]));
-        (diff::of(&change.object, old, new).lines, title)
+        (diff::in_view(view, &change.object, old, new).lines, title)
     });
     let (lines, title) = in_words.unzip();
     let pending = after

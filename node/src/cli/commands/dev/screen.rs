@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use pennon_cli::commands::objects::lists::{describe, serves, status};
+use pennon_cli::commands::objects::lists::{describe, status};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use pennon_cli::remote::connection::{Asking, URL_DEFAULT};
@@ -145,12 +145,10 @@ async fn table(
         header.push(cut(&environment.to_uppercase(), ENVIRONMENT_CHARS_MAX));
         policies.push(describe(asking, Some(environment), shown).await?);
     }
-    header.extend(header.get(1).map(|first| format!("SERVES IN {first}")));
     let rows = shown.iter().map(|flag| {
         let mut row: Vec<Cell> = vec![cut(&flag.key, KEY_CHARS_MAX).into()];
         let described = policies.iter().map(|all| all.get(&flag.key));
-        row.extend(described.clone().map(|one| one.map_or("-".into(), status)));
-        row.extend(described.take(1).flatten().map(serves));
+        row.extend(described.map(|one| one.map_or("-".into(), status)));
         row
     });
     let header = Vec::from_iter(header.iter().map(String::as_str));
