@@ -68,7 +68,7 @@ demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) =
   await ui.sees('lack contry, which rule america needs');
   await ui.inspect('live-pending');
   await ui.click('Approve');
-  await expect(panel(page)).toContainText('go from on to off');
+  await expect(panel(page)).toContainText('go from true to false');
   await ui.inspect('live-approval');
   await ui.click('Cancel');
   await ui.click('Reject');
@@ -84,7 +84,7 @@ test('counts for 30 flags arrive without disturbing the user', async ({ page, ui
   await expect(panel(page)).toContainText('Unknown: no reads so far');
   await ui.fill('Reason', 'launch');
   const before = [await buttonBox(page), await ui.field('Reason').boundingBox()];
-  await readUntil(page, cluster, '<i>shop</i>', 'step-9', '100% go from off to on');
+  await readUntil(page, cluster, '<i>shop</i>', 'step-9', '100% go from false to true');
   await expect(page.locator('.live-flag').first()).toContainText('<i>shop</i>');
   await page.locator('.live-lines').evaluate((lines) => lines.scrollTo(0, 40));
   await readUntil(page, cluster, 'web', null, 'Bulk reads');
@@ -104,7 +104,7 @@ test('an undo and a rollout have a live review', async ({ page, ui, cluster }) =
   await ui.open('history');
   await page.locator('.changes summary').first().click();
   await ui.click('Undo');
-  await readUntil(page, cluster, 'shop', 'checkout', 'go from off to on');
+  await readUntil(page, cluster, 'shop', 'checkout', 'go from false to true');
   await ui.click('Cancel');
   await ui.open('flags/checkout/releases');
   await ui.click('Start rollout');

@@ -185,7 +185,7 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await ui.confirm('Turn on');
   expect(await cluster.variant('outsider', {}, 'search')).toBe('on');
   await ui.click('Review and save');
-  await expect(page.locator('dialog del')).toHaveText(['- Default: serve on']);
+  await expect(page.locator('dialog del')).toHaveText(['- Default: serve true']);
   await ui.confirm();
   expect(await cluster.evaluate('outsider', {}, 'search')).toMatchObject({ variant: 'off', reason: 'DEFAULT' });
   expect(await cluster.variant('ada', { role: 'staff' }, 'search')).toBe('on');

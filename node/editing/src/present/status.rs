@@ -154,7 +154,8 @@ fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceS
         false => rest,
         true if is_all(false) => status("targeted", "Targeted"),
         true if is_all(true) => status("targeted", "Everyone, with exceptions"),
-        true => status("targeted", format!("Targeted + {}", rest.text)),
+        true if true_percent.is_some() => status("targeted", format!("Targeted + {}", rest.text)),
+        true => status("targeted", format!("Targeted, else {}", rest.text)),
     }
 }
 
@@ -203,7 +204,7 @@ mod tests {
             (
                 json!([staff]),
                 &b,
-                ["Targeted", "Everyone, with exceptions", "Targeted + b"],
+                ["Targeted", "Everyone, with exceptions", "Targeted, else b"],
             ),
             (
                 json!([{"when": [], "serve": b}, staff]),

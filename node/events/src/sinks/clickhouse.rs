@@ -196,6 +196,8 @@ impl ClickHouse {
                 .id
                 .insert(format!("pennon-{:016x}", RandomState::new().hash_one(0)));
             parameters += &format!("&query_id={id}{NO_PARTIAL_RESULTS}");
+            // Millions of subjects would otherwise exceed the default memory limit of 10 GB.
+            parameters += "&max_bytes_before_external_group_by=2000000000";
             // Many erasures make a long query.
             if sql.len() >= STATEMENT_LEN_MAX {
                 parameters += &format!("&max_query_size={}", 2 * sql.len());

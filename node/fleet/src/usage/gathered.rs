@@ -128,9 +128,7 @@ impl Gathered {
     /// Why a flag without a read may still have been used in the period.
     pub fn doubts(&self) -> Vec<String> {
         let since = self.used.since_ms.filter(|since| *since > self.from_ms);
-        let since =
-            since.map(|ms| jiff::Timestamp::from_millisecond(ms as i64).unwrap_or_default());
-        let since = since.map(|since| format!("usage is recorded only since {since}"));
+        let since = since.map(|ms| format!("usage is recorded only since {}", minute(ms)));
         self.unreachable()
             .chain(since)
             .chain(self.blind_spots())
