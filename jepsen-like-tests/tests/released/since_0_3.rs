@@ -46,16 +46,13 @@ pub(super) async fn from_each_source(commit: &'static str) -> [Released; 3] {
 /// The cluster with sinks and losses. Its ClickHouse accepts rows but does not count them, so the stored counts stay.
 async fn open_lossy(commit: &'static str) -> Released {
     let mut released = unpack(commit);
-    let no_outcomes = format!("0\t\t{}0", format!("{}\t", "0\t".repeat(9)).repeat(2));
-    let respond = move |sql: &str| {
+    let respond = |sql: &str| {
         let empty_table = [
             ("EXISTS", "1"),
             ("DESCRIBE", "id_scope\t"),
             ("INSERT", ""),
-            ("SELECT min(time_ms)", "0\t0"),
-            ("SELECT countIf(enrolled)", "0\t0"),
-            ("SELECT sum(outdated)", &no_outcomes),
-            (" AS cell, arm, ", ""),
+            ("SELECT arraySort(groupArray([day_ms", "[]\t0\t0"),
+            ("SELECT division", ""),
             ("SELECT 1", "1"),
         ];
         let found = empty_table.iter().find(|(part, _)| sql.contains(part));

@@ -33,6 +33,9 @@ impl Released {
                 v0_4::COMMIT => v0_4::adapt(exchange),
                 _ => {}
             }
+            if exchange.path.contains("/results") {
+                remove_relative_intervals(&mut exchange.response);
+            }
             remove_guard_reports(&mut exchange.response);
             remove_credentials(&mut exchange.response);
         }
@@ -124,6 +127,18 @@ fn remove_guard_reports(response: &mut Value) {
         }
         let timeline = change["timeline"].as_array_mut().unwrap();
         timeline.retain(|event| event["event"] != "blind");
+    }
+}
+
+/// Releases up to 0.4.0 treated the control's mean as exact in them. The absolute intervals are still compared.
+fn remove_relative_intervals(results: &mut Value) {
+    match results {
+        Value::Object(fields) => {
+            fields.remove("relative_interval");
+            fields.values_mut().for_each(remove_relative_intervals);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_relative_intervals),
+        _ => {}
     }
 }
 

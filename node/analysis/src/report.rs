@@ -69,13 +69,10 @@ impl<'a> Report<'a> {
         })
     }
 
-    /// The time of the last look, if the test has an end.
+    /// The time of the last look, if the test has an end. A selection does not wait for it.
     fn decides_ms(self) -> Option<u64> {
-        let end_ms = self
-            .config
-            .fixed_end_ms(self.phase)
-            .filter(|_| !self.is_exploratory)?;
-        Some(end_ms + self.open_ms())
+        let at_ms = self.config.fixed_end_ms(self.phase)? + self.open_ms();
+        (at_ms <= self.now_ms || !self.is_exploratory).then_some(at_ms)
     }
 
     /// The latest time of the last look, while an automatic end is still to be chosen.

@@ -15,8 +15,7 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, RemovedRule, require};
 use serde_json::Value;
 
-use crate::edits::draft::expand_values;
-use crate::edits::list;
+use crate::edits::draft::expand_clauses;
 use crate::managed::{self, Owner};
 use crate::present::words;
 use crate::{lint, stored};
@@ -113,14 +112,11 @@ impl<'a> Edit<'a> {
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
         if is_new {
-            let mut draft = serde_json::json!({"rules": [{"when": request.when}]});
+            let mut when = request.when.clone().unwrap_or_default();
             let notes =
-                expand_values(&mut draft).map_err(|why| Fault::new("/when", why.to_string()))?;
+                expand_clauses(&mut when).map_err(|why| Fault::new("/when", why.to_string()))?;
             self.notes.extend(notes);
-            let when = list(&draft["rules"][0]["when"])
-                .iter()
-                .map(Clause::from_json)
-                .collect::<Result<_, _>>();
+            let when: Result<_, _> = when.iter().map(Clause::from_json).collect();
             let when = when.map_err(|faults| Fault::new("/when", faults[0].message.clone()))?;
             self.insert(when, self.rollout(flag, request, &others)?)?;
             // This default was stored by disabling the flag, and would serve everyone outside the experiment.

@@ -78,7 +78,10 @@ async fn requests_that_are_wrong_in_themselves() {
     let faults = api.get("/v1/flags?limt=3").await.problem(400, "validation");
     let message = faults.json["faults"][0]["message"].as_str().unwrap();
     assert!(
-        message.contains("limit, after, project, owner, mentions, differs_from, environment, consistency, min_version, wait"),
+        message.contains(
+            "limit, after, project, owner, mentions, differs_from, environment, \
+             consistency, min_version, wait"
+        ),
         "{message}"
     );
     for query in [

@@ -125,7 +125,7 @@ impl Trial {
             design: &self.query.design,
             summed,
             pauses: &[],
-            is_exploratory: false,
+            is_exploratory: self.query.selection.is_some(),
             now_ms: self.query.now_ms,
         }
     }
@@ -680,6 +680,17 @@ fn a_fixed_length_test_decides_once_and_needs_fewer_subjects() {
     assert_eq!(outcome(31, None), "not_enough_data");
     assert_eq!(outcome(29, None), "winner");
     assert_eq!(outcome(29, Some(28)), "inconclusive");
+
+    trial.config.until_ms = Some(START_MS + 29 * DAY_MS);
+    trial.phase.ended_ms = None;
+    let interval = trial.results().comparisons[0].interval;
+    trial.query.selection = Some(Selection {
+        first_ms: 0..u64::MAX,
+        excluded_keys: [].into(),
+    });
+    let selected = trial.results();
+    assert_eq!(selected.fixed_interval, Some(true));
+    assert_eq!(selected.comparisons[0].interval, interval);
 }
 
 #[test]

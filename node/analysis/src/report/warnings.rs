@@ -111,8 +111,9 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
     };
     let mut warnings = Vec::new();
     for (metric, counts) in &report.sums().outcomes {
-        // A selection leaves the outcomes of the other subjects unmatched.
-        if has_many_unmatched(counts) && !report.is_exploratory {
+        // The outcomes of unselected subjects are unmatched, and so are those of an earlier phase's.
+        let has_others = report.is_exploratory || report.phase.number > 1 && counts.used > 0;
+        if has_many_unmatched(counts) && !has_others {
             let keys = match report.summed.unmatched_keys.get(metric) {
                 Some(keys) if !report.summed.exposed_keys.is_empty() => format!(
                     ": outcomes have {}, and exposures have {}",

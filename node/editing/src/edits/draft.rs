@@ -20,8 +20,14 @@ fn items<'a>(object: &'a mut Value, name: &str) -> impl Iterator<Item = &'a mut 
 
 /// Reads the typed values in a policy or a segment.
 pub(crate) fn expand_values(draft: &mut Value) -> Result<Vec<Warning>, EditError> {
+    expand_clauses(items(draft, "rules").flat_map(|rule| items(rule, "when")))
+}
+
+pub(crate) fn expand_clauses<'a>(
+    clauses: impl IntoIterator<Item = &'a mut Value>,
+) -> Result<Vec<Warning>, EditError> {
     let mut notes = Vec::new();
-    for written in items(draft, "rules").flat_map(|rule| items(rule, "when")) {
+    for written in clauses {
         let op = written["op"].as_str().and_then(Op::named);
         if let (Some(op), Some(text)) = (op, written["values"].as_str()) {
             let mut clause = Clause::new(written["attribute"].as_str(), op, Vec::new());

@@ -44,6 +44,17 @@ pub(crate) fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
     }
 }
 
+/// The variant that a user means by its name or its [label]. Other text stays, for the caller to refuse.
+pub fn meant<'a>(flag: &'a Flag, text: &'a str) -> &'a str {
+    let mut names = flag
+        .variants
+        .keys()
+        .filter(|_| !flag.variants.contains_key(text));
+    names
+        .find(|name| label(Some(flag), name) == text)
+        .map_or(text, String::as_str)
+}
+
 /// A policy that serves [labels](label), to be put into words.
 pub(super) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
     let targeted = policy.targets.iter_mut().map(|target| &mut target.variant);

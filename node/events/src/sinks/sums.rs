@@ -16,8 +16,11 @@ use super::{CATCH_UP_MAX, PAUSE, SinkError, Sinks};
 
 /// How often the queries are repeated for a replica that may only be behind.
 const RETRIES: usize = 2;
-/// A server that does not answer a trivial query in this time is not waited for.
-const PROBE_MAX: Duration = Duration::from_secs(2);
+
+/// A server that does not answer a trivial query in this time is not waited for. An idle warehouse needs time to wake.
+fn probe_time(allowed: Duration) -> Duration {
+    (allowed / 2).min(Duration::from_secs(15))
+}
 
 impl Sinks {
     /// Sums a phase in ClickHouse; `None` if the environment has no such sink.
@@ -30,7 +33,7 @@ impl Sinks {
         let (sink, server) = self.clickhouse(&query.environment)?;
         let allowed = deadline.saturating_duration_since(Instant::now());
         let summed = async {
-            attempt(PROBE_MAX, server.probe()).await?;
+            attempt(probe_time(allowed), server.probe()).await?;
             let catch_up = CATCH_UP_MAX.min(allowed / 2);
             let summed = self.sum(
                 server,

@@ -29,9 +29,18 @@ pub(crate) struct Freshness {
     pub(crate) deadline: Instant,
 }
 
+impl Freshness {
+    fn is_recent(self, run: &Run) -> bool {
+        self.max_age
+            .is_some_and(|max_age| run.began.elapsed() < max_age)
+    }
+}
+
 #[derive(Clone)]
 pub(crate) struct Entry<T> {
     pub(crate) latest: Option<Finished<T>>,
+    /// The latest that has not failed.
+    succeeded: Option<Finished<T>>,
     pub(crate) running: Option<Run>,
     asked: Instant,
 }
@@ -49,7 +58,6 @@ pub(crate) struct Finished<T> {
     pub(crate) run: Run,
     pub(crate) took: Duration,
     pub(crate) outcome: T,
-    has_failed: bool,
 }
 
 impl<T> Entry<T> {
@@ -59,14 +67,11 @@ impl<T> Entry<T> {
 
     /// The number of the first run that a caller accepts.
     fn wanted_run(&self, freshness: Freshness) -> u64 {
-        let is_recent = |run: &Run| {
-            freshness
-                .max_age
-                .is_some_and(|max_age| run.began.elapsed() < max_age)
-        };
-        let is_kept = |latest: &Finished<T>| {
-            !latest.has_failed || latest.run.began.elapsed() < latest.took + RETURN_MAX
-        };
+        let is_recent = |run: &Run| freshness.is_recent(run);
+        if let Some(kept) = self.succeeded.as_ref().filter(|kept| is_recent(&kept.run)) {
+            return kept.run.number;
+        }
+        let is_kept = |failed: &Finished<T>| failed.run.began.elapsed() < failed.took + RETURN_MAX;
         match (&self.latest, self.running) {
             (Some(latest), _) if is_recent(&latest.run) && is_kept(latest) => latest.run.number,
             (_, Some(run)) if is_recent(&run) || run.events == freshness.events => run.number,
@@ -115,12 +120,9 @@ impl<T: Clone + Send + Sync + 'static> ResultsCache<T> {
                 tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
             }
             let entry = shared.borrow().clone();
-            if let Some(latest) = entry
-                .latest
-                .as_ref()
-                .filter(|latest| latest.run.number >= wanted)
-            {
-                return Ok(latest.clone());
+            let mut outcomes = entry.succeeded.iter().chain(&entry.latest);
+            if let Some(found) = outcomes.find(|one| one.run.number >= wanted) {
+                return Ok(found.clone());
             }
             if timeout_at(freshness.deadline, changes.changed())
                 .await
@@ -143,6 +145,7 @@ impl<T: Clone + Send + Sync + 'static> ResultsCache<T> {
         let new = || {
             watch::Sender::new(Entry {
                 latest: None,
+                succeeded: None,
                 running: None,
                 asked: Instant::now(),
             })
@@ -152,7 +155,7 @@ impl<T: Clone + Send + Sync + 'static> ResultsCache<T> {
 }
 
 /// Runs a computation to its end, unless nobody can use it any more.
-async fn finish<T>(
+async fn finish<T: Clone>(
     shared: watch::Sender<Entry<T>>,
     run: Run,
     needs_caller: bool,
@@ -177,12 +180,15 @@ async fn finish<T>(
     shared.send_modify(|entry| {
         entry.running = None;
         if let Some(outcome) = outcome {
+            let has_succeeded = outcome.is_ok();
             entry.latest = Some(Finished {
                 run,
                 took: run.began.elapsed(),
-                has_failed: outcome.is_err(),
                 outcome: outcome.unwrap_or_else(|failure| failure),
             });
+            if has_succeeded {
+                entry.succeeded.clone_from(&entry.latest);
+            }
         }
     });
 }
@@ -281,6 +287,16 @@ mod tests {
             found = slow.ask(Some(9 * MINUTE), 1, 0).await;
         }
         assert_eq!(found, Ok(1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failure_leaves_a_recent_outcome_to_those_who_accept_it() {
+        let mut slow = slow();
+        assert_eq!(slow.ask(None, 0, 600).await, Ok(1));
+        slow.fails = true;
+        assert_eq!(slow.ask(None, 0, 600).await, Ok(2));
+        assert_eq!(slow.ask(Some(60 * MINUTE), 0, 600).await, Ok(1));
+        assert_eq!(slow.ask(Some(MINUTE), 0, 600).await, Ok(3));
     }
 
     #[tokio::test(start_paused = true)]

@@ -125,7 +125,8 @@ impl Select<'_> {
     /// One row with the [`Onset`]. The sort key bounds it, because imported history has no bound in time.
     pub(super) fn onset(&self) -> String {
         format!(
-            "SELECT arraySort(groupArray([day_ms, exposures])), minIf(phase_ms, phase_ms > 0), {} FROM (
+            "SELECT arraySort(groupArray([day_ms, exposures])), minIf(phase_ms, phase_ms > 0), {}
+               FROM (
                SELECT min(time_ms) AS day_ms, count() AS exposures, minIf(time_ms, {}) AS phase_ms
                FROM {} WHERE {} AND {} AND version >= {} AND time_ms > 0 AND subject_key != ''{}{}
                GROUP BY intDiv(time_ms, {DAY_MS})) FORMAT TabSeparated",
@@ -183,12 +184,16 @@ impl Select<'_> {
             )
         });
         format!(
-            "SELECT subject_key, time_ms, value, cityHash64(id, metric) AS id_hash, indexOf([{events}], metric) AS event,
-               indexOf([{variants}], variant) AS served, event = 0 AND {is_in_phase} AS is_exposed,
+            "SELECT subject_key, time_ms, value, cityHash64(id, metric) AS id_hash,
+               indexOf([{events}], metric) AS event,
+               indexOf([{variants}], variant) AS served,
+               event = 0 AND {is_in_phase} AS is_exposed,
                event = 0 AND version < {from} AS is_earlier,
-               is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated, {rank} AS rank{unit}{labels}
+               is_earlier AND time_ms >= {late} AND time_ms <= {until} AS is_outdated,
+               {rank} AS rank{unit}{labels}
              FROM {table} FINAL
-             WHERE {is_counted}{is_trusted} AND (experiment = '' AND metric IN ({events}) OR {is_exposure})",
+             WHERE {is_counted}{is_trusted}
+               AND (experiment = '' AND metric IN ({events}) OR {is_exposure})",
             variants = list(query.variants.iter().map(String::as_str)),
             is_in_phase = self.is_in_phase(),
             rank = self.rank(),
@@ -210,21 +215,25 @@ impl Select<'_> {
             "SELECT subject_key, max(is_earlier) AS has_earlier,
                arraySort(groupArray((time_ms, NOT (is_exposed AND named_unit != ''), named_unit,
                  value, id_hash, event, served, is_exposed, is_outdated, rank{}))) AS key_events,
-               arrayMap(k -> NOT k.2, key_events) AS begins_visit, arrayMap(k -> k.3, key_events) AS named_units,
+               arrayMap(k -> NOT k.2, key_events) AS begins_visit,
+               arrayMap(k -> k.3, key_events) AS named_units,
                arrayCumSum(begins_visit) AS visits,
                arrayMap((of_unit, of_kind) -> of_unit > of_kind,
-                 arrayEnumerateUniq(named_units), arrayEnumerateUniq(named_units, begins_visit)) AS were_visited
+                 arrayEnumerateUniq(named_units),
+               arrayEnumerateUniq(named_units, begins_visit)) AS were_visited
              FROM ({}) GROUP BY subject_key",
             self.per_breakdown(|n| format!("label{n}")),
             self.events()
         );
         let visits = format!(
-            "SELECT subject_key, has_earlier, maxIf(v.3, NOT v.2) AS visit_unit, groupArray((v, was_visited)) AS visit_events
+            "SELECT subject_key, has_earlier, maxIf(v.3, NOT v.2) AS visit_unit,
+               groupArray((v, was_visited)) AS visit_events
              FROM ({keys}) ARRAY JOIN key_events AS v, visits AS visit, were_visited AS was_visited
              GROUP BY subject_key, has_earlier, greatest(visit, 1)"
         );
         format!(
-            "SELECT subject_key, has_earlier AS is_earlier, pair.1 AS e, if(pair.2, e.3, visit_unit) AS unit_name,
+            "SELECT subject_key, has_earlier AS is_earlier, pair.1 AS e,
+               if(pair.2, e.3, visit_unit) AS unit_name,
                e.1 AS time_ms, e.4 AS value, e.5 AS id_hash, e.6 AS event, e.7 AS served,
                e.8 AS is_exposed, e.9 AS is_outdated, e.10 AS rank{}
              FROM ({visits}) ARRAY JOIN visit_events AS pair",
@@ -258,12 +267,16 @@ impl Select<'_> {
             format!("arrayFilter((o, kept) -> kept = {n}, timed, kept_events) AS own_outcomes{n}")
         });
         format!(
-            "SELECT subject_key, {unit}, minIf(time_ms, is_exposed) AS own_ms, sum(is_outdated) AS own_outdated,
+            "SELECT subject_key, {unit}, minIf(time_ms, is_exposed) AS own_ms,
+               sum(is_outdated) AS own_outdated,
                own_ms > 0 AND NOT ({skips} AND max(is_earlier)){is_chosen} AS enrolled,
-               minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest, minIf(rank, is_exposed) AS own_rank,
+               minIf(served, is_exposed) AS lowest, maxIf(served, is_exposed) AS highest,
+               minIf(rank, is_exposed) AS own_rank,
                arraySort(groupArrayIf((time_ms, value, id_hash, event), event > 0)) AS sent,
-               arrayMap((o, nth) -> if(nth = 1, o.4, 0), sent, arrayEnumerateUniq(arrayMap(o -> o.3, sent))) AS kept_events,
-               arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}), sent) AS timed{labels}{outcomes}
+               arrayMap((o, nth) -> if(nth = 1, o.4, 0), sent,
+                 arrayEnumerateUniq(arrayMap(o -> o.3, sent))) AS kept_events,
+               arrayMap(o -> (o.1, o.2, {at_outcome}, {at_outcome} = {just_after}),
+                 sent) AS timed{labels}{outcomes}
              FROM ({events}) GROUP BY {grouping}",
             at_outcome = self.unpaused("o.1"),
             just_after = self.unpaused("o.1 + 1"),
@@ -292,7 +305,8 @@ impl Select<'_> {
             .map(|selection| &selection.first_ms);
         let Range { start, end } = times.unwrap_or(&(0..u64::MAX));
         format!(
-            "SELECT {key} AS any_key, unit_name, {first_ms} AS first_ms, {clock_ms} AS clock_ms, {outdated} AS outdated,
+            "SELECT {key} AS any_key, unit_name, {first_ms} AS first_ms, {clock_ms} AS clock_ms,
+               {outdated} AS outdated,
                multiIf(NOT {enrolled} OR first_ms < {start} OR first_ms >= {end}, {NOT_ENROLLED},
                  {lowest} = {highest}, toInt32({lowest}) - 1, {MULTIPLE}) AS arm{labels}{outcomes}
              FROM ({subjects}){grouping}",
@@ -504,19 +518,22 @@ impl Select<'_> {
                 keys(&format!("{} > 0", counts[Fate::Unmatched as usize]))
             );
         }
+        let by_unit = " GROUP BY division, label, arm, unit_name, if(unit_name = '', any_key, '')";
         format!(
-            "SELECT division, if(division = 0, intDiv({unit_ms}, {DAY_MS}), 0) AS cohort, hex(label), arm, {totals}, {held} FROM (
+            "SELECT division, if(division = 0, intDiv({unit_ms}, {DAY_MS}), 0) AS cohort,
+               hex(label), arm, {totals}, {held} FROM (
                SELECT division, label, arm{units} FROM ({measured})
                ARRAY JOIN [0{divisions}] AS division, [''{labels}] AS label
                WHERE division = 0 OR arm >= 0{grouping})
              GROUP BY division, cohort, label, arm
-             ORDER BY sum({subjects}) DESC LIMIT {CELLS_MAX} BY division, cohort FORMAT TabSeparated",
+             ORDER BY sum({subjects}) DESC LIMIT {CELLS_MAX} BY division, cohort
+               FORMAT TabSeparated",
             held = self.held(),
             measured = self.measured(),
             divisions = self.per_breakdown(|n| n.to_string()),
             labels = self.per_breakdown(|n| format!("first_label{n}")),
             grouping = match is_clustered {
-                true => " GROUP BY division, label, arm, unit_name, if(unit_name = '', any_key, '')",
+                true => by_unit,
                 false => "",
             }
         )

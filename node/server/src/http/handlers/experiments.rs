@@ -441,9 +441,11 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
                 config.flag
             )));
         }
-        edit.ship(&request.flag(&config.flag)?, &config, &variant)
+        let flag = request.flag(&config.flag)?;
+        let variant = pennon_editing::present::words::meant(&flag, &variant);
+        edit.ship(&flag, &config, variant)
             .map_err(|fault| Problem::faults(&[fault]))?;
-        config.shipped = Some(variant);
+        config.shipped = Some(variant.into());
     }
     if config.is_final() && (!ship || late_seconds.is_some()) {
         edit.note(Code::Note.warning("the results are already final, and do not change".into()));

@@ -91,7 +91,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             undone.is_some(),
             period.is_some(),
         ];
-        let not_one = || invalid("give exactly one of draft, drafts, members, promote, duplicate, undo and undo_since");
+        let names = "draft, drafts, members, promote, duplicate, undo and undo_since";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
             1 if let Some(edit) = request.draft => editor.draft(edit),
             1 if let Some(edits) = request.drafts => editor.drafts(edits),
@@ -100,7 +100,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
             1 if let Some(changes) = undone => editor.undo(changes, is_forced),
             1 if let Some((earlier, since)) = period => editor.undo_since(&earlier, &since),
-            _ => return Err(not_one()),
+            _ => return Err(invalid(format!("give exactly one of {names}"))),
         };
         let mut preview = preview.map_err(|why| problem(&editor, &why))?;
         preview.warnings.extend(deleted);

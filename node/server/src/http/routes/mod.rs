@@ -509,6 +509,7 @@ mod tests {
             "dry_run",
             "live",
             "reviewed",
+            "format",
         ];
         for route in ROUTES.iter() {
             let specs = specs_of(route);
