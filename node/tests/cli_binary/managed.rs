@@ -271,6 +271,35 @@ fn only_a_flag_that_was_never_on_loses_its_default_to_a_rule() {
 }
 
 #[test]
+fn a_cancelled_first_rollout_does_not_turn_a_rule_into_a_launch() {
+    let node = node();
+    node.run("rollout start f -e a --steps 40,100 --every 1h")
+        .exits(0);
+    crate::support::eventually("the first step", || {
+        (served(&node, "-e a") > 0).then_some(())
+    });
+    node.run("rollout cancel f -e a").exits(0);
+    node.run("flag get f -e a").prints("Rolled back");
+    rule(&node, "-e a --serve on", "plan in staff").exits(0);
+    node.run("flag enable f -e a").exits(0);
+    assert_eq!(served(&node, "-e a"), 0);
+    assert_eq!(served(&node, "-e a -a plan=staff"), 12);
+}
+
+#[test]
+fn targeting_takes_a_boolean_as_it_prints_it() {
+    let node = node();
+    node.run("flag enable f -e a").exits(0);
+    node.run("flag rollout f -e a false=100").exits(0);
+    rule(&node, "-e a --serve true", "plan in staff").exits(0);
+    node.run("flag target f ada --serve true -e a").exits(0);
+    assert_eq!(served(&node, "-e a"), 0);
+    assert_eq!(served(&node, "-e a -a plan=staff"), 12);
+    node.run("flag rollout f -e a true=10 on=20")
+        .complains("two percentages");
+}
+
+#[test]
 fn a_pending_change_does_not_lapse_in_silence() {
     let node = node();
     let later = "--at 2099-01-01T00:00:00Z";

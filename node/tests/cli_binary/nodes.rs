@@ -398,7 +398,7 @@ fn a_dev_cluster_has_flags_and_keeps_everything() {
     );
     let screen = again.out();
     assert!(
-        screen.contains("33.333% bm25") && screen.lines().all(|line| line.chars().count() <= 80),
+        screen.contains("33.3% bm25") && screen.lines().all(|line| line.chars().count() <= 80),
         "{screen}"
     );
     let policy = ask(&["policy", "get", "checkout.new-ui", "-o", "json"])

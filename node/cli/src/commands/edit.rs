@@ -254,7 +254,7 @@ impl ReviewArgs {
             targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
         }
         if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
-            targeting.is_unlaunched = policy.was_never_enabled(asking).await?;
+            targeting.is_unlaunched = policy.never_served(asking, &targeting.policy).await?;
         }
         notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
         if let Some(expected) = expected {
@@ -344,12 +344,14 @@ impl PolicyArgs {
         Ok(found)
     }
 
-    /// A version that the history no longer has may have been enabled.
-    async fn was_never_enabled(&self, asking: &Asking) -> Result<bool, Failure> {
+    /// Whether no version served this policy's default. One that the history no longer has may have.
+    async fn never_served(&self, asking: &Asking, now: &Policy) -> Result<bool, Failure> {
         let history = asking.call(ops::ListHistory::new(&self.place())).await?;
         let is_off = |line: &HistoryLine| {
             let policy = line.value.as_ref().map(Policy::from_json);
-            policy.is_some_and(|policy| policy.is_ok_and(|policy| !policy.enabled))
+            policy.is_some_and(|policy| {
+                policy.is_ok_and(|old| !old.enabled || old.default != now.default)
+            })
         };
         let mut disabled = history.items.iter().take_while(|line| is_off(line));
         Ok(disabled.any(|line| line.previous_version.is_none()))

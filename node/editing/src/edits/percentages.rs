@@ -7,7 +7,7 @@ use pennon_evaluator::ranges::{Ranges, gcd, moved, rebalanced};
 use pennon_evaluator::{SUBJECT_KEY, WEIGHT_SUM_MAX};
 
 use super::{EditError, invalid};
-use crate::present::words::rounded;
+use crate::present::words::{meant, rounded};
 
 /// Percentages are exact to three decimals.
 const PARTS: u64 = 100_000;
@@ -204,6 +204,7 @@ impl Split {
         let mut others = serve.percentages();
         let known = Vec::from_iter(flag.variants.keys().map(String::as_str));
         for (name, &percent) in &self.percentages {
+            let name = meant(flag, name);
             if !flag.variants.contains_key(name) {
                 let known = known.join(", ");
                 return Err(invalid(format!(
@@ -215,8 +216,10 @@ impl Split {
                     "the percentage of {name} must be 0, or from 0.001 to 100"
                 )));
             }
-            all.insert(name.as_str(), percent);
-            others.remove(name.as_str());
+            if all.insert(name, percent).is_some() {
+                return Err(invalid(format!("variant {name} has two percentages")));
+            }
+            others.remove(name);
         }
         let rest = 100.0 - all.values().sum::<f64>();
         let had = others.values().sum::<f64>();

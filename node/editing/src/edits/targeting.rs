@@ -10,6 +10,7 @@ use super::percentages::{self, Split};
 use super::{EditError, note};
 use crate::managed::{Owner, Owners};
 use crate::present::words;
+use crate::present::words::meant;
 
 /// A rule is named by its id or by its position. Positions count from 1.
 #[derive(Clone, Debug)]
@@ -62,7 +63,7 @@ pub struct Targeting {
     pub owners: Owners,
     /// Whether a segment has the flag's key, and so its default salt.
     pub shares_salt: bool,
-    /// Whether no version of the policy was ever enabled.
+    /// Whether no version of the policy was enabled with its current default.
     pub is_unlaunched: bool,
 }
 
@@ -106,8 +107,8 @@ impl Targeting {
                     self.owners.of_rule(&self.policy.rules[at]),
                 )?;
                 match serve {
-                    Some(Choice::Variant(name)) => {
-                        self.policy.rules[at].serve = Serve::Variant(name)
+                    Some(one @ Choice::Variant(_)) => {
+                        self.policy.rules[at].serve = self.serve(one)?
                     }
                     Some(Choice::Split(split)) => self.split_rule(at, &split)?,
                     None => {}
@@ -133,7 +134,10 @@ impl Targeting {
                 Some(at) => self.split_rule(at, &split)?,
                 None => return self.split_default(&split),
             },
-            Edit::Target { subjects, variant } => self.target(&subjects, variant),
+            Edit::Target { subjects, variant } => self.target(
+                &subjects,
+                variant.map(|text| meant(&self.flag, &text).into()),
+            ),
             Edit::Require(new) => {
                 self.policy.prerequisites.retain(|one| one.flag != new.flag);
                 self.policy.prerequisites.push(new);
@@ -165,7 +169,7 @@ impl Targeting {
         }
         self.policy.default = Serve::Variant(off.clone());
         Some(note(format!(
-            "the flag was never on here and this limits who gets {on}, so its default changes \
+            "the default was never served, and this limits who gets {on}, so it changes \
              from {on} to {off}"
         )))
     }
@@ -216,7 +220,7 @@ impl Targeting {
 
     fn serve(&self, choice: Choice) -> Result<Serve, EditError> {
         match choice {
-            Choice::Variant(variant) => Ok(Serve::Variant(variant)),
+            Choice::Variant(text) => Ok(Serve::Variant(meant(&self.flag, &text).into())),
             Choice::Split(split) => {
                 let rest = percentages::rest_variant(&self.policy.default, &self.flag);
                 split.apply(&Serve::Variant(rest.into()), &self.flag, self.unused_salt())

@@ -150,10 +150,15 @@ fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceS
             status("percentage", Vec::from_iter(parts).join(" / "))
         }
     };
+    let only_excludes = targeted.iter().all(|variant| truth(variant) == Some(false));
     match targeted.iter().any(is_exception) {
         false => rest,
-        true if is_all(false) => status("targeted", "Targeted"),
-        true if is_all(true) => status("targeted", "Everyone, with exceptions"),
+        true if is_all(false) || is_all(true) && !policy.prerequisites.is_empty() => {
+            status("targeted", "Targeted")
+        }
+        true if is_all(true) || true_percent.is_some() && only_excludes => {
+            status("targeted", format!("{}, with exceptions", rest.text))
+        }
         true if true_percent.is_some() => status("targeted", format!("Targeted + {}", rest.text)),
         true => status("targeted", format!("Targeted, else {}", rest.text)),
     }
@@ -205,6 +210,15 @@ mod tests {
                 json!([staff]),
                 &b,
                 ["Targeted", "Everyone, with exceptions", "Targeted, else b"],
+            ),
+            (
+                json!([staff]),
+                &split,
+                [
+                    "Targeted + 25%",
+                    "75%, with exceptions",
+                    "Targeted, else 25% a / 75% b",
+                ],
             ),
             (
                 json!([{"when": [], "serve": b}, staff]),

@@ -56,9 +56,12 @@ fn rollout_events<'a>(
     })
 }
 
-/// Whether a guard wrote a policy at this version, to take a rollout back.
+/// Whether a policy was written at this version to take a rollout back. A kill switch also cancels a rollout.
 pub(super) fn is_rollback(view: &Machine, policy: &ObjectId, version: Version) -> bool {
-    rollout_events(view, policy, version).any(|(_, event)| event.event == "rolled_back")
+    rollout_events(view, policy, version).any(|(_, event)| match event.event.as_str() {
+        "cancelled" => view.kill_switch(policy).is_none(),
+        name => name == "rolled_back",
+    })
 }
 
 /// The state of a pending change in words.

@@ -242,7 +242,9 @@ fn with_flag_options(verb: Command) -> Command {
                 .action(ArgAction::SetTrue)
                 .help("Also delete its policies in all environments, atomically"),
         ),
-        "get" => verb.arg(env.help("Show its status, targeting and recent changes in this environment, instead of its JSON")),
+        "get" => verb.arg(env.help(
+            "Show its status, targeting and changes in this environment, instead of its JSON",
+        )),
         "history" | "diff" | "undo" => verb
             .arg(env.help("Use the flag's policy in this environment instead of its definition")),
         _ => verb,

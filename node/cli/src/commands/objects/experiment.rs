@@ -157,7 +157,7 @@ pub struct Start {
     /// Up to three attributes to break the results down by; exposures carry their values
     #[arg(long, value_name = "ATTRIBUTE", num_args = 1.., value_delimiter = ',')]
     breakdown: Option<Vec<String>>,
-    /// Reduce variance with CUPED. TIME is the look-back period, 14d if omitted
+    /// Reduce variance with CUPED. DURATION is the look-back period, 14d if omitted
     #[arg(long, value_name = "DURATION", num_args = 0..=1, default_missing_value = "14d", value_parser = seconds)]
     cuped: Option<u32>,
     /// The smallest lift that matters, such as 5%; results say how long it takes to find

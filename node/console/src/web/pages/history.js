@@ -126,7 +126,7 @@ function entry(page, lines, isWhole, scope) {
  * @type {(isSearch: boolean, matches: number, next: string | undefined, load: () => unknown) => unknown}
  */
 const ending = (isSearch, matches, next, load) => {
-  if (!isSearch) return next ? button('Older changes', load) : hint('No older changes are retained.');
+  if (!isSearch) return next ? button('Older changes', load) : hint('End of the list.');
   const found = counted(matches, 'matching change');
   if (!next) return hint(`${found} in all the history that the cluster retains.`);
   return [

@@ -36,7 +36,10 @@ export async function incidentPage(page) {
   };
   const projects = labelsIn([...flags.values(), ...segments.values()].map(({ value }) => value), 'project');
   const isInProject = (/** @type {Json} */ { kind, key }) => !project || (kind === 'segment' ? segments : flags).get(key)?.value.project === project;
-  const undo = reviewButton(page, 'Undo these changes', () => ({ undo_since: { environment: page.env, time: since, project: project || undefined, all: true } }));
+  const undo = reviewButton(page, 'Undo these changes', () => {
+    if (typed.since !== since || typed.project !== project) throw new Error('You changed the time or the project. Choose Show changes first.');
+    return { undo_since: { environment: page.env, time: since, project: project || undefined, all: true } };
+  });
   return [
     heading('Incident', environmentBadge(page, page.env)),
     hint('Pick the time before the problem began. The fastest way to stop one flag is its switch, under ', h('a', { href: page.link('flags') }, 'Flags'), '.'),

@@ -71,7 +71,8 @@ function actions(page, entry, lacked) {
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
-    const about = verb === 'resume' && becomesAuthor;
+    const about = verb === 'resume' ? becomesAuthor
+      : verb === 'cancel' && value.step > 0 && value.state !== 'lapsed' && h('p', null, 'The flag returns to what it served before the rollout.');
     const review = ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
       { view: await reviewOf(key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
     ));
