@@ -34,7 +34,7 @@ test('the status of a flag follows its rollout, and titles omit what the page na
   await ui.open('flags/checkout');
   await cluster.call('environments/staging/flags/checkout:rollout', { steps: [25, 100], every_seconds: 3600 });
   await expect(page.locator('.status')).toHaveText('25%');
-  await expect(page.locator('.story summary').first()).toContainText('25% true');
+  await expect(page.locator('.story summary').first()).toContainText('Roll out true: 25%');
   await expect(page.locator('.story')).not.toContainText(/checkout|in staging/);
   await cluster.call('environments/staging/flags/checkout:disable', {});
   await expect(page.locator('.status')).toHaveText('Turned off');

@@ -846,6 +846,8 @@ def test_sinks_receive_everything_through_an_outage_and_a_failover(cluster, back
     backends.wait()
     cluster.start(leader)
     cluster.running[leader].wait_for(cluster.apis[leader])
+    # Its event store opens after its port.
+    until(lambda: cluster.json(line, node=leader), ignore=(AssertionError,))
     assert results(cluster, "outage", "outage")[0] == before
     for node in cluster.seeds:
         assert without_samples(cluster.json(line, node=node)) == before
