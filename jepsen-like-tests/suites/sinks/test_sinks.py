@@ -454,6 +454,16 @@ def test_the_table_joins_with_orders_as_documented(cluster, backends, environmen
     rows = backends.sql(query.replace("production", environment), environment)
     assert sorted(rows.splitlines()) == ["a\t2\t15", "b\t1\t7"]
 
+    # Here the orders' ids are devices. One user logs in on the first, and also has the second.
+    start(cluster, environment, "devices", ["a", "b"], "buy", "--bucket-by device")
+    seen = [("anonymous", "a", "ada"), ("user", "a", "ada"), ("user", "b", "cy")]
+    events = [exposure("devices", *one, unit=unit, at=at) for *one, unit in seen]
+    send(cluster, environment, "devices", events)
+    wait_for_sinks(cluster, environment)
+    query = query.replace("production", environment).replace("checkout", "devices")
+    rows = backends.sql(query, environment)
+    assert sorted(rows.splitlines()) == ["a\t1\t30", "b\t1\t7"]
+
 
 def test_a_time_that_is_corrected_to_an_earlier_day_counts_there(cluster):
     order = {"id": "moved", "subject_key": "mover", "metric": "visits"}

@@ -870,3 +870,17 @@ fn a_ratio_matches_gbstats() {
         ],
     );
 }
+
+#[test]
+fn a_later_phase_doubts_the_subject_keys_only_if_none_matches() {
+    for (phase, buyers, is_doubted) in [(1, 0..20, true), (2, 0..20, false), (2, 1..20, true)] {
+        let mut trial = conversion();
+        trial.phase.number = phase;
+        trial.expose(0, 0);
+        for subject in buyers {
+            trial.track(subject, 1, "buy", 1.0);
+        }
+        let warnings = trial.results().warnings.join(" ");
+        assert_eq!(warnings.contains("subject keys"), is_doubted, "{warnings}");
+    }
+}

@@ -103,7 +103,7 @@ fn inconclusive(report: Report<'_>, metric: &str, primary: &[Comparison]) -> Ver
             percent(bound)
         ),
         (Some(bound), _) if bound < 1.0 => format!(
-            "No winner: the data does not show which variant is best on {metric}, and shows no effect above {}%.",
+            "No winner: the data does not show which variant is best on {metric}, and shows no gain or loss above {}%.",
             percent(bound)
         ),
         _ => format!("No winner: the data does not show which variant is best on {metric}."),

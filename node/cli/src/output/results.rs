@@ -24,6 +24,10 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         verdict,
         ..
     } = results;
+    let state = match state.as_str() {
+        "running" if results.fixed_interval.is_some() => "test ended",
+        state => state,
+    };
     let more = if results.backend == "final" {
         ", final results"
     } else if results.paused.is_some() {
