@@ -121,7 +121,7 @@ def test_nan_beside_a_healthy_series_is_blind_until_the_hold_rolls_back(world):
     world.samples.update({'mixed{new="no"}': 0.1, 'mixed{new="yes"}': "NaN"})
     world.start("nan", guard("mixed", "--hold-max 5s"))
     change = world.reaches("nan", is_rolled_back)
-    assert change["step"] == 1 and "held for 5s" in change["evidence"]["summary"]
+    assert change["step"] == 1 and "waited for 5s" in change["evidence"]["summary"]
     assert {"blind", "held"} <= {event["event"] for event in change["timeline"]}
 
 

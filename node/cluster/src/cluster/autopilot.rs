@@ -1,4 +1,4 @@
-//! Autopilot: on the leader, carries out what the [`planner`] decides after each round of probes.
+//! Autopilot: on the leader, carries out what the `planner` decides after each round of probes.
 //!
 //! Changes take the same path as an operator's, with its quorum checks.
 
