@@ -44,7 +44,7 @@ pub(crate) fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
     }
 }
 
-/// The variant that a user means by its name or its [label]. Other text stays, for the caller to refuse.
+/// The variant that a user means by its name or its label. Other text stays, for the caller to refuse.
 pub fn meant<'a>(flag: &'a Flag, text: &'a str) -> &'a str {
     let mut names = flag
         .variants
