@@ -13,6 +13,7 @@ mod targets;
 
 mod answers;
 mod network;
+mod proposals;
 mod streams;
 
 use targets::{Form, Target};
@@ -31,6 +32,14 @@ const TARGETS: &[Target] = &[
         form: Form::Bytes(2),
         run: streams::stream,
         seeds: streams::seeds,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "proposal",
+        form: Form::Bytes(0),
+        run: proposals::proposal,
+        seeds: proposals::seeds,
         answers: &[],
         cases: 0,
     },

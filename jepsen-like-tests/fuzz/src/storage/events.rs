@@ -49,10 +49,12 @@ fn input(number: u64) -> Input {
     let mut context = Context::default();
     context.unit = Some("team".into());
     exposure.set_context(&context);
-    let outcome = event(Body::Outcome {
+    let mut outcome = event(Body::Outcome {
         metric: "m".into(),
         value: 1.5,
     });
+    context.attributes.insert("device".into(), "d1".into());
+    outcome.set_context(&context);
     Input {
         events: vec![(None, exposure), (None, outcome)],
         tried: None,

@@ -1,19 +1,23 @@
-//! Log entries and history lines of format 2, whose large values are patched or compressed. An input is a body.
+//! Log entries and history lines of format 2, and relays' excerpts, whose large values are patched or compressed. An input is a body.
 
 use std::sync::LazyLock;
 
 use pennon_evaluator::{MemberAction, MemberEdit, Patch};
 use pennon_raft_store::changes::Line;
 use pennon_raft_store::codec::{self, HEADER_LEN};
-use pennon_raft_store::command::{Batch, Command, Expected, ObjectId, Verdict};
+use pennon_raft_store::command::{Batch, Command, CompiledChange, Expected, ObjectId, Verdict};
 use pennon_raft_store::level::LARGE_VALUES;
-use pennon_raft_store::machine::{Answer, Applied, COMMAND_FORMAT, Entry, Machine};
+use pennon_raft_store::machine::{
+    Answer, Applied, COMMAND_FORMAT, Entry, Excerpt, ExcerptBase, Machine,
+};
 use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 
 use super::commands::{self, next_id, sealed};
+use crate::targets::snapshots::{positional, to_positional};
 use crate::targets::{DECODING, Seen};
 
 const FORMAT: u8 = 2;
+const PATCH_FORMAT: u8 = 0xff;
 
 fn wrapped(body: &[u8]) -> Vec<u8> {
     let mut bytes = [&[FORMAT; HEADER_LEN], body].concat();
@@ -102,4 +106,42 @@ pub(crate) fn patched_lines() -> Vec<Vec<u8>> {
     let undo = Patch::between(value.as_bytes(), value.replace("ada", "").as_bytes());
     let lines = [undo, None].map(|undo| codec::encode(FORMAT, &(&change, true, undo)).unwrap());
     lines.map(|line| line[HEADER_LEN..].to_vec()).to_vec()
+}
+
+/// An excerpt as it is encoded, to reach its private states.
+type ExcerptFields = (
+    (ExcerptBase, u32, u64, Option<()>, Vec<String>),
+    Vec<CompiledChange>,
+    Vec<(String, String)>,
+);
+
+/// What a relay gets when one id joins the large segment.
+static PATCHED: LazyLock<ExcerptFields> = LazyLock::new(|| {
+    let base = machine().excerpt_base(None);
+    let mut later = machine().clone();
+    let entry = later.encode_batch(members(&later, MemberAction::Add, vec!["ada".into()]));
+    applied(&mut later, &entry.unwrap());
+    let mut excerpt = later.excerpt(None, Some(base));
+    excerpt.pack(&later, base.version);
+    positional(&to_positional(&excerpt)).unwrap()
+});
+
+pub(crate) fn patched_state(body: &[u8], seen: &mut Seen) {
+    let mut fields = PATCHED.clone();
+    let mut state = [&[PATCH_FORMAT; HEADER_LEN], body].concat();
+    sealed(&mut state);
+    fields.1[0].state = Some(state.into());
+    let excerpt: Excerpt = positional(&to_positional(&fields)).unwrap();
+    let unpacked = DECODING.bounds(body.len() + Patch::VALUE_LEN_MIN, || {
+        excerpt.unpacked(machine())
+    });
+    seen.note(unpacked.map_or("refused", |_| "applied"));
+}
+
+pub(crate) fn patched_states() -> Vec<Vec<u8>> {
+    let body = &PATCHED.1[0].state.as_ref().unwrap()[HEADER_LEN..];
+    let mut seen = Seen::default();
+    patched_state(body, &mut seen);
+    assert!(seen.0.contains_key("applied"), "a valid patch is refused");
+    vec![body.to_vec()]
 }

@@ -106,6 +106,14 @@ const TARGETS: &[Target] = &[
         cases: 0,
     },
     Target {
+        name: "patched_state",
+        form: Form::Bytes(0),
+        run: large::patched_state,
+        seeds: large::patched_states,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
         name: "event_record",
         form: Form::Bytes(0),
         run: events::event_record,

@@ -10,7 +10,7 @@ use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
 use pennon_raft_store::plan::{ChangeRequest, Draft, Planned};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::{
-    AlertRecord, Erasure, KillSwitch, PauseRecord, Predecessor, StoredValue,
+    AlertRecord, Erasure, ExperimentConfig, KillSwitch, PauseRecord, Predecessor, StoredValue,
 };
 use serde::Serialize;
 
@@ -23,6 +23,7 @@ pub(crate) fn stored_value(bytes: &[u8], seen: &mut Seen) {
     let json = String::from_utf8_lossy(bytes);
     round_trip::<AlertRecord>(&json, seen);
     round_trip::<Erasure>(&json, seen);
+    round_trip::<ExperimentConfig>(&json, seen);
     round_trip::<KillSwitch>(&json, seen);
     round_trip::<PauseRecord>(&json, seen);
     round_trip::<Predecessor>(&json, seen);
@@ -41,9 +42,11 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
     let seeds = [
         r#"{"firings":[{"name":"errors","fingerprint":"a1","started_ms":5}],"forgotten_ms":1}"#,
         r#"{"requested_ms":5}"#,
+        r#"{"flag":"f","control":"off","metrics":["m"],"auto_end":true,"stop_early":true,"target_effect":0.05}"#,
         r#"{"by":"ada","at_ms":5,"reason":"errors","version":7,"hold":true}"#,
         r#"{"pauses":[{"since_ms":1,"until_ms":2,"cause":"off"},{"since_ms":3,"cause":"off"}]}"#,
         r#"{"version":7,"replaced":true,"peers":["n1:7850"]}"#,
+        r#"{"version":7,"replaced":true,"lost_kill_switches":[{"environment":"e","flag":"f","record":"","hold":true,"reported_at":9}]}"#,
     ];
     accepted(&seeds, stored_value, "value")
 }
