@@ -39,6 +39,21 @@ test('create flags, target one while it is off, and roll it out', { tag: '@core'
   expect(Math.abs(moved.length - 80)).toBeLessThan(20);
 });
 
+for (const [wasOn, others] of [[false, 'off'], [true, 'on']]) {
+  test(`after a disable, a first rule leaves the others ${others} if the flag was ${wasOn ? 'on before' : 'never on'}`, async ({ page, ui, cluster }) => {
+    await cluster.write(put('environment', 'staging', {}), put('flag', 'checkout', BOOLEAN));
+    for (const enabled of [wasOn, false]) await cluster.write(put('policy', 'checkout', { enabled, default: { variant: 'on' } }));
+    await ui.open('flags/checkout/targeting');
+    await ui.click('Add rule');
+    await ui.fill('Attribute', 'plan');
+    await ui.fill('Values', 'staff');
+    await ui.save();
+    await page.getByRole('switch').click();
+    await ui.confirm('Turn on');
+    expect([await cluster.variant('ada', { plan: 'staff' }), await cluster.variant('bob')]).toEqual(['on', others]);
+  });
+}
+
 test('build rules, review them, and undo one change', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'payments', BOOLEAN));
@@ -94,7 +109,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.open('flags/checkout/test');
   await ui.click('Evaluate');
   await ui.sees('RULE_MATCH');
-  await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves on');
+  await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves true');
   await expect(page.locator('.trace > .yes li')).toContainText('ada@example.com');
   await ui.inspect('test');
   await ui.open('flags/checkout/targeting');

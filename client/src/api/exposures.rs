@@ -80,7 +80,7 @@ api_types! {
         #[serde(default)]
         counts: Vec<super::UsageCount>,
         /// What this visitor read under other subject keys, such as before a login. At most 1,000.
-        #[serde(default)]
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
         earlier_reads: Vec<EarlierRead>,
     }
 

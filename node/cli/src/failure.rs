@@ -168,9 +168,13 @@ impl Failure {
 
     /// Returns the text for people, several lines.
     pub fn text(&self) -> String {
+        self.text_as("error")
+    }
+
+    pub(crate) fn text_as(&self, severity: &str) -> String {
         // The faults follow below.
         let message = self.message.replace("; see faults)", ")");
-        let mut text = format!("error: {}", shown(&message));
+        let mut text = format!("{severity}: {}", shown(&message));
         for line in self.problem.iter().flat_map(|problem| details(problem)) {
             let _ = write!(text, "\n  {line}");
         }
@@ -288,6 +292,14 @@ impl Failure {
         );
         let message = match problem {
             Some(problem) if is_failed_read => problem.title().to_owned(),
+            // Released CLIs depend on this wording, so the node keeps its advice for HTTP callers.
+            Some(problem)
+                if let Some(detail) = problem
+                    .detail()
+                    .strip_suffix(", or in the same change set (POST /v1/changes)") =>
+            {
+                format!("{}\n  {detail}", problem.title())
+            }
             Some(problem) => match (problem.title(), problem.detail()) {
                 ("", "") => without_problem,
                 ("", only) | (only, "") => only.to_owned(),

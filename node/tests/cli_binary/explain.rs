@@ -105,10 +105,10 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
     shows(
         &said,
         r#"
-  ✓ prerequisite gate at on  (it serves on)
+  ✓ prerequisite gate at true  (it serves true)
     ✗ rule 1 gold
       ✗ plan in "gold"  (attribute missing)
-    ✓ default serves on
+    ✓ default serves true
   · target: none for this subject
   ✗ rule 1 inside
     ✓ in segment early  (by rule 1)
@@ -152,18 +152,18 @@ fn each_way_of_deciding_ends_the_tree() {
     shows(
         &explain("u", "-a plan=gold"),
         r#"
-  ✗ prerequisite gate at on  (it serves off): serves the off variant
-    ✓ rule 1 gold: serves off
+  ✗ prerequisite gate at true  (it serves false): serves the off variant
+    ✓ rule 1 gold: serves false
       ✓ plan in "gold"  (it is "gold")
 "#,
     );
     shows(
         &explain("alice", ""),
         "
-  ✓ prerequisite gate at on  (it serves on)
+  ✓ prerequisite gate at true  (it serves true)
     ✗ rule 1 gold
       ✗ plan in \"gold\"  (attribute missing)
-    ✓ default serves on
+    ✓ default serves true
   ✓ target: serves own to this subject
 ",
     );
@@ -187,7 +187,7 @@ fn each_way_of_deciding_ends_the_tree() {
     node.run("explain web/new:ui --env prod -s u -a country=DE")
         .exits(0)
         .prints("RULE_MATCH eu;")
-        .prints("✓ rule 1 eu: serves on\n    ✓ country in \"DE\"  (it is \"DE\")");
+        .prints("✓ rule 1 eu: serves true\n    ✓ country in \"DE\"  (it is \"DE\")");
 }
 
 #[test]

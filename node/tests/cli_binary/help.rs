@@ -23,7 +23,7 @@ fn the_policy_in_the_help_targets_an_email_domain() {
     let explain = "explain web/new:ui --env prod --subject u --attr";
     node.run_with(explain, &["email=a@example.com"])
         .exits(0)
-        .prints("staff: serves on");
+        .prints("staff: serves true");
     node.run_with(explain, &["email=a@example.org"])
         .exits(0)
         .prints("10%");

@@ -154,7 +154,7 @@ fn an_early_disable_does_not_turn_the_first_rule_into_a_launch() {
     node.run("flag disable f -e a").exits(0);
     rule(&node, "-e a --serve on", "plan in staff")
         .exits(0)
-        .complains("from on to off");
+        .complains("from true to false");
     node.run("flag enable f -e a").exits(0);
     assert_eq!(served(&node, "-e a"), 0);
     assert_eq!(served(&node, "-e a -a plan=staff"), 12);
@@ -173,7 +173,7 @@ fn enabling_a_flag_without_targeting_serves_on_as_the_list_says() {
     }
     rule(&node, "-e a --serve on", "plan in staff")
         .exits(0)
-        .complains("the default also serves on");
+        .complains("the default also serves true");
 }
 
 #[test]
@@ -295,8 +295,34 @@ fn targeting_takes_a_boolean_as_it_prints_it() {
     node.run("flag target f ada --serve true -e a").exits(0);
     assert_eq!(served(&node, "-e a"), 0);
     assert_eq!(served(&node, "-e a -a plan=staff"), 12);
+    node.run("flag rollout f -e a true=0")
+        .complains("true is still served by");
     node.run("flag rollout f -e a true=10 on=20")
         .complains("two percentages");
+}
+
+#[test]
+fn releases_take_and_print_a_boolean_by_its_value() {
+    let node = node();
+    node.run("rollout start f -e a --variant true --steps 40,100 --every 1h")
+        .prints("Serve true instead of false");
+    node.run("flag enable f -e b").exits(0);
+    node.run("flag rollout f -e b true=30 --at +1d").exits(0);
+    node.run("pending list -e b").prints("30% true / 70% false");
+    node.run("experiment start x --flag f -e b --control false --metric m")
+        .exits(0);
+    node.run("flag create g").exits(0);
+    node.run("flag require g f --variant false -e b").exits(0);
+    let policy = node.run("policy get g -e b -o json").json();
+    assert_eq!(policy["value"]["prerequisites"][0]["variants"][0], "off");
+}
+
+#[test]
+fn the_pending_changes_of_a_mistyped_flag_name_the_right_one() {
+    node()
+        .run("pending list -e a --flag ff")
+        .exits(0)
+        .complains("Did you mean f?");
 }
 
 #[test]

@@ -87,7 +87,13 @@ fn show(
     ))?;
     terminal.line("")?;
     let tree = tree(&explanation.trace, evaluation.variant.as_deref());
-    for line in &tree.lines {
+    // An old node sends only the trace.
+    let lines = if explanation.lines.is_empty() {
+        &tree.lines
+    } else {
+        &explanation.lines
+    };
+    for line in lines {
         terminal.line(step(terminal, line))?;
     }
     if let Some(record) = &explanation.kill_switch {

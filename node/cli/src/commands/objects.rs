@@ -83,7 +83,14 @@ async fn generic(
         Verb::Get(args) if let (Kind::Flag, Some(env)) = (kind, env) => {
             overview::run(asking, env, &args.key).await
         }
-        Verb::Get(args) => get(asking, &place(&args.key)).await,
+        Verb::Get(args) => {
+            get(asking, &place(&args.key)).await?;
+            suggest_policy(
+                "To see what it serves",
+                format!("get {} --env ENV", args.key),
+            );
+            Ok(())
+        }
         Verb::Put(command) => command.run(asking, &place(&command.key)).await,
         Verb::Delete(command) => command.run(asking, &place(&command.key)).await,
         Verb::Diff(command) => {

@@ -29,6 +29,7 @@ use crate::input::values::future_time;
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Terminal, agree, is_interactive, object_name};
 use crate::remote::connection::{Asking, decode};
+use crate::remote::hints::with_nearest;
 
 #[derive(Args, Debug)]
 pub struct ListArgs {
@@ -109,7 +110,7 @@ pub enum PendingVerb {
         live: LiveWaitArgs,
     },
     /// Cancel or reject a change, or dismiss one that has lapsed
-    #[command(alias = "reject")]
+    #[command(visible_alias = "reject")]
     Cancel(ActionArgs<IdArgs>),
     /// Move a change to another time. If it needs approval, it must be approved again
     #[command(after_help = "Example:\n  pennon pending move production-42 --at +10d")]
@@ -282,12 +283,20 @@ impl ListArgs {
             let agenda = asking.call(agenda.flag(flag.as_str())).await?;
             let keys = BTreeSet::from_iter(agenda.items.iter().map(|item| &item.pending));
             found.retain(|(object, _)| keys.contains(&object.key));
+            let name = ObjectName::new(Kind::Flag.as_str(), None, flag);
+            // Not an error, because a script may ask about a flag that is still to be created.
+            if keys.is_empty()
+                && let Err(failure) = asking.get(&name).await
+            {
+                let failure = with_nearest(asking, &name, failure).await;
+                asking.terminal.note(failure.text_as("note"));
+            }
         }
         let total = found.len();
         if let Some(env) = &self.env {
             found.retain(|(_, one)| one.environments.is_empty() || one.environments.contains(env));
         }
-        print::list(asking, &found)?;
+        print::list(asking, &found).await?;
         if let (Some(env), more @ 1..) = (&self.env, total - found.len()) {
             asking.terminal.note(format!(
                 "{more} more in other environments; --env or PENNON_ENV limits this list to {env}"

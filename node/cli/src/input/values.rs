@@ -13,7 +13,7 @@ use serde_json::{Map, Number, Value};
 
 use crate::failure::Failure;
 use crate::input::document::{self, parse, read_file, without_envelope};
-use crate::input::local_time;
+use crate::input::local_time::{self, LocalTime};
 use crate::output::terminal::{Terminal, shown};
 
 #[derive(Args, Clone, Debug)]
@@ -66,7 +66,7 @@ pub(crate) fn past_time(text: &str) -> Result<String, String> {
 
 /// The same where a number could be mistaken for a version.
 pub(crate) fn past_moment(text: &str) -> Result<String, String> {
-    let Some(clock) = local_time::clock(text) else {
+    let Some(local) = LocalTime::parse(text) else {
         let time = time::parse(text, Timestamp::now(), Direction::Past);
         return time
             .map(|time| time.to_string())
@@ -74,8 +74,9 @@ pub(crate) fn past_moment(text: &str) -> Result<String, String> {
     };
     let zone = local_time::zone()
         .ok_or("cannot find the local time zone; set TZ, or give a time with its zone")?;
-    let time = local_time::latest(clock, &Timestamp::now().to_zoned(zone))
-        .ok_or("this time did not occur lately")?;
+    let time = local
+        .latest(&Timestamp::now().to_zoned(zone))
+        .ok_or("this local time has not occurred")?;
     Terminal::aside().note(format!(
         "note: {} is {}",
         text.trim(),

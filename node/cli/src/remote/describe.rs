@@ -2,8 +2,10 @@
 
 use pennon_client::api::{DescribeRequest, FlagDescription, ObjectName, ops};
 use pennon_editing::managed::{Owner, Owners};
+use pennon_editing::present::words::meant;
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag};
+use pennon_raft_store::command::Kind;
 
 use super::connection::Asking;
 use crate::failure::Failure;
@@ -81,4 +83,21 @@ pub(crate) fn owners(flag: &FlagDescription) -> Owners {
         rollout.or(rule.experiment.clone().map(|key| Owner::Experiment { key }))
     });
     Owners(owners.collect())
+}
+
+/// A flag's definition, for the names and labels of its variants. Without it they stay as they are, so errors are left to the command's own request.
+pub(crate) async fn definition(asking: &Asking, flag: &str) -> Option<Flag> {
+    let found = asking
+        .find(&ObjectName::new(Kind::Flag.as_str(), None, flag))
+        .await
+        .ok()??;
+    Flag::from_json(&found.value).ok()
+}
+
+/// The name of a variant that may be given as `true` or `false`.
+pub(crate) async fn variant_name(asking: &Asking, flag: &str, text: &str) -> String {
+    match definition(asking, flag).await {
+        Some(flag) => meant(&flag, text).into(),
+        None => text.into(),
+    }
 }

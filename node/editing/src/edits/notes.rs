@@ -13,7 +13,7 @@ pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> 
     if !after.enabled && before.is_none() {
         notes.push(note(format!(
             "the flag is off; this targeting applies once it is enabled, with the default {}",
-            words::serve(&after.default)
+            words::serve(&words::labelled(Some(flag), after.clone()).default)
         )));
     }
     let moves_default = before.is_none_or(|before| before.default != after.default);
@@ -42,6 +42,7 @@ fn without_effect(flag: &Flag, before: Option<&Policy>, after: &Policy) -> Optio
     let variant = enabled.single_variant(flag)?;
     (is_targeted && is_new && variant != flag.off_variant && variant != flag.control_variant())
         .then(|| {
+            let variant = words::label(Some(flag), variant);
             note(format!(
                 "the default also serves {variant}, so all subjects get it; change the default to \
              limit it to the rules and targets"

@@ -168,6 +168,7 @@ impl Targeting {
             return None;
         }
         self.policy.default = Serve::Variant(off.clone());
+        let [on, off] = [on, off].map(|variant| words::label(Some(&self.flag), variant));
         Some(note(format!(
             "the default was never served, and this limits who gets {on}, so it changes \
              from {on} to {off}"
@@ -243,7 +244,8 @@ impl Targeting {
         let salt = self.unused_salt().filter(|_| self.shares_salt);
         self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
         let mut notes = Vec::new();
-        for (rule, position) in self.policy.rules.iter().zip(1..) {
+        let labelled = words::labelled(Some(&self.flag), self.policy.clone());
+        for (rule, position) in labelled.rules.iter().zip(1..) {
             if rule.when.is_empty() {
                 notes.push(note(format!(
                     "rule {position} has no conditions and comes before the default; it serves {}. \
@@ -253,7 +255,7 @@ impl Targeting {
             }
         }
         for (variant, percent) in &split.percentages {
-            let sources = self.sources_of(variant).join(", ");
+            let sources = self.sources_of(meant(&self.flag, variant)).join(", ");
             if *percent == 0.0 && !sources.is_empty() {
                 notes.push(note(format!("{variant} is still served by {sources}")));
             }

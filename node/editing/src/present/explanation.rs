@@ -10,10 +10,13 @@ use std::collections::BTreeMap;
 
 use pennon_client::api::{Trace, TraceLine};
 use pennon_evaluator::Op;
-use pennon_evaluator::document::{Clause, Document};
+use pennon_evaluator::document::{Clause, Document, Flag};
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::machine::Machine;
 use serde_json::Value;
 
-use super::words::cut;
+use super::words::{cut, label};
+use crate::stored;
 
 /// So many values of a clause are shown.
 const VALUES_MAX: usize = 8;
@@ -43,6 +46,45 @@ pub fn tree(trace: &Trace, variant: Option<&str>) -> Tree {
         tree.line(0, None, "… further steps were evaluated but are not shown");
     }
     tree
+}
+
+/// The lines of [`tree`], in which a boolean's variants read as their values.
+pub fn lines(
+    view: &Machine,
+    flag: &str,
+    mut trace: Trace,
+    variant: Option<&str>,
+) -> Vec<TraceLine> {
+    let flag = stored::document(view, &ObjectId::flag(flag));
+    label_steps(view, flag.as_ref(), &mut trace.steps);
+    tree(&trace, variant.map(|variant| label(flag.as_ref(), variant))).lines
+}
+
+fn label_steps(view: &Machine, flag: Option<&Flag>, steps: &mut [Value]) {
+    fn items<'a>(step: &'a mut Value, pointer: &str) -> &'a mut [Value] {
+        step.pointer_mut(pointer)
+            .and_then(Value::as_array_mut)
+            .map_or(&mut [], Vec::as_mut_slice)
+    }
+    fn relabel(flag: Option<&Flag>, variant: Option<&mut Value>) {
+        if let Some(Value::String(variant)) = variant {
+            *variant = label(flag, variant).into();
+        }
+    }
+    for step in steps {
+        relabel(flag, step.get_mut("variant"));
+        for share in items(step, "/rollout/shares") {
+            relabel(flag, share.get_mut("variant"));
+        }
+        if let Some(prerequisite) = step["flag"].as_str() {
+            let required = stored::document(view, &ObjectId::flag(prerequisite));
+            relabel(required.as_ref(), step.get_mut("found"));
+            for accepted in items(step, "/accepts") {
+                relabel(required.as_ref(), Some(accepted));
+            }
+            label_steps(view, required.as_ref(), items(step, "/steps"));
+        }
+    }
 }
 
 impl Tree {

@@ -91,10 +91,6 @@ pub fn event(change: &PendingChange, name: &str) -> String {
 }
 
 /// Null is an absent object. The object's name is left to the caller.
-pub fn of(object: &ObjectId, before: &Value, after: &Value) -> String {
-    with_flag(None, object, before, after)
-}
-
 fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
     let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
     let parts = match (object.stored_kind(), before, after) {
@@ -107,13 +103,17 @@ fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Val
                 .timeline
                 .last()
                 .map(|last| event(&change, &last.event));
-            return format!("{}: {}", event.unwrap_or_default(), of_pending(&change));
+            return format!(
+                "{}: {}",
+                event.unwrap_or_default(),
+                pending_with_flag(None, &change)
+            );
         }
         (_, Value::Null, _) => vec!["create".into()],
         _ => Vec::new(),
     };
     let parts = match parts.is_empty() {
-        true => of_lines(&diff::of(object, before, after).lines),
+        true => of_lines(&diff::with_flag(flag, object, before, after).lines),
         false => parts,
     };
     let shown = parts.iter().take(PARTS_MAX);
@@ -125,7 +125,16 @@ fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Val
 }
 
 /// The summary of a pending change. That of one plain edit also says what the edit does.
-pub fn of_pending(change: &PendingChange) -> String {
+pub fn of_pending(view: &Machine, change: &PendingChange) -> String {
+    let flag = change
+        .objects()
+        .next()
+        .and_then(|object| flag_of(view, &object));
+    pending_with_flag(flag.as_ref(), change)
+}
+
+/// The same without a view. `flag` is that of its first write.
+pub fn pending_with_flag(flag: Option<&Flag>, change: &PendingChange) -> String {
     let summary = change.summary();
     match &change.writes[..] {
         [write]
@@ -133,7 +142,10 @@ pub fn of_pending(change: &PendingChange) -> String {
                 && change.shortcut.is_none()
                 && let Some(object) = write.object() =>
         {
-            format!("{summary}: {}", of(&object, &write.before, &write.value))
+            format!(
+                "{summary}: {}",
+                with_flag(flag, &object, &write.before, &write.value)
+            )
         }
         _ => summary,
     }
@@ -146,7 +158,7 @@ pub fn short(view: &Machine, change: &PendingChange) -> String {
         .next()
         .filter(|object| object.stored_kind() == Kind::Policy);
     let ([write], Some(policy)) = (&change.writes[..], policy) else {
-        return of_pending(change);
+        return of_pending(view, change);
     };
     let flag = flag_of(view, &policy);
     match (&change.shortcut, &change.rollout, write.op) {
@@ -277,7 +289,7 @@ mod tests {
             (base(), "no difference"),
             (Value::Null, "delete"),
         ] {
-            assert_eq!(of(&policy(), &base(), &after), title);
+            assert_eq!(with_flag(None, &policy(), &base(), &after), title);
         }
     }
 
@@ -285,8 +297,11 @@ mod tests {
     fn a_changed_value_is_named_by_its_field() {
         let flag = |timeout: u32| json!({"variants": {"a": {"timeout": timeout, "retries": 3}}});
         let object = ObjectId::flag("f");
-        assert_eq!(of(&object, &flag(1), &flag(2)), "variant a: timeout = 2");
-        assert_eq!(of(&object, &Value::Null, &flag(2)), "create");
+        assert_eq!(
+            with_flag(None, &object, &flag(1), &flag(2)),
+            "variant a: timeout = 2"
+        );
+        assert_eq!(with_flag(None, &object, &Value::Null, &flag(2)), "create");
     }
 
     #[test]
@@ -297,7 +312,7 @@ mod tests {
         (change.state, change.at_ms) = (PendingState::AwaitingApproval, Some(7));
         change.writes.push(write);
         assert_eq!(
-            of_pending(&change),
+            pending_with_flag(None, &change),
             "change policy f in prod: serve 50% on / 50% off by default"
         );
         assert_eq!(time_ms(&change), 7);

@@ -56,7 +56,7 @@ pub fn meant<'a>(flag: &'a Flag, text: &'a str) -> &'a str {
 }
 
 /// A policy that serves [labels](label), to be put into words.
-pub(super) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
+pub(crate) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
     let targeted = policy.targets.iter_mut().map(|target| &mut target.variant);
     for variant in targeted.chain(&mut policy.off_variant) {
         *variant = label(flag, variant).into();

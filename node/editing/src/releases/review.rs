@@ -21,6 +21,7 @@ use super::wording;
 use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::title;
+use crate::present::words::labelled;
 use crate::warnings::{ChangeSet, Naming};
 use crate::{served, stored};
 
@@ -140,7 +141,12 @@ impl Review<'_> {
                     let before = effect
                         .as_ref()
                         .map_or(&write.before, |effect| &effect.before);
-                    ramp_lines(ramp, self.change, Policy::from_json(before).ok())
+                    ramp_lines(
+                        stored::flag_of(self.view, &object).as_ref(),
+                        ramp,
+                        self.change,
+                        Policy::from_json(before).ok(),
+                    )
                 }
                 (_, _, Some(_)) if self.keeps() => {
                     vec!["+ End the rollout, and keep the policy as it is".into()]
@@ -302,7 +308,7 @@ impl Review<'_> {
             .take(WARNINGS_MAX)
             .map(|((at_ms, key), other)| {
                 let at = crate::time::in_words(at_ms);
-                let title = title::of_pending(&other);
+                let title = title::of_pending(self.view, &other);
                 Code::Note.warning(format!("{key} ({title}) is also scheduled, for {at}"))
             });
         notes.collect()
@@ -405,17 +411,22 @@ fn member_lines(mut edit: MemberEdit, before: &Value) -> Vec<String> {
     }
 }
 
-fn ramp_lines(ramp: &Ramp, change: &PendingChange, before: Option<Policy>) -> Vec<String> {
+fn ramp_lines(
+    flag: Option<&Flag>,
+    ramp: &Ramp,
+    change: &PendingChange,
+    before: Option<Policy>,
+) -> Vec<String> {
     let mut lines = before.map_or(vec!["+ State: on".into()], |before| {
         let mut after = before.clone();
         after.enabled = true;
         if ramp.from_percent.is_none() {
             after.default = Policy::serving(&ramp.control, true).default;
         }
-        Outline::from(before).diff(&after.into())
+        Outline::from(labelled(flag, before)).diff(&labelled(flag, after).into())
     });
     lines.extend(
-        wording::plan(ramp, &change.definitions)
+        wording::plan(flag, ramp, &change.definitions)
             .iter()
             .map(|line| format!("+ {line}")),
     );

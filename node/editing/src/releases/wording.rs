@@ -3,28 +3,34 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pennon_evaluator::document::Policy;
+use pennon_evaluator::document::{Flag, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, SUBJECT_KEY};
 use pennon_raft_store::values::{
     Metric, MetricDirection, MetricKind, Ramp, RolloutGuard, Tolerance,
 };
 
+use crate::present::words::label;
+
 fn duration(seconds: u32) -> String {
     humantime::format_duration(Duration::from_secs(seconds.into())).to_string()
 }
 
 /// What it serves, and when it rolls back.
-pub fn plan(ramp: &Ramp, definitions: &BTreeMap<String, Metric>) -> Vec<String> {
+pub fn plan(
+    flag: Option<&Flag>,
+    ramp: &Ramp,
+    definitions: &BTreeMap<String, Metric>,
+) -> Vec<String> {
     let steps = Vec::from_iter(ramp.percentages().iter().map(|step| format!("{step}%"))).join(", ");
     let by = ramp
         .bucket_by
         .as_ref()
         .map_or(String::new(), |by| format!(" by {by}"));
     let mut lines = vec![format!(
-        "Serve variant {} instead of {} to {steps}{by}, one step every {}",
-        ramp.variant,
-        ramp.control,
+        "Serve {} instead of {} to {steps}{by}, one step every {}",
+        label(flag, &ramp.variant),
+        label(flag, &ramp.control),
         duration(ramp.every_seconds)
     )];
     lines.extend(ramp.canary.map(|count| {

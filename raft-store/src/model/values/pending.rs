@@ -492,6 +492,7 @@ impl PendingChange {
                 true => format!("end the rollout of {key} at its current percentage"),
                 false => format!("advance the rollout of {key}"),
             },
+            (_, Some(ramp)) if ramp.variant == "on" => format!("roll out {key}"),
             (_, Some(ramp)) => format!("roll out variant {} of {key}", ramp.variant),
             (PendingOp::Enable, _) => format!("enable {key}"),
             (PendingOp::Disable, _) => format!("disable {key}"),

@@ -19,6 +19,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
+use crate::remote::describe::variant_name;
 
 #[derive(Debug, Subcommand)]
 pub enum EditVerb {
@@ -193,11 +194,14 @@ impl EditVerb {
             Self::Require {
                 policy,
                 prerequisite,
-                variant,
+                mut variant,
                 negate,
                 remove,
                 review,
             } => {
+                for name in &mut variant {
+                    *name = variant_name(asking, &prerequisite, name).await;
+                }
                 let edit = match prerequisite.parse() {
                     _ if remove => Edit::RemovePrerequisite(prerequisite),
                     Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),

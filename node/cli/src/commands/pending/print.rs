@@ -1,5 +1,7 @@
 //! Pending changes on the terminal.
 
+use std::collections::BTreeMap;
+
 use pennon_client::Version;
 use pennon_client::api::{GuardStatuses, Object, ObjectName, PendingWritten, ops};
 use pennon_editing::present::title;
@@ -112,12 +114,21 @@ fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String>
         .collect()
 }
 
-pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result<(), Failure> {
+pub(super) async fn list(
+    asking: &Asking,
+    found: &[(Object, PendingChange)],
+) -> Result<(), Failure> {
     if !asking.terminal.is_table() {
         return asking
             .terminal
             .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
     }
+    // Only the node has the flags' values at hand. An old one has no agenda, and then titles name variants.
+    let agenda = asking.call(ops::GetAgenda::new()).await;
+    let items = agenda
+        .into_iter()
+        .flat_map(|agenda| agenda.into_inner().items);
+    let mut titles = BTreeMap::from_iter(items.map(|item| (item.pending, item.title)));
     let mut found = Vec::from_iter(found);
     found.sort_by_key(|(_, change)| planned_ms(change).unwrap_or_else(|| title::time_ms(change)));
     let rows = found.into_iter().map(|(object, change)| {
@@ -126,7 +137,9 @@ pub(super) fn list(asking: &Asking, found: &[(Object, PendingChange)]) -> Result
             .last()
             .map(|author| author.actor.clone())
             .unwrap_or_default();
-        let title = title::of_pending(change);
+        let title = titles
+            .remove(&object.key)
+            .unwrap_or_else(|| title::pending_with_flag(None, change));
         Vec::from([object.key.clone(), status(change), title, author].map(Cell::from))
     });
     print_rows(asking, &["ID", "STATE", "CHANGE", "AUTHOR"], rows)
@@ -215,8 +228,9 @@ pub(crate) async fn report(
         .timeline
         .first()
         .is_some_and(|created| created.version == written.version.get());
-    for ramp in change.rollout.iter().filter(|_| is_new) {
-        for line in wording::plan(ramp, &change.definitions) {
+    if let (true, Some(ramp), [write, ..]) = (is_new, &change.rollout, &change.writes[..]) {
+        let flag = describe::definition(asking, &write.key).await;
+        for line in wording::plan(flag.as_ref(), ramp, &change.definitions) {
             terminal.line(format!("  {}", shown(&line)))?;
         }
     }

@@ -12,6 +12,7 @@ use crate::commands::write::WriteArgs;
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
 use crate::remote::connection::Asking;
+use crate::remote::describe::variant_name;
 
 #[derive(Args, Debug)]
 pub struct StartArgs {
@@ -50,7 +51,7 @@ pub struct StartArgs {
     /// Consecutive failures of a query that roll back [default: 1]
     #[arg(long, value_name = "N", requires = "guard_query")]
     failures: Option<u32>,
-    /// Roll back if a step is held for this long [default: never]
+    /// Roll back if a step waits for this long [default: never]
     #[arg(long, value_name = "DURATION", value_parser = seconds)]
     hold_max: Option<u32>,
     /// Do not ask for confirmation
@@ -181,7 +182,6 @@ impl StartArgs {
         let mut ramp = build!(Ramp {
             steps: self.steps.clone(),
             every_seconds: self.every,
-            variant: self.variant.clone().unwrap_or_default(),
             min_subjects: self.min_subjects,
             failures: self.failures,
             hold_max_seconds: self.hold_max,
@@ -212,7 +212,11 @@ impl StartArgs {
             name @ ("query" | "max" | "min") => Some(format!("--guard-{name}")),
             name => Some(format!("--{}", name.replace('_', "-"))),
         };
-        let start = ops::StartRollout::new(&scope.env, flag, &json!(self.ramp()?));
+        let mut ramp = self.ramp()?;
+        if let Some(text) = &self.variant {
+            ramp.variant = variant_name(asking, flag, text).await;
+        }
+        let start = ops::StartRollout::new(&scope.env, flag, &json!(ramp));
         let started = self
             .why
             .with_review(Review::Ask { yes: self.yes })

@@ -108,8 +108,10 @@ function actions(page, entry, lacked) {
   ];
 }
 
-/** @param {PendingChange} value */
-const timeline = (value) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [clock(Number(one.at_ms)), words(one.event), one.by, one.detail]));
+/** @param {Entry} entry */
+const timeline = ({ value, outcome }) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [
+  clock(Number(one.at_ms)), (one.event === 'cancelled' && outcome) || words(one.event), one.by, one.detail,
+]));
 
 /** @param {Page} page @param {string} key */
 export async function releasePage(page, key) {
@@ -126,7 +128,7 @@ export async function releasePage(page, key) {
     first.value.rollout && card('Rollout', live(agenda.page, () => rolloutView(now().value)), openGuards(agenda.page, now)),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     followLiveReview(agenda.page, now),
-    h('h2', null, 'Timeline'), live(agenda.page, () => timeline(now().value)),
+    h('h2', null, 'Timeline'), live(agenda.page, () => timeline(now())),
   ];
 }
 
@@ -163,7 +165,7 @@ export async function rolloutCard(page, agenda, key, more) {
 export async function flagReleases(page, flag, createdAt) {
   const [agenda, metrics, lacked] = await Promise.all([flagAgenda(page, flag.key, createdAt), page.store.list('metric'), lackedForFlag(page, flag.key)]);
   const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics);
-  return [await rolloutCard(page, agenda, flag.key, ({ value }) => timeline(value)), starter, h('h2', null, 'Pending and finished changes'), agenda.live((entries) => {
+  return [await rolloutCard(page, agenda, flag.key, timeline), starter, h('h2', null, 'Pending and finished changes'), agenda.live((entries) => {
     const latest = latestRollout(agenda, flag.key);
     starter.hidden = latest !== undefined && isOpen(latest);
     return list(page, nearestFirst(entries));

@@ -66,7 +66,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
                 let place = (title::time_ms(&change), change.created());
                 let item = build!(api::AgendaItem {
                     pending: id.key().into(),
-                    title: title::of_pending(&change),
+                    title: title::of_pending(&view, &change),
                     short_title: Some(title::short(&view, &change)),
                     outcome: Some(title::outcome(&change)),
                     at: time(place.0)

@@ -89,7 +89,12 @@ fn explained(
         steps: found.steps.iter().map(|step| json!(step)).collect(),
         truncated: found.truncated
     });
-    let lines = explanation::tree(&trace, evaluation.variant.as_deref()).lines;
+    let lines = explanation::lines(
+        asked.view,
+        flag.as_str(),
+        trace.clone(),
+        evaluation.variant.as_deref(),
+    );
     build!(api::Explanation {
         evaluation,
         trace,

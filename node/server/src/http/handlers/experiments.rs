@@ -9,6 +9,7 @@ use std::time::Duration;
 use pennon_analysis::query::{self, AUTO_MAX_MS};
 use pennon_client::api;
 use pennon_editing::lifecycle::Edit;
+use pennon_editing::present::words::meant;
 use pennon_editing::time::in_words;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
@@ -307,7 +308,18 @@ impl Request {
 
 pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     let request = Request::new(call).await?;
-    let body: api::ExperimentStart = request.body()?;
+    let mut body: api::ExperimentStart = request.body()?;
+    // A missing flag is refused below, unless this is a retry.
+    if let Ok(flag) = request.flag(&body.flag) {
+        let weighted = body
+            .weights
+            .iter_mut()
+            .flatten()
+            .map(|one| &mut one.variant);
+        for variant in weighted.chain([&mut body.control]) {
+            *variant = meant(&flag, variant).into();
+        }
+    }
     let auto_end = body.until.as_deref() == Some("auto");
     let until_ms = body
         .until
@@ -442,7 +454,7 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
             )));
         }
         let flag = request.flag(&config.flag)?;
-        let variant = pennon_editing::present::words::meant(&flag, &variant);
+        let variant = meant(&flag, &variant);
         edit.ship(&flag, &config, variant)
             .map_err(|fault| Problem::faults(&[fault]))?;
         config.shipped = Some(variant.into());

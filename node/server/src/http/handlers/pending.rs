@@ -471,7 +471,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             now_ms,
         };
         json::text(&build!(api::PendingReview {
-            summary: pennon_editing::present::title::of_pending(&change),
+            summary: pennon_editing::present::title::of_pending(&view, &change),
             diffs: review.diffs(),
             differences: review.differences(),
             effects: editor.pending_effects(&review),

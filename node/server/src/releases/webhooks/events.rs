@@ -4,7 +4,7 @@
 //! A webhook with environments gets only the part of a change that is in those or is shared by all. Text that could
 //! describe the rest is withheld.
 
-use pennon_editing::present::diff;
+use pennon_editing::present::{diff, title};
 use pennon_evaluator::{Token, TokenId};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::values::{PendingChange, PendingOp, PendingScope, StoredValue, Webhook};
@@ -315,7 +315,7 @@ fn transitions(line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
         let mut text = format!(
             "{} ({summary}): {} by {}",
             key.unwrap_or("a pending change"),
-            event.event.replace('_', " "),
+            title::event(&change, &event.event),
             event.by
         );
         text.extend((!detail.is_empty()).then(|| format!(": {detail}")));

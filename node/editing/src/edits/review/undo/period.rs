@@ -199,7 +199,7 @@ impl Editor {
             let change = PendingChange::parse(&stored.value).ok()?;
             let is_affected = change.objects().any(|object| undone.contains(&object));
             (is_affected && change.state == PendingState::Lapsed).then(|| {
-                let title = title::of_pending(&change);
+                let title = title::of_pending(&self.view, &change);
                 note(format!(
                     "{} ({title}) has lapsed, and stays so; request it again if it is still wanted",
                     id.key()
@@ -223,7 +223,7 @@ impl Editor {
                 && self.caller.may_see_pending(&self.view, key) // I12
         });
         let notes = scheduled.map(|(key, change)| {
-            let title = title::of_pending(change);
+            let title = title::of_pending(&self.view, change);
             note(format!(
                 "{key} ({title}) stays scheduled; to cancel it: pennon pending cancel {key}"
             ))
