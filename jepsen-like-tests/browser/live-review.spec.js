@@ -70,6 +70,7 @@ demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) =
   await ui.click('Approve');
   await expect(panel(page)).toContainText('go from true to false');
   await ui.inspect('live-approval');
+  await ui.illustrate('review', 760);
   await ui.click('Cancel');
   await ui.click('Reject');
   await ui.confirm('Reject');

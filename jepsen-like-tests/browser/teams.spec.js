@@ -54,7 +54,6 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   await ui.click('Review and save');
   await expect(page.locator('dialog .notice')).toContainText([/project search/]);
   await ui.inspect('other-project');
-  await ui.illustrate('review', 640);
   await ui.confirm();
   expect((await cluster.call('environments/staging/segments/buyers')).value).toEqual({ project: 'checkout', included: ['ada'] });
   await searcher.open('segments/buyers');

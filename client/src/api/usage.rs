@@ -149,6 +149,8 @@ api_types! {
         variant?: String,
         /// Whether it is unused, and no other flag or pending change needs it. Offer to archive only such a flag.
         can_archive: bool,
+        /// If it is unused: the flags, experiments and pending changes that still need it.
+        needed_by?: Vec<String>,
         /// The services that read it in any environment, whose code must change.
         services?: Vec<String>,
     }

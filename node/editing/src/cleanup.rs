@@ -68,6 +68,7 @@ impl Survey<'_> {
         let services = reports.iter().flatten();
         let services = BTreeSet::from_iter(services.flat_map(|one| one.services.iter().flatten()));
         let variant = self.rolled_out_variant(key, &flag);
+        let mut needed_by = Vec::new();
         let mut reasons = Vec::new();
         if flag
             .remove_by
@@ -78,6 +79,7 @@ impl Survey<'_> {
         }
         if usage == "unused" {
             reasons.push("unused".into());
+            needed_by.extend(self.needed_by(key));
         }
         if variant.is_some() {
             reasons.push("rolled_out".into());
@@ -91,7 +93,8 @@ impl Survey<'_> {
             usage: usage.into(),
             last_used_at: times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok()),
             variant,
-            can_archive: usage == "unused" && !self.is_needed(key),
+            can_archive: usage == "unused" && needed_by.is_empty(),
+            needed_by: Some(needed_by).filter(|all| !all.is_empty()),
             services: (!services.is_empty()).then(|| services.into_iter().cloned().collect())
         })
     }
@@ -111,26 +114,33 @@ impl Survey<'_> {
             .then(|| first.clone())
     }
 
-    /// Whether a pending change or a running experiment is about the flag, or a flag that is not archived has it as a prerequisite.
-    fn is_needed(&self, key: &str) -> bool {
+    /// Its pending changes and running experiments, and the flags that have it as a prerequisite, unless they are archived.
+    fn needed_by(&self, key: &str) -> BTreeSet<String> {
         let view = self.view;
-        let Ok(state) = StateKey::new(StateKind::Flag, key) else {
-            return false;
+        let pending = |object: &ObjectId| {
+            Vec::from_iter(
+                view.pending_on(object)
+                    .map(|(id, _)| format!("pending change {id}")),
+            )
         };
-        let is_live = |user: &StateKey| {
+        let is_live = |user: &&StateKey| {
             document::<Flag>(view, &ObjectId::flag(user.key())).is_some_and(|flag| !flag.archived)
         };
-        let is_pending = |object: ObjectId| view.pending_on(&object).next().is_some();
-        let is_managed = |object: ObjectId| {
-            let policy = document::<Policy>(view, &object);
-            policy.is_some_and(|policy| !Owners::of(view, &object, &policy.rules).0.is_empty())
-        };
-        is_pending(ObjectId::flag(key))
-            || view.environments().any(|environment| {
-                is_pending(ObjectId::policy(environment.clone(), key))
-                    || is_managed(ObjectId::policy(environment.clone(), key))
-                    || view.users_of(environment, &state).any(is_live)
-            })
+        let mut found = BTreeSet::from_iter(pending(&ObjectId::flag(key)));
+        for environment in view.environments() {
+            let object = ObjectId::policy(environment.clone(), key);
+            found.extend(pending(&object));
+            if let Some(policy) = document::<Policy>(view, &object) {
+                let owners = Owners::of(view, &object, &policy.rules).0;
+                let experiments = owners.iter().filter(|owner| !owner.is_rollout());
+                found.extend(experiments.map(|owner| format!("{owner} in {environment}")));
+            }
+            if let Ok(state) = StateKey::new(StateKind::Flag, key) {
+                let users = view.users_of(environment, &state).filter(is_live);
+                found.extend(users.map(|user| format!("flag {} in {environment}", user.key())));
+            }
+        }
+        found
     }
 }
 

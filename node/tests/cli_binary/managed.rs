@@ -287,6 +287,36 @@ fn a_cancelled_first_rollout_does_not_turn_a_rule_into_a_launch() {
 }
 
 #[test]
+fn a_percentage_continues_the_split_that_a_rollout_left() {
+    for (guard, percent, status) in [
+        ("", 70, "70%"),
+        ("", 0, "Nobody"),
+        ("--guard m", 45, "45%"),
+        ("--guard m", 70, "70%"),
+        ("--guard m", 0, "Nobody"),
+    ] {
+        let node = node();
+        let get_it =
+            || {
+                Vec::from_iter((0..12).map(|n| {
+                    node.run(&format!("eval f -e a -o json -s u{n}")).json()["value"] == true
+                }))
+            };
+        node.run(format!("rollout start f -e a --steps 40,100 --every 1h {guard}").trim())
+            .exits(0);
+        let before = crate::support::eventually("the first step", || {
+            Some(get_it()).filter(|all| all.contains(&true))
+        });
+        node.run("rollout cancel f -e a --keep").exits(0);
+        node.run(&format!("flag rollout f -e a on={percent}"))
+            .exits(0)
+            .prints(&format!("status: 40% → {status}\n"));
+        let nobody_loses_it = before.iter().zip(get_it()).all(|(had, has)| has || !had);
+        assert_eq!(nobody_loses_it, percent > 0, "{guard} {percent}");
+    }
+}
+
+#[test]
 fn targeting_takes_a_boolean_as_it_prints_it() {
     let node = node();
     node.run("flag enable f -e a").exits(0);

@@ -44,6 +44,28 @@ fn listed(node: &Single, options: &str) -> Vec<Value> {
 }
 
 #[test]
+fn a_status_names_a_prerequisite_only_while_it_limits_the_flag() {
+    let node = node();
+    for line in [
+        "flag create gate",
+        "flag enable gate -e b",
+        "flag enable shop -e b",
+    ] {
+        node.run(line).exits(0);
+    }
+    for (line, status) in [
+        ("require shop gate", "Everyone"),
+        ("rollout gate on=10", "Limited by gate"),
+        ("rollout shop on=50", "50%, limited by gate"),
+        ("disable gate", "Nobody"),
+    ] {
+        node.run(&format!("flag {line} -e b")).exits(0);
+        node.run("flag get shop -e b")
+            .prints(&format!("shop in b: {status}\n"));
+    }
+}
+
+#[test]
 fn the_overview_and_the_list_have_one_status() {
     let node = node();
     node.run("flag get shop -e a")
@@ -61,6 +83,8 @@ fn flags_are_found_by_a_value_or_a_difference() {
     assert_eq!(listed(&node, "--mentions u1"), ["shop"]);
     assert!(listed(&node, "--mentions u1 -e b").is_empty());
     assert_eq!(listed(&node, "-e b --differs-from a"), ["shop"]);
+    node.run("flag list -e b --differs-from a")
+        .prints("Not set up  Targeted + 25%");
     node.run("flag promote shop --from a --to b --yes").exits(0);
     assert!(listed(&node, "-e b --differs-from a").is_empty());
     node.run("segment add beta u2 -e b").exits(0);

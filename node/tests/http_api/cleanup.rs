@@ -146,5 +146,11 @@ async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
         assert_eq!(json!([found["usage"], found["can_archive"]]), expected);
         assert_eq!(found["reasons"][0], "overdue");
     }
+    for (key, user) in [
+        ("pay", "flag rank in test"),
+        ("tested", "experiment x in test"),
+    ] {
+        assert_eq!(item(&admin, "1ms", key).await["needed_by"], json!([user]));
+    }
     node.shutdown().await;
 }

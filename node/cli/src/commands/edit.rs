@@ -229,7 +229,7 @@ impl ReviewArgs {
             Edit::ChangeRule { .. } => "change a rule",
             Edit::MoveRule { .. } => "move a rule",
             Edit::RemoveRule(_) => "remove a rule",
-            Edit::Rollout { .. } => "rollout",
+            Edit::Rollout { .. } => "set percentages",
             Edit::Target { .. } => "change individual targets",
             Edit::Require(_) | Edit::RemovePrerequisite(_) => "change prerequisites",
         };

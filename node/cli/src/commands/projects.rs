@@ -148,6 +148,7 @@ impl ListCommand {
             (None, ..) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
             (_, None, _) => &[FLAG, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
             (.., true) => &[FLAG, STATUS, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
+            _ if self.differs_from.is_some() => &[FLAG, STATUS],
             (.., false) => &[FLAG, STATUS, TYPE, PROJECT, OWNER, ACTIVITY],
         };
         let mut listing = Listing::default();
@@ -156,14 +157,21 @@ impl ListCommand {
             let mut found = Vec::from_iter(page.items.iter().enumerate());
             found.retain(|(_, item)| self.matches(item));
             let wanted = found.iter().map(|(_, item)| *item);
-            let flags = lists::describe(asking, env.as_deref(), wanted).await?;
+            let flags = lists::describe(asking, env.as_deref(), wanted.clone()).await?;
+            let compared = lists::describe(asking, self.differs_from.as_deref(), wanted).await?;
             let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
             for (at, item) in found {
                 let flag = flags.get(&item.key);
                 match (&sent, flag) {
                     _ if self.state.is_some()
                         && self.state.as_ref() != flag.map(|one| &one.state) => {}
-                    (None, _) => listing.rows.extend(lists::row(columns, item, flag)),
+                    (None, _) => {
+                        let other = compared.get(&item.key).map(lists::status);
+                        let row = lists::row(columns, item, flag);
+                        listing
+                            .rows
+                            .extend(row.map(|own| own.into_iter().chain(other).collect()));
+                    }
                     (Some(_), Some(flag)) if self.long => listing.items.push(json!(flag).into()),
                     (Some(sent), None) => listing.items.push(sent[at].clone()),
                     (Some(sent), Some(flag)) => {
@@ -177,7 +185,16 @@ impl ListCommand {
                 }
             }
         }
-        listing.print(asking, columns.iter().map(|column| column.0))
+        let other = self
+            .differs_from
+            .map(|name| format!("IN {}", shown(&name.to_uppercase())));
+        listing.print(
+            asking,
+            columns
+                .iter()
+                .map(|column| column.0)
+                .chain(other.as_deref()),
+        )
     }
 }
 
@@ -217,6 +234,9 @@ impl CleanupCommand {
                 services.map_or(String::new(), |all| format!(" of {}", some_of(all, 5)));
             let next = match (one.can_archive, one.usage.as_str(), one.variant) {
                 (true, ..) => format!("pennon flag archive {}", one.key),
+                _ if let Some(users) = &one.needed_by => {
+                    format!("still needed by {}", some_of(users, 5))
+                }
                 (_, "unused", _) => {
                     "end the flags, experiments and pending changes that need it".into()
                 }

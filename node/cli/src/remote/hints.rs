@@ -53,6 +53,7 @@ pub(crate) async fn with_nearest(
 ) -> Failure {
     let list = match missing.kind.as_str() {
         "environment" => return with_environment(asking, &missing.key, failure).await,
+        "pending" => return failure.hint("To find its ID: pennon pending list"),
         "policy" => ops::ListObjects::new("flag", None),
         kind => ops::ListObjects::new(kind, missing.environment.as_deref()),
     };

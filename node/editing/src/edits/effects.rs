@@ -10,6 +10,7 @@ use pennon_raft_store::machine::Machine;
 
 use super::percentages::moved_percent;
 use super::review::Editor;
+use crate::present::status;
 use crate::present::words::{self, condition, rounded};
 use crate::stored::document;
 
@@ -93,6 +94,25 @@ pub(crate) fn effects(
             (labels, percent(count))
         });
         effect.lines = words::effect(&effect, moves.collect(), !views.into_iter().any(is_on));
+        let statuses = [0, 1].map(|side| {
+            let targeting = document(views[side], &policy);
+            Some(
+                status::of(
+                    views[side],
+                    &policy,
+                    flags[side].as_ref()?,
+                    targeting.as_ref(),
+                )
+                .text,
+            )
+        });
+        if let [Some(before), Some(after)] = statuses
+            && before != after
+        {
+            effect
+                .lines
+                .insert(1, format!("status: {before} → {after}"));
+        }
         for subject in &editor.subjects {
             if let [Some((variant, old)), Some((same, new))] = results(subject.clone())
                 && variant == same

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use pennon_evaluator::LAYER_SLOTS;
 use pennon_evaluator::Target;
 use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rule, Serve};
 use pennon_evaluator::lint::Warning;
@@ -76,6 +77,17 @@ pub fn initial_policy(flag: &Flag) -> Policy {
 pub(super) fn insertion_point(rules: &[Rule], owners: &Owners) -> usize {
     let is_general = |rule: &Rule| rule.when.is_empty() || owners.of_rule(rule).is_some();
     rules.iter().position(is_general).unwrap_or(rules.len())
+}
+
+/// Whether a rollout wrote this split of all subjects. It stays after `cancel --keep`.
+fn is_left_by_rollout(rule: &Rule) -> bool {
+    let number = rule
+        .id
+        .as_deref()
+        .and_then(|id| id.strip_prefix("rollout-"));
+    number.is_some_and(|number| number.parse::<u64>().is_ok())
+        && rule.when.is_empty()
+        && rule.serve.rollout().is_some()
 }
 
 impl Targeting {
@@ -242,11 +254,16 @@ impl Targeting {
         refuse("the default".into(), self.owners.rollout())?;
         // The flag's own salt is independent, unless a segment has the same.
         let salt = self.unused_salt().filter(|_| self.shares_salt);
-        self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
+        if let Some(kept) = self.policy.rules.pop_if(|rule| is_left_by_rollout(rule)) {
+            self.continue_split(kept, split)?;
+        } else {
+            self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
+        }
         let mut notes = Vec::new();
         let labelled = words::labelled(Some(&self.flag), self.policy.clone());
         for (rule, position) in labelled.rules.iter().zip(1..) {
-            if rule.when.is_empty() {
+            let is_continued = position == labelled.rules.len() && is_left_by_rollout(rule);
+            if rule.when.is_empty() && !is_continued {
                 notes.push(note(format!(
                     "rule {position} has no conditions and comes before the default; it serves {}. \
                      Change that rule to affect its subjects",
@@ -261,6 +278,32 @@ impl Targeting {
             }
         }
         Ok(notes)
+    }
+
+    /// Gives new percentages to the split that a rollout left, so that its subjects keep their variant. It becomes the default if it can.
+    fn continue_split(&mut self, mut kept: Rule, split: &Split) -> Result<(), EditError> {
+        let mut plain = kept.serve.rollout().cloned().unwrap_or_default();
+        plain.experiment = None;
+        self.policy.default = split.apply(&plain.into(), &self.flag, None)?;
+        // Below 50%, a guarded rollout splits a part of its layer evenly. Only that part says who has the variant.
+        let wanted = self.policy.default.percentages();
+        if let Serve::Rollout(rollout) = &mut kept.serve
+            && let Some(layer) = rollout
+                .experiment
+                .as_mut()
+                .and_then(|one| one.layer.as_mut())
+            && let [variant, control] = &rollout.weights[..]
+            && variant.weight == control.weight
+            && split.bucket_by.is_none()
+            && wanted.len() == 2
+            && wanted.contains_key(&*control.variant)
+            && let Some(percent @ 0.01..50.0) = wanted.get(&*variant.variant).copied()
+        {
+            layer.end = layer.start + (percent / 50.0 * f64::from(LAYER_SLOTS)).round() as u32;
+            self.policy.default = Serve::Variant(control.variant.clone());
+            self.policy.rules.push(kept);
+        }
+        Ok(())
     }
 
     fn target(&mut self, subjects: &[String], variant: Option<String>) {

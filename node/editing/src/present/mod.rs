@@ -4,7 +4,7 @@ pub mod diff;
 pub mod explanation;
 pub mod flag;
 pub mod results_csv;
-mod status;
+pub(crate) mod status;
 pub mod title;
 pub mod words;
 

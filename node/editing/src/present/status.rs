@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use pennon_client::api::AudienceStatus;
 use pennon_evaluator::LAYER_SLOTS;
-use pennon_evaluator::document::{Flag, FlagType, Policy};
+use pennon_evaluator::document::{Flag, FlagType, Policy, Prerequisite};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{RuleShare, unreached};
 
 use super::title::is_rollback;
-use super::words::{name, rounded, slots};
+use super::words::{name, names, rounded, slots};
+use crate::stored::document;
 
 fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
     build!(AudienceStatus {
@@ -19,7 +20,7 @@ fn status(code: &str, text: impl Into<String>) -> AudienceStatus {
     })
 }
 
-pub(super) fn of(
+pub(crate) fn of(
     view: &Machine,
     object: &ObjectId,
     flag: &Flag,
@@ -36,7 +37,17 @@ pub(super) fn of(
     } else if !policy.prerequisites.is_empty() && unreached(view, object).is_some() {
         of_targeting(flag, &Policy::serving(policy.off(flag), true), &[])
     } else {
-        of_targeting(flag, policy, &RuleShare::stored(view, object, policy))
+        let own = of_targeting(flag, policy, &RuleShare::stored(view, object, policy));
+        let limiting = policy
+            .prerequisites
+            .iter()
+            .filter(|one| !holds_for_all(view, object, one));
+        let limiting = names(limiting.map(|one| one.flag.as_str()));
+        match own.code.as_str() {
+            _ if limiting.is_empty() || policy.single_variant(flag).is_some() => own,
+            "everyone" => status("targeted", format!("Limited by {limiting}")),
+            _ => status("targeted", format!("{}, limited by {limiting}", own.text)),
+        }
     };
     if !view
         .object(object)
@@ -50,6 +61,23 @@ pub(super) fn of(
     }
 }
 
+fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prerequisite) -> bool {
+    let key = needed.flag.shared();
+    let flag: Option<Flag> = document(view, &ObjectId::flag(key.clone()));
+    let policy: Option<Policy> = dependent
+        .environment()
+        .and_then(|one| document(view, &ObjectId::policy(one.clone(), key)));
+    match flag.zip(policy) {
+        Some((flag, policy)) if policy.enabled && !flag.archived => {
+            let is_accepted = |variant| needed.variants.iter().any(|one| one == variant);
+            policy
+                .single_variant(&flag)
+                .is_some_and(|only| is_accepted(only) != needed.negate)
+        }
+        _ => needed.negate,
+    }
+}
+
 /// One decimal, unless that could round a share to none or all.
 fn brief(percent: f64) -> f64 {
     match (1.0..99.0).contains(&percent) {
@@ -58,7 +86,7 @@ fn brief(percent: f64) -> f64 {
     }
 }
 
-/// What a policy serves.
+/// What a policy serves to the subjects that pass its prerequisites.
 #[derive(Default)]
 struct Audience<'a> {
     /// By variant, the percentage of the subjects that no condition selects.
@@ -68,7 +96,7 @@ struct Audience<'a> {
 }
 
 impl<'a> Audience<'a> {
-    fn of(flag: &'a Flag, policy: &'a Policy, shares: &[RuleShare]) -> Self {
+    fn of(policy: &'a Policy, shares: &[RuleShare]) -> Self {
         let mut audience = Self::default();
         let targets = policy
             .targets
@@ -77,9 +105,6 @@ impl<'a> Audience<'a> {
         audience
             .targeted
             .extend(targets.map(|target| target.variant.as_str()));
-        audience
-            .targeted
-            .extend(policy.prerequisites.first().map(|_| policy.off(flag)));
         let mut left = 1.0;
         // The rules of one layer divide the subjects that reach the first of them.
         let mut layers = BTreeMap::new();
@@ -121,7 +146,7 @@ impl<'a> Audience<'a> {
 }
 
 fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceStatus {
-    let Audience { general, targeted } = Audience::of(flag, policy, shares);
+    let Audience { general, targeted } = Audience::of(policy, shares);
     let value = |variant: &str| flag.variants.get(variant);
     let is_exception = |variant: &&str| general.keys().any(|other| value(other) != value(variant));
     let truth = |variant: &str| {
@@ -153,9 +178,7 @@ fn of_targeting(flag: &Flag, policy: &Policy, shares: &[RuleShare]) -> AudienceS
     let only_excludes = targeted.iter().all(|variant| truth(variant) == Some(false));
     match targeted.iter().any(is_exception) {
         false => rest,
-        true if is_all(false) || is_all(true) && !policy.prerequisites.is_empty() => {
-            status("targeted", "Targeted")
-        }
+        true if is_all(false) => status("targeted", "Targeted"),
         true if is_all(true) || true_percent.is_some() && only_excludes => {
             status("targeted", format!("{}, with exceptions", rest.text))
         }

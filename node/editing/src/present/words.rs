@@ -240,16 +240,21 @@ pub(crate) fn effect(
     parts.extend((moves.len() > MOVES_MAX).then(|| "and others".into()));
     let moved = match parts.is_empty() {
         true if stays_off => "the flag is off, so no result changes until it is enabled".into(),
-        true => "only subjects with particular keys or attributes can get another result".into(),
-        false => format!("without attributes, {}", parts.join(", ")),
+        true => "no result changes, except perhaps for targeted subjects".into(),
+        false => format!("of subjects without attributes, {}", parts.join(", ")),
     };
     let mut lines = vec![format!(
         "{} in {}: {moved}",
         effect.flag, effect.environment
     )];
+    let when = if stays_off {
+        "once it is enabled, "
+    } else {
+        ""
+    };
     let audiences = effect.audiences.iter();
     lines.extend(
-        audiences.map(|one| format!("{}% move within {}", one.moved_percent, one.audience)),
+        audiences.map(|one| format!("{when}{}% move within {}", one.moved_percent, one.audience)),
     );
     lines
 }

@@ -162,11 +162,7 @@ pub(super) async fn status_of(asking: &Asking, id: &str) -> Result<(), Failure> 
 pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> {
     let terminal = &asking.terminal;
     let name = ObjectName::new(Kind::Pending.as_str(), None, id);
-    let object = asking.call(ops::GetObject::new(&name)).await;
-    let object = object.map_err(|failure| match failure.exit() {
-        Exit::NotFound => failure.hint("To find its ID: pennon pending list"),
-        _ => failure,
-    })?;
+    let object = asking.call(ops::GetObject::new(&name)).await?;
     let change: PendingChange = decode(&object.value)?;
     let guards = guards(asking, id, &change).await?;
     if !terminal.is_table() {

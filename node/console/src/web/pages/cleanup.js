@@ -27,9 +27,9 @@ function ownership({ project, owner, remove_by: date }) {
 }
 
 /** @param {CleanupItem} item @param {Json} flag */
-function advice({ can_archive: canArchive, usage, variant }, flag) {
+function advice({ can_archive: canArchive, needed_by: users, usage, variant }, flag) {
   if (canArchive) return 'It can be archived.';
-  if (usage === 'unused') return 'Another flag, an experiment or a pending change needs it.';
+  if (users) return `Still needed by ${users.join(', ')}.`;
   if (usage === 'unknown') return 'It may still be in use.';
   if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
   return variant ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.` : 'Remove it from the code first.';

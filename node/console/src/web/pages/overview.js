@@ -101,6 +101,8 @@ function clientItems(page, clients) {
     }, href);
   });
   if (unknown) items.push(item('Clients', 'warn', h('a', { href }, unknownRefusedText(unknown)), 'A token is missing or invalid.'));
+  const silent = clients.missing_members?.join(', ');
+  if (silent) return [...items, item('Cluster', 'warn', h('a', { href: page.link('cluster') }, `No response from ${silent}`), INCOMPLETE)];
   return mayOmitAbsent(clients) ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
 }
 

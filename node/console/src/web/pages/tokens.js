@@ -78,14 +78,14 @@ async function create(values) {
   // The first token is needed from the moment it exists, even to retry its own creation.
   const isFirst = !api.token.get();
   if (isFirst) api.token.set(secret);
-  const copy = () => [hint('Copy the token now. It cannot be shown again.'), copyable('token', secret)];
   const written = await change({
     title: 'Create this token?',
     about: [
       h('p', null, 'Role: ', h('b', null, rolesOf(rights).join(', ')), `, in ${scopeOf(rights)}.`),
-      isFirst && notice('Creating the first token turns on authentication for all clients.'), copy(),
+      isFirst && notice('Creating the first token turns on authentication for all clients.'),
+      hint('This token works once you choose Create.'), copyable('token', secret),
     ],
-    after: copy(),
+    after: [hint('Copy the token now. It cannot be shown again.'), copyable('token', secret)],
     label: 'Create',
     request: { method: 'PUT', where: api.path('tokens', id), text: JSON.stringify(token), at: 0 },
     environments: [],

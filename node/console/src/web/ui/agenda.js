@@ -54,6 +54,7 @@ export function status({ value, outcome }) {
     return [badge(state, TONES[state]), at && !step && `for ${time(at)}: `, [...events].findLast(({ event }) => event === state)?.detail];
   }
   const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
+  if (rollout && step > 0 && state === 'applied') return [badge(state, TONES[state]), `ended at ${withPlainNumbers(rollout.steps)[step - 1]}%`];
   if (state !== 'active') return [badge(outcome ?? words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
   if (held) return [badge('waiting', 'warn'), held];
   if (isAtCanary({ rollout, step })) return [badge('running', 'yes'), 'at the canary step'];

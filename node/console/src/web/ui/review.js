@@ -15,7 +15,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 
 /** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
-const REMAINING = 'Some changes remain. Undo each in the list of changes, or run:';
+const REMAINING = 'Some changes remain. You can undo each in the list of changes.';
 const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 
 /** @param {Edit} edit */
@@ -66,7 +66,7 @@ function presented({ warnings, diffs, effects, effects_total: total, allowed, ne
   const view = [
     // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
-    remaining && [h('p', { class: 'notice' }, REMAINING), h('pre', null, remaining.join('\n'))],
+    remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
     total > 0 && [h('h3', null, `Effect on ${flags}`), live, h('ul', null, effects.map(effectView))],
     diffs.map(compact).map(diffView),
     tester,
@@ -91,7 +91,7 @@ export const review = async (page, title, edit, action) => {
   const request = requests.pop();
   if (!request) {
     const why = ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ');
-    throw new api.Problem('unchanged', remaining ? `${why}. ${REMAINING} ${remaining.join('; ')}` : `${why}.`);
+    throw new api.Problem('unchanged', remaining ? `${why}. ${REMAINING}` : `${why}.`);
   }
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const tester = total > 0 && beforeAndAfter(page, edit);
