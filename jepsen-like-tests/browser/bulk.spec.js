@@ -84,7 +84,7 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   await expect.poll(archivable).toHaveLength(3);
   await ui.open('cleanup?period=1s');
   await expect(keysOf(page)).toHaveText(['base', 'checkout', 'done', 'late']);
-  await expect(page.getByRole('row', { name: 'base' })).toContainText('Another flag, an experiment or a pending change needs it');
+  await expect(page.getByRole('row', { name: 'base' })).toContainText('Still needed by flag checkout in staging');
   await expect(ui.field('Select base')).toHaveCount(0);
   await ui.click('Select all 3');
   await ui.inspect('cleanup');

@@ -169,7 +169,7 @@ fn the_demo_advances_one_rollout_rolls_one_back_and_counts_a_kill_switch_in() {
     let rollout = |flag: &str| format!("rollout get {flag} -e production");
     sees(
         "pending list -e production",
-        "serve 50% on / 50% off by default",
+        "serve 50% true / 50% false by default",
     );
     sees(&rollout("search.typo-tolerance"), "the variant is worse");
     sees(&rollout("checkout.saved-cards"), "25%\n");

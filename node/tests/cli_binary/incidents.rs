@@ -523,5 +523,5 @@ fn a_lapsed_schedule_keeps_its_time_and_an_undo_names_it() {
         .prints("lapsed, for 2099-01-04T09:00:00Z");
     site.run(&format!("undo --since {before} -e prod --yes"))
         .exits(0)
-        .complains("serve 35% on / 65% off by default) has lapsed, and stays so");
+        .complains("serve 35% true / 65% false by default) has lapsed, and stays so");
 }

@@ -46,7 +46,7 @@ async fn the_agenda_of_a_flag_is_in_the_order_of_times_and_includes_its_prerequi
     assert_eq!(
         column(&api, "/v1/agenda?environment=prod&flag=pay", "title").await,
         json!([
-            "change policy base in prod: serve off by default",
+            "change policy base in prod: serve false by default",
             "disable base in prod",
             "disable pay in prod"
         ])

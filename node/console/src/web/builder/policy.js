@@ -131,8 +131,8 @@ const isTargeted = ({ rules, targets }) => rules?.length > 0 || targets?.length 
  */
 const hasUnchosenDefault = async (page, key, policy, variant) => {
   if (!policy || policy.enabled || isTargeted(policy) || policy.default.variant !== variant) return false;
-  /** @type {Json[]} */
-  const versions = (await read(path('environments', page.env, 'policies', key, 'history'), undefined, page.signal)).items;
+  const history = await read(path('environments', page.env, 'policies', key, 'history'), undefined, page.signal);
+  const versions = /** @type {{items: Json[]}} */ (history).items;
   const first = versions.findIndex((one) => !one.previous_version);
   return first >= 0 && versions.slice(0, first + 1).every(({ value }) => value && !(value.enabled && value.default.variant === variant));
 };
