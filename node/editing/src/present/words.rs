@@ -240,7 +240,7 @@ pub(crate) fn effect(
     parts.extend((moves.len() > MOVES_MAX).then(|| "and others".into()));
     let moved = match parts.is_empty() {
         true if stays_off => "the flag is off, so no result changes until it is enabled".into(),
-        true => "no result changes, except perhaps for targeted subjects".into(),
+        true => "only targeted subjects can get another result".into(),
         false => format!("of subjects without attributes, {}", parts.join(", ")),
     };
     let mut lines = vec![format!(
