@@ -4,6 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use http::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1::UpgradeableConnection;
@@ -86,10 +87,8 @@ pub async fn accept<F>(
                     );
                 }
                 let connection = serve(io, place.clone(), stop.clone());
-                tasks.spawn(async move {
-                    connection.await;
-                    drop(place);
-                });
+                // An async block would hold the connection's future twice.
+                tasks.spawn(connection.map(move |()| drop(place)));
             }
             Err(why) => {
                 tracing::warn!(target: LOG_TARGET, %why, "failed to accept a connection");

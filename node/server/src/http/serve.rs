@@ -126,7 +126,7 @@ async fn serve_requests(
     place: Arc<Place>,
     has_request: CancellationToken,
     stop: CancellationToken,
-) -> io::Result<Option<(OnUpgrade, Streaming)>> {
+) -> io::Result<Option<(OnUpgrade, Box<Streaming>)>> {
     let is_http2 = tokio::select! {
         biased;
         is_http2 = tokio::time::timeout(HEAD_MAX, io.begins_with(http2::PREFACE_START)) => is_http2??,

@@ -31,16 +31,16 @@ const LEAVE_MAX: Duration = Duration::from_secs(1);
 
 /// What a connection is to be once the request at hand is answered: a stream, or nothing new.
 #[derive(Clone, Default)]
-pub(crate) struct Switch(Arc<Mutex<Option<Streaming>>>);
+pub(crate) struct Switch(Arc<Mutex<Option<Box<Streaming>>>>);
 
 impl Switch {
     /// Makes it a stream.
     pub(crate) fn to(&self, streaming: Streaming) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(streaming);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(streaming));
     }
 
     /// What it is to be.
-    pub(crate) fn take(&self) -> Option<Streaming> {
+    pub(crate) fn take(&self) -> Option<Box<Streaming>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 }
@@ -64,17 +64,16 @@ fn names(headers: &HeaderMap, header: HeaderName, wanted: &str) -> bool {
     named.any(|one| one.trim().eq_ignore_ascii_case(wanted))
 }
 
-/// Serves a stream until it or the client ends.
-pub(crate) async fn serve(upgrade: OnUpgrade, streaming: Streaming) -> io::Result<()> {
+/// Serves a stream until it or the client ends. It is boxed because each future that it passes through keeps room for it.
+pub(crate) async fn serve(upgrade: OnUpgrade, streaming: Box<Streaming>) -> io::Result<()> {
     let upgraded = upgrade.await.map_err(io::Error::other)?;
     let parts = upgraded.downcast::<TokioIo<Stalling<BoxedIo>>>();
     let parts = parts.map_err(|_| io::Error::other("not an API connection"))?;
-    run(parts.io.into_inner(), &parts.read_buf, streaming).await
-}
-
-async fn run(mut io: Stalling<BoxedIo>, early: &[u8], streaming: Streaming) -> io::Result<()> {
+    let mut io = parts.io.into_inner();
     let mut receipts = Receipts::of(streaming.receiving());
-    receipts.take(early)?;
+    receipts.take(&parts.read_buf)?;
+    // Even when empty, it keeps hyper's whole buffer alive.
+    drop(parts.read_buf);
     let mut messages = pin!(streaming.into_stream());
     let mut piece = [0; RECEIPT_LEN_MAX as usize];
     loop {
