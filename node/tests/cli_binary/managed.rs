@@ -317,6 +317,17 @@ fn a_percentage_continues_the_split_that_a_rollout_left() {
 }
 
 #[test]
+fn a_kept_split_keeps_the_share_that_an_edit_does_not_name() {
+    let node = rolling();
+    node.run("rollout cancel f -e a --keep").exits(0);
+    node.run("flag edit f --variant also=true").exits(0);
+    node.run("flag rollout f -e a also=5 --dry-run")
+        .prints("status: 40% → 45%");
+    node.run("flag rollout f -e a on=100 --rule default")
+        .prints("status: 40% → 60%");
+}
+
+#[test]
 fn targeting_takes_a_boolean_as_it_prints_it() {
     let node = node();
     node.run("flag enable f -e a").exits(0);

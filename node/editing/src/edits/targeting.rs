@@ -144,7 +144,7 @@ impl Targeting {
             }
             Edit::Rollout { rule, split } => match self.find_serve(rule.as_deref())? {
                 Some(at) => self.split_rule(at, &split)?,
-                None => return self.split_default(&split),
+                None => return self.split_default(&split, rule.is_none()),
             },
             Edit::Target { subjects, variant } => self.target(
                 &subjects,
@@ -250,20 +250,28 @@ impl Targeting {
         Ok(())
     }
 
-    fn split_default(&mut self, split: &Split) -> Result<Vec<Warning>, EditError> {
+    /// Unless the user named the default, a split that a rollout left before it is meant.
+    fn split_default(
+        &mut self,
+        split: &Split,
+        is_implied: bool,
+    ) -> Result<Vec<Warning>, EditError> {
         refuse("the default".into(), self.owners.rollout())?;
         // The flag's own salt is independent, unless a segment has the same.
         let salt = self.unused_salt().filter(|_| self.shares_salt);
-        if let Some(kept) = self.policy.rules.pop_if(|rule| is_left_by_rollout(rule)) {
+        let kept = self
+            .policy
+            .rules
+            .pop_if(|rule| is_implied && is_left_by_rollout(rule));
+        let untouched = words::labelled(Some(&self.flag), self.policy.clone()).rules;
+        if let Some(kept) = kept {
             self.continue_split(kept, split)?;
         } else {
             self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
         }
         let mut notes = Vec::new();
-        let labelled = words::labelled(Some(&self.flag), self.policy.clone());
-        for (rule, position) in labelled.rules.iter().zip(1..) {
-            let is_continued = position == labelled.rules.len() && is_left_by_rollout(rule);
-            if rule.when.is_empty() && !is_continued {
+        for (rule, position) in untouched.iter().zip(1..) {
+            if rule.when.is_empty() {
                 notes.push(note(format!(
                     "rule {position} has no conditions and comes before the default; it serves {}. \
                      Change that rule to affect its subjects",
@@ -283,7 +291,14 @@ impl Targeting {
     /// Gives new percentages to the split that a rollout left, so that its subjects keep their variant. It becomes the default if it can.
     fn continue_split(&mut self, mut kept: Rule, split: &Split) -> Result<(), EditError> {
         let mut plain = kept.serve.rollout().cloned().unwrap_or_default();
-        plain.experiment = None;
+        let layer = plain.experiment.take().and_then(|one| one.layer);
+        if let (Some(layer), [variant, control]) = (layer, &mut plain.weights[..]) {
+            // The subjects outside the layer get the control.
+            let outside = 1.0 - f64::from(layer.end - layer.start) / f64::from(LAYER_SLOTS);
+            let unserved = (f64::from(variant.weight) * outside).round() as u32;
+            variant.weight -= unserved;
+            control.weight += unserved;
+        }
         self.policy.default = split.apply(&plain.into(), &self.flag, None)?;
         // Below 50%, a guarded rollout splits a part of its layer evenly. Only that part says who has the variant.
         let wanted = self.policy.default.percentages();
