@@ -132,7 +132,7 @@ pub(crate) fn patched_state(body: &[u8], seen: &mut Seen) {
     sealed(&mut state);
     fields.1[0].state = Some(state.into());
     let excerpt: Excerpt = positional(&to_positional(&fields)).unwrap();
-    let unpacked = DECODING.bounds(body.len() + Patch::VALUE_LEN_MIN, || {
+    let unpacked = DECODING.bounds_if(Option::is_some, body.len() + Patch::VALUE_LEN_MIN, || {
         excerpt.unpacked(machine())
     });
     seen.note(unpacked.map_or("refused", |_| "applied"));
