@@ -169,7 +169,7 @@ api_types! {
         /// The number of those.
         #[serde(default)]
         others_total: usize,
-        /// True if some of those may be missing, because most voters are unreachable or a node's list did not arrive in time.
+        /// True if some of those may be missing, because most voters are unreachable or a node's list was late or lost.
         others_incomplete?: bool,
         /// The members whose lists did not arrive.
         missing_members?: Vec<String>,
@@ -228,7 +228,7 @@ api_types! {
         probably_exited: u64,
         /// Up to 1,000 of those that are out of contact or rejected.
         clients: Vec<ClientStatus>,
-        /// True if some may be missing, because the responding node is behind, most voters are unreachable or a node's list did not arrive in time.
+        /// True if some may be missing, because the responding node is behind, most voters are unreachable or a node's list was late or lost.
         incomplete?: bool,
         /// In that case, the members whose lists did not arrive.
         missing_members?: Vec<String>,
@@ -240,7 +240,7 @@ api_types! {
         unconfirmed?: u64,
         /// How many were dismissed with `clients:forget`. They are in no other count.
         forgotten?: u64,
-        /// True for the client retention after a recovery from a backup. Clients that have not returned since are unknown.
+        /// True for the client retention after a recovery from a backup, or after most voters lost their event files. Clients that have not returned since are unknown.
         recovered?: bool,
     }
 

@@ -131,6 +131,7 @@ impl Roster {
     fn census(&self, missing: Vec<String>, tallied: Option<&Tallied>) -> Census {
         let view = self.context.raft.view();
         let now_ms = self.context.time_ms();
+        let with_lost_copy = self.members_with_lost_copy();
         let rows = self.table().rows();
         let is_heard = |run: &u64| {
             let run = rows.runs.get(run);
@@ -181,11 +182,15 @@ impl Roster {
             is_accepted: &|credential| is_accepted(credential, &view, now_ms),
         };
         let voters = members.iter().filter(|member| member.vote.counts());
-        let lacking = voters
-            .clone()
-            .filter(|voter| missing.contains(&voter.member.name));
+        let (absent, present): (Vec<_>, Vec<_>) =
+            voters.partition(|voter| missing.contains(&voter.member.name));
+        let intact = present
+            .iter()
+            .filter(|voter| !with_lost_copy.contains(&voter.id));
+        let is_majority = |count: usize| 2 * count > absent.len() + present.len();
         Census {
-            is_incomplete: 2 * lacking.count() >= voters.count(),
+            is_incomplete: !is_majority(present.len()),
+            has_few_copies: !is_majority(intact.count()),
             missing,
             ..Census::of(rows, &situation)
         }

@@ -322,6 +322,12 @@ fn counts_and_rosters_are_frozen() {
     ];
     changes.marks = services.into_iter().chain(refusals).zip(1..).collect();
     frozen("roster-tail", &changes.tail());
+
+    let lost = Changes {
+        has_lost_copy: true,
+        ..Changes::default()
+    };
+    frozen("roster-tail-lost-copy", &lost.tail());
 }
 
 /// A relay also stores the excerpt.

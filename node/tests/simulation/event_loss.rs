@@ -151,7 +151,7 @@ async fn single_node_with_events() -> Cluster {
     cluster
 }
 
-fn delete_events(disk: &MemoryDisk) {
+pub(crate) fn delete_events(disk: &MemoryDisk) {
     disk.remove(FILE).unwrap();
 }
 
@@ -163,7 +163,7 @@ fn truncate_events(disk: &MemoryDisk) {
     file.set_len(place as u64).unwrap();
 }
 
-async fn stop(cluster: &mut Cluster, at: usize) {
+pub(crate) async fn stop(cluster: &mut Cluster, at: usize) {
     cluster.nodes[at].take().unwrap().shutdown().await;
 }
 

@@ -1,5 +1,6 @@
 //! A receipt says "to all" only if every client that lacks its version has said goodbye.
 
+mod lost_files;
 mod services;
 
 use http_body_util::BodyExt;

@@ -67,7 +67,9 @@ impl Loss {
 }
 
 impl Exposures {
-    fn all_losses(&self) -> Vec<Loss> {
+    /// The losses of every environment.
+    #[doc(hidden)]
+    pub fn all_losses(&self) -> Vec<Loss> {
         let side_records = lock(&self.side_records);
         let losses = side_records.iter().filter_map(|(name, record)| {
             let loss = record.tail.get(&LOSS);

@@ -230,12 +230,13 @@ fn summary(delivery: &Delivery) -> String {
         None => part(Some(absent.probably_exited), "probably exited"),
     });
     parts.extend(part(absent.forgotten, "forgotten"));
-    parts.extend(
-        absent
-            .recovered
-            .map(|_| "clients that have not returned since the recovery are unknown".into()),
-    );
-    parts.extend((absent.incomplete == Some(true)).then(|| INCOMPLETE.into()));
+    if absent.recovered == Some(true) {
+        parts.push(
+            "clients that have not returned since the client list was lost are unknown".into(),
+        );
+    } else if absent.incomplete == Some(true) {
+        parts.push(INCOMPLETE.into());
+    }
     parts.push(nodes(delivery));
     parts.join("; ")
 }

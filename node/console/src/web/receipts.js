@@ -70,7 +70,7 @@ export function receipts(said) {
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
     said.polled && hint(`${counted(said.polled, 'client')} got it by polling.`),
     absent && absentCounts(absent),
-    absent?.incomplete && hint(INCOMPLETE),
+    absent?.incomplete && hint(absent.recovered ? 'Clients that have not returned since the client list was lost are unknown.' : INCOMPLETE),
     (connected > 0 || settles > 0 || warning) && settling(settles, Boolean(warning)),
   );
 }
@@ -79,14 +79,13 @@ export function receipts(said) {
 export const unknownRefusedText = (count) => `${counted(count, 'unknown client')} rejected in the last 10 minutes`;
 
 /** The clients that a receipt counts without naming them. @param {AbsentClients} absent */
-function absentCounts({ closed_without_goodbye: closed = {}, unknown_refused: unknown = 0, unconfirmed = 0, forgotten = 0, recovered }) {
+function absentCounts({ closed_without_goodbye: closed = {}, unknown_refused: unknown = 0, unconfirmed = 0, forgotten = 0 }) {
   const services = Object.entries(closed).map(([service, count]) => `${count} of ${service}`);
   return [
     unknown > 0 && h('p', { class: 'warn' }, `${unknownRefusedText(unknown)}.`),
     services.length > 0 && hint(`Closed without a goodbye: ${services.slice(0, NAMED_MAX).join(', ')}${services.length > NAMED_MAX ? ', …' : '.'}`),
     unconfirmed > 0 && hint(`${counted(unconfirmed, 'client')} just connected.`),
     forgotten > 0 && hint(`${counted(forgotten, 'client')} forgotten.`),
-    recovered && hint('Clients that have not returned since the recovery are unknown.'),
   ];
 }
 

@@ -250,7 +250,7 @@ pub enum Mark {
     Unreported(EnvironmentKey, String),
     /// A person dismissed a service.
     Forgotten(EnvironmentKey, String),
-    /// The cluster was recovered from a backup, without its roster.
+    /// The roster started over: after a recovery from a backup, or after most voters lost their event files.
     Recovered,
 }
 
@@ -267,6 +267,7 @@ impl Mark {
 /// Those of the sessions, and then of the runs, in their order.
 const DETAILS: Field<Vec<Details>> = Field::new("details");
 const MARKS: Field<Vec<(Mark, u64)>> = Field::new("marks");
+const LOST_COPY: Field<bool> = Field::new("lost_copy");
 
 /// What changed in a table after a revision.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -278,6 +279,9 @@ pub struct Changes {
     pub has_more: bool,
     #[serde(skip)]
     pub marks: Vec<(Mark, u64)>,
+    /// Whether the sender may lack rows that it had stored.
+    #[serde(skip)]
+    pub has_lost_copy: bool,
 }
 
 impl Changes {
@@ -288,6 +292,9 @@ impl Changes {
         let mut tail = Tail::default();
         tail.set(&MARKS, &self.marks);
         tail.set(&DETAILS, &sessions.chain(runs).collect());
+        if self.has_lost_copy {
+            tail.set(&LOST_COPY, &true);
+        }
         tail
     }
 
@@ -305,6 +312,7 @@ impl Changes {
             *own = details;
         }
         self.marks = tail.get(&MARKS).unwrap_or_default();
+        self.has_lost_copy = tail.get(&LOST_COPY) == Some(true);
         self
     }
 }

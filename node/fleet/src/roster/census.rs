@@ -214,6 +214,8 @@ pub struct Census {
     pub missing: Vec<String>,
     /// Whether those are half of the voters, or include one that has just responded to a receipt.
     pub is_incomplete: bool,
+    /// Whether half of the voters are missing or have lost their stored roster.
+    pub(super) has_few_copies: bool,
     pub now_ms: u64,
     pub(super) clients: Vec<Client>,
     pub(super) relays: Vec<Relay>,
@@ -255,11 +257,17 @@ impl Census {
         Self {
             missing: Vec::new(),
             is_incomplete: false,
+            has_few_copies: false,
             now_ms: situation.now_ms,
             clients,
             relays,
             marks,
         }
+    }
+
+    /// Whether there may be absent clients that this census does not know.
+    pub fn may_omit_absent(&self) -> bool {
+        self.is_incomplete || self.has_few_copies || self.marks.contains_key(&Mark::Recovered)
     }
 
     /// The clients of all environments, without those that are past the retention.

@@ -5,7 +5,7 @@ use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use pennon_raft_store::exposures::UsagePart;
+use pennon_raft_store::exposures::{LossCause, UsagePart};
 use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{Instant, sleep, timeout};
@@ -30,6 +30,7 @@ pub(super) struct CopyPosition {
     revision: u64,
     /// When it had nothing more.
     completed: Option<Instant>,
+    has_lost_copy: bool,
 }
 
 impl Roster {
@@ -46,7 +47,37 @@ impl Roster {
         } else {
             0
         };
-        (self.local.run, self.table().changes_after(revision))
+        let has_lost_copy = self.check_own_copy();
+        let changes = Changes {
+            has_lost_copy,
+            ..self.table().changes_after(revision)
+        };
+        (self.local.run, changes)
+    }
+
+    /// The roster is stored with the events. Returns whether those are unreadable, or lost and not yet copied again.
+    /// If too few voters had them, the store has recorded a loss, and this marks it in the table.
+    fn check_own_copy(&self) -> bool {
+        let is_unread = !self.loaded.initialized();
+        let Some(store) = self.context.store.get() else {
+            return is_unread;
+        };
+        // In this order, because a store records the loss before it stops lacking events.
+        let is_refilling = store.lacks_events();
+        for loss in store.all_losses() {
+            if loss.cause == LossCause::Damage {
+                self.table().mark(Mark::Recovered, loss.until_ms);
+            }
+        }
+        is_unread || is_refilling
+    }
+
+    /// The members that may lack rows that they had stored. Call this before reading the table.
+    pub(super) fn members_with_lost_copy(&self) -> Vec<u64> {
+        let own = self.check_own_copy().then_some(self.context.node);
+        let copied = self.copied();
+        let others = copied.iter().filter(|(_, position)| position.has_lost_copy);
+        others.map(|(member, _)| *member).chain(own).collect()
     }
 
     fn copied(&self) -> MutexGuard<'_, BTreeMap<u64, CopyPosition>> {
@@ -116,6 +147,7 @@ impl Roster {
                 } else {
                     Some(Instant::now())
                 },
+                has_lost_copy: changes.has_lost_copy,
             };
             self.table().merge(changes);
             self.copied().insert(member.id, position);

@@ -64,8 +64,8 @@ impl Census {
             .sum();
         counts.unknown_refused = Some(unknown + self.unknown_relays()).filter(|count| *count > 0);
         counts.recovered = self.marks.contains_key(&Mark::Recovered).then_some(true);
-        counts.incomplete = self.is_incomplete.then_some(true);
-        counts.missing_members = self.is_incomplete.then(|| self.missing.clone());
+        counts.incomplete = self.may_omit_absent().then_some(true);
+        counts.missing_members = counts.incomplete.map(|_| self.missing.clone());
         debug_assert_eq!(
             clients.len() as u64,
             counts.rejected + counts.out_of_contact

@@ -5,7 +5,7 @@ use super::*;
 const PRODUCTION: &str = "/v1/environments/production";
 
 impl Fleet {
-    async fn json(&self, at: usize, path: &str) -> Value {
+    pub(super) async fn json(&self, at: usize, path: &str) -> Value {
         serde_json::from_str(&self.get(at, &format!("{PRODUCTION}/{path}")).await).unwrap()
     }
 

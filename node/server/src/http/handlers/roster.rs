@@ -147,7 +147,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         changed_at: changed_at.get(),
         others: others.iter().take(LIMIT_MAX).map(show).collect(),
         others_total: others.len(),
-        others_incomplete: census.is_incomplete.then_some(true),
+        others_incomplete: census.may_omit_absent().then_some(true),
         missing_members: Some(census.missing.clone()).filter(|names| !names.is_empty()),
         unknown_refused: (unknown > 0).then_some(unknown)
     });
