@@ -216,7 +216,7 @@ def test_a_chat_message_says_what_changed(tmp_path, receiver):
         (text,) = until(receiver.delivered)
     first, removed, added = text.splitlines()
     assert first.endswith(": A/B test won")
-    assert removed == "- Default: serve on" and "25% on" in added
+    assert removed == "- Default: serve true" and "25% true" in added
 
 
 @pytest.mark.parametrize("limit", [{"per_object": 1}, {"total": 4}])

@@ -283,7 +283,9 @@ impl PlannedChange<'_> {
             (old != new).then(|| {
                 format!(
                     "{object}: {}",
-                    diff::of(&object, &old, &new).lines.join("; ")
+                    diff::in_view(self.after, &object, &old, &new)
+                        .lines
+                        .join("; ")
                 )
             })
         });

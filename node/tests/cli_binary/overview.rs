@@ -95,7 +95,8 @@ fn flags_are_found_by_a_value_or_a_difference() {
 fn a_duplicate_is_disabled_and_has_its_own_salts() {
     let node = node();
     node.run("flag rollout shop on=50 --rule 1 -e a").exits(0);
-    node.run("flag duplicate shop copy").exits(0);
+    node.run("flag duplicate shop copy")
+        .prints("50% true / 50% false");
     let [old, new] = ["shop", "copy"]
         .map(|key| node.run(&format!("policy get {key} -e a -o json")).json()["value"].take());
     assert_eq!(new["enabled"], false);

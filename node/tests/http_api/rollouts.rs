@@ -344,7 +344,7 @@ async fn a_ratio_guard_sees_failures_that_every_subject_has() {
             .ok();
     }
     let change = rollout.until(is_rolled_back).await;
-    assert!(change.to_string().contains("0.75 with on"), "{change}");
+    assert!(change.to_string().contains("0.75 with true"), "{change}");
     node.shutdown().await;
 }
 
@@ -376,7 +376,7 @@ async fn a_browser_token_cannot_dilute_a_ratio_through_its_denominator() {
         assert_eq!(taken.json["accepted"], 1);
     }
     let text = rollout.guard().await["text"].to_string();
-    assert!(text.starts_with("\"1 with on"), "{text}");
+    assert!(text.starts_with("\"1 with true"), "{text}");
     node.shutdown().await;
 }
 

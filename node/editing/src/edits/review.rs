@@ -349,6 +349,11 @@ impl Editor {
         if values.is_empty() {
             return Ok(preview);
         }
+        // The policies of a duplicate have no stored flag yet.
+        let new_flag = values
+            .iter()
+            .find(|(object, _)| object.stored_kind() == Kind::Flag)
+            .and_then(|(_, value)| Flag::from_json(value).ok());
         let mut writes = Vec::new();
         for (object, value) in values {
             let operation = match &value {
@@ -358,9 +363,11 @@ impl Editor {
             // A note quotes a kill switch that comes back.
             if object.stored_kind() != Kind::KillSwitch {
                 let old = stored::value(before, &object);
+                let flag = stored::flag_of(before, &object);
+                let flag = flag.as_ref().or(new_flag.as_ref());
                 preview
                     .diffs
-                    .push(diff::in_view(before, &object, &old, &value));
+                    .push(diff::with_flag(flag, &object, &old, &value));
             }
             let mut change = json!(named(&object));
             change["op"] = if value.is_null() { "delete" } else { "put" }.into();

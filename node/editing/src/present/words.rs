@@ -33,7 +33,7 @@ pub(crate) fn name(text: &str) -> Cow<'_, str> {
 }
 
 /// How a variant reads. A boolean's `on` and `off` read as their values, because those words also name the switch.
-pub(crate) fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
+pub fn label<'a>(flag: Option<&Flag>, variant: &'a str) -> &'a str {
     let value = |name| flag?.variants.get(name)?.as_bool();
     // Two variants must not read alike, or a diff would hide a change between them.
     match value(variant).filter(|_| ["on", "off"].contains(&variant) && value("on") != value("off"))

@@ -124,7 +124,8 @@ impl Worker {
             return Err(io::Error::other(why.to_string()));
         }
         let format = self.format();
-        let read = move |changes: &_| history::page(changes, after, latest, format);
+        let view = self.core.view();
+        let read = move |changes: &_| history::page(&view, changes, after, latest, format);
         let page = self.core.consult(read).await?;
         let continuity = continuity.get_or_insert_with(|| Continuity::after(after));
         if page.is_trimmed {
@@ -153,7 +154,8 @@ impl Worker {
         let view = self.core.view();
         let names = view.environments().map(|key| key.as_str());
         let others = Vec::from_iter(names.filter(|name| !events::sees(&self.webhook, name)));
-        let mut events = pennon_cluster::offload::in_place(|| events::of(lines, &self.webhook));
+        let mut events =
+            pennon_cluster::offload::in_place(|| events::of(&view, lines, &self.webhook));
         for (_, event) in &mut events {
             event.omit_source(&others);
         }
@@ -183,7 +185,8 @@ impl Worker {
         }
         let version = message.version;
         let format = self.format();
-        let read = move |changes: &_| history::read(changes, version - 1, version, format);
+        let view = self.core.view();
+        let read = move |changes: &_| history::read(&view, changes, version - 1, version, format);
         let lines = self.core.consult(read).await?;
         if lines.is_empty() {
             self.apply(QueueEvent::Gap(version));

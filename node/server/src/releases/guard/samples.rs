@@ -8,6 +8,9 @@ use pennon_analysis::query::{self, Query};
 use pennon_analysis::report::Report;
 use pennon_analysis::statistics::{MISMATCH_P, SUBJECTS_MIN, sample_ratio_p};
 use pennon_analysis::sums::Summed;
+use pennon_editing::present::words::label;
+use pennon_editing::stored::document;
+use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::View;
@@ -266,6 +269,11 @@ impl<'a> Watched<'a> {
         [&self.ramp.control, &self.ramp.variant]
     }
 
+    fn labels(&self) -> [&str; 2] {
+        let flag = document::<Flag>(&self.view, &ObjectId::flag(self.config.flag.as_str()));
+        self.names().map(|name| label(flag.as_ref(), name))
+    }
+
     fn arms(&self, phase: &ExperimentPhase, sums: &PhaseSums, column: usize) -> Arms {
         let arms = self.names().map(|name| {
             let at = phase.variants.iter().position(|one| one == name);
@@ -346,10 +354,10 @@ impl<'a> Watched<'a> {
             false => terms.decide(&observed),
             true if terms.is_step_harmed(step) => Finding::HarmAtThisStep,
             true => {
-                return Reading::new(key, GuardVerdict::Skipped, terms.means(step, self.names()));
+                return Reading::new(key, GuardVerdict::Skipped, terms.means(step, self.labels()));
             }
         };
-        let text = terms.explain(finding, &observed, self.names());
+        let text = terms.explain(finding, &observed, self.labels());
         let mut reading = Reading::new(key, finding.verdict(), text);
         reading.gauge = terms.gauge(finding, &observed);
         // A rollback on weak evidence costs less than harm that stays live.

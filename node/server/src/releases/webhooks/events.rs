@@ -7,6 +7,7 @@
 use pennon_editing::present::{diff, title};
 use pennon_evaluator::{Token, TokenId};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{PendingChange, PendingOp, PendingScope, StoredValue, Webhook};
 use serde_json::{Value, json};
 
@@ -54,7 +55,7 @@ pub(super) struct Event {
 
 /// The events that a webhook receives, each with its position among all events of the version. The position is part of
 /// an event's id, so it must not depend on the webhook, and new types come last.
-pub(super) fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
+pub(super) fn of(view: &Machine, lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
     let mut sets: Vec<Vec<&Entry>> = Vec::new();
     for line in lines
         .iter()
@@ -76,7 +77,7 @@ pub(super) fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
     let overrides = sets.iter().filter(|set| is_direct_override(set, lines));
     sets.iter()
         .map(|set| applied(set, webhook))
-        .chain(of_kind(Kind::Pending).flat_map(|line| transitions(&line.change, webhook)))
+        .chain(of_kind(Kind::Pending).flat_map(|line| transitions(view, &line.change, webhook)))
         .chain(overrides.map(|set| overridden(set, webhook)))
         .chain(of_kind(Kind::Token).map(|line| token_changed(line, webhook)))
         .enumerate()
@@ -253,14 +254,14 @@ fn changed_lines(diffs: impl Iterator<Item = (ObjectId, Vec<String>)>) -> Vec<St
 }
 
 /// What a pending change would alter. The summary describes deletions, and a rollout.
-fn proposed(change: &PendingChange) -> Vec<String> {
+fn proposed(view: &Machine, change: &PendingChange) -> Vec<String> {
     let writes = change.writes.iter().filter(|_| change.rollout.is_none());
     changed_lines(writes.filter_map(|write| {
         let object = write.object()?;
         let lines = match (write.op, &write.shown) {
-            (PendingOp::Put, _) => diff::of(&object, &write.before, &write.value).lines,
+            (PendingOp::Put, _) => diff::in_view(view, &object, &write.before, &write.value).lines,
             (PendingOp::Enable | PendingOp::Disable, Some(shown)) => {
-                diff::of(&object, &shown.before, &shown.after).lines
+                diff::in_view(view, &object, &shown.before, &shown.after).lines
             }
             _ => return None,
         };
@@ -275,7 +276,7 @@ fn minute(time_ms: u64) -> String {
 }
 
 /// One item for each new entry of a timeline; `None` if the webhook does not get it.
-fn transitions(line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
+fn transitions(view: &Machine, line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
     let Some(Ok(whole)) = line.value.as_deref().map(PendingChange::parse) else {
         return Vec::new();
     };
@@ -328,7 +329,7 @@ fn transitions(line: &Change, webhook: &Webhook) -> Vec<Option<Event>> {
                     let due = change
                         .at_ms
                         .map(|at_ms| format!("Due at {}", minute(at_ms)));
-                    due.into_iter().chain(proposed(&change)).collect()
+                    due.into_iter().chain(proposed(view, &change)).collect()
                 }
                 _ => Vec::new(),
             },

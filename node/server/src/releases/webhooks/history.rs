@@ -7,6 +7,7 @@ use pennon_editing::present::diff;
 use pennon_evaluator::Version;
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Webhook;
 use serde_json::Value;
 
@@ -25,9 +26,15 @@ pub(super) struct Page {
 }
 
 /// Reads the next versions after `after`.
-pub(super) fn page(changes: &Changes, after: u64, latest: u64, format: Format) -> io::Result<Page> {
+pub(super) fn page(
+    view: &Machine,
+    changes: &Changes,
+    after: u64,
+    latest: u64,
+    format: Format,
+) -> io::Result<Page> {
     let mut until = latest.min(after + WINDOW);
-    let lines = read(changes, after, until, format)?;
+    let lines = read(view, changes, after, until, format)?;
     if lines.is_empty() && until < latest {
         until = end_of_gap(changes, until, latest)?;
     }
@@ -56,6 +63,7 @@ fn end_of_gap(changes: &Changes, after: u64, latest: u64) -> io::Result<u64> {
 
 /// The lines of the versions after `after` up to `until`.
 pub(super) fn read(
+    view: &Machine,
     changes: &Changes,
     after: u64,
     until: u64,
@@ -78,7 +86,7 @@ pub(super) fn read(
         let is_deleted = line.change.value.is_none() && !line.omits_value;
         let diff = match format == Format::Json || is_deleted || kind.is_operational() {
             true => Vec::new(),
-            false => diff_of(changes, &line)?,
+            false => diff_of(view, changes, &line)?,
         };
         let mut change = match kind {
             Kind::Pending | Kind::Token => changes.resolve(line)?,
@@ -97,7 +105,7 @@ pub(super) fn read(
 }
 
 /// Empty if a value is large or no longer retained. Of new objects, only a policy or a segment says who is affected.
-fn diff_of(changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
+fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
     let change = &line.change;
     let value = |line: &Line| {
         serde_json::from_str::<Value>(line.change.value.as_deref().filter(|_| !line.is_large())?)
@@ -116,7 +124,7 @@ fn diff_of(changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
     };
     let values = before.zip(value(line));
     Ok(values.map_or_else(Vec::new, |(before, after)| {
-        diff::of(&change.object, &before, &after).lines
+        diff::in_view(view, &change.object, &before, &after).lines
     }))
 }
 

@@ -1,10 +1,15 @@
 use pennon_evaluator::Version;
-use pennon_raft_store::command::Origin;
+use pennon_raft_store::command::{ClusterId, Origin};
 
 use super::super::history::Continuity;
 use super::*;
 
 const TOKEN: &str = "0123456789abcdef";
+
+/// The events in a cluster without flags.
+fn of(lines: &[Entry], webhook: &Webhook) -> Vec<(usize, Event)> {
+    super::of(&Machine::new(ClusterId::new(1)), lines, webhook)
+}
 
 fn line(object: ObjectId, value: Value) -> Entry {
     let change = Change {
