@@ -60,6 +60,17 @@ fn comparable(text: &str) -> Vec<String> {
         .collect()
 }
 
+/// The text without version numbers, which also end the ids of pending changes.
+fn without_versions(text: &str) -> String {
+    let mut kept = String::new();
+    for c in text.chars() {
+        if !(c.is_ascii_digit() && (kept.ends_with("version ") || kept.ends_with("staging-"))) {
+            kept.push(c);
+        }
+    }
+    kept
+}
+
 /// Whether the lines that a page shows stand for this output.
 fn shows(shown: &[&str], output: &[&str]) -> bool {
     match (shown, output) {
@@ -94,6 +105,8 @@ struct Page {
     text: String,
     url: String,
     directory: TempDir,
+    /// Applied to the page and the output before they are compared.
+    mask: fn(&str) -> String,
 }
 
 impl Page {
@@ -103,6 +116,7 @@ impl Page {
             text: std::fs::read_to_string(docs().join(name)).unwrap(),
             url: url.into(),
             directory: TempDir::new().unwrap(),
+            mask: str::to_owned,
         };
         for sample in docs()
             .join("examples/migration")
@@ -157,7 +171,12 @@ impl Page {
             let output = Vec::from_iter(output.lines());
             let shown = std::iter::from_fn(|| lines.next_if(|line| prompt(line).is_none()));
             let shown = Vec::from_iter(shown);
-            let right = if shows(&shown, &output) {
+            let masked =
+                [&shown, &output].map(|lines| Vec::from_iter(lines.iter().copied().map(self.mask)));
+            let [expected, actual] = masked
+                .each_ref()
+                .map(|lines| Vec::from_iter(lines.iter().map(String::as_str)));
+            let right = if shows(&expected, &actual) {
                 shown
             } else {
                 output
@@ -224,7 +243,10 @@ fn tutorial() {
     let port = free_ports(6);
     let mut cluster = folder.start(&format!("dev --port {port} --peer-port {}", port + 3), &[]);
     cluster.says("Pennon is ready");
-    Page::open("getting-started.md", &format!("http://127.0.0.1:{port}")).replay(|_| {});
+    let mut page = Page::open("getting-started.md", &format!("http://127.0.0.1:{port}"));
+    // On a busy machine the three nodes hold elections, and each election takes a version.
+    page.mask = without_versions;
+    page.replay(|_| {});
 }
 
 /// The recipes, in a repository with exported flags and some code.
