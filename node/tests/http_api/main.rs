@@ -35,6 +35,7 @@ mod kill_switch;
 mod live_reviews;
 mod markers;
 mod ofrep_stream;
+mod older_clis;
 mod openfeature;
 mod page_reports;
 mod projects;

@@ -107,7 +107,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let filter = flag_filter(&call);
     let search = targeting_search(&call, &view)?;
     let is_release_0_2 = compat::is_release_0_2(&call);
-    let rollout_fields = compat::RolloutFields::of(&call).filter(|_| kind == Kind::Pending);
+    let known_fields = compat::KnownFields::of(&call, kind);
     // That release expects only configurations in the list of autopilots.
     let omitted = is_release_0_2.then(MemberRecord::object);
     let text = core
@@ -124,7 +124,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 &view,
                 objects.filter(|(id, found)| caller.may_see_value(id, Some(&found.value))),
                 limit,
-                rollout_fields,
+                known_fields,
             ) // I12
         })
         .await;
@@ -203,7 +203,7 @@ fn page<'a>(
     view: &View,
     mut objects: impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)>,
     limit: usize,
-    rollout_fields: Option<compat::RolloutFields>,
+    known_fields: Option<compat::KnownFields>,
 ) -> String {
     let mut text = String::from("{\"items\":[");
     let mut last = None;
@@ -216,7 +216,7 @@ fn page<'a>(
             pennon_editing::secrets::redact(Kind::Webhook, &mut webhook.value);
             text += &json::text(&webhook);
         } else {
-            let trimmed = rollout_fields.map(|fields| fields.listed(object));
+            let trimmed = known_fields.map(|fields| fields.listed(object));
             write_object(
                 &mut text,
                 id.key(),

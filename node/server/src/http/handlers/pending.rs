@@ -297,7 +297,7 @@ async fn commit(
     .await;
     let view = core.view();
     let mut value = stored::value(&view, &object);
-    if let Some(fields) = compat::RolloutFields::of(call) {
+    if let Some(fields) = compat::KnownFields::of(call, Kind::Pending) {
         fields.trim(&mut value);
     }
     let change = Some(value).filter(|value| view.version() >= decided.version && !value.is_null());
