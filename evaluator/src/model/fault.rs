@@ -99,6 +99,7 @@ impl<'a> At<'a> {
 pub(crate) struct Faults {
     list: Vec<Fault>,
     unlisted: usize,
+    skips_unknown_fields: bool,
 }
 
 impl Faults {
@@ -107,6 +108,11 @@ impl Faults {
         let mut faults = Faults::default();
         let value = read(&mut faults);
         faults.finish(value)
+    }
+
+    pub(crate) fn skipping_unknown_fields(&mut self) -> &mut Self {
+        self.skips_unknown_fields = true;
+        self
     }
 
     pub(crate) fn push(&mut self, at: &At<'_>, message: impl Into<String>) {
@@ -213,6 +219,9 @@ impl<'a> Fields<'a> {
             faults.push(at, format!("must be an object, not {}", json_kind(value)));
             return None;
         };
+        if faults.skips_unknown_fields {
+            return Some(Fields { map, at });
+        }
         for name in map.keys().filter(|name| !known.contains(&name.as_str())) {
             let message = || format!("unknown field {name:?}; {}", offer(name, known));
             faults.push_with(&at.key(name), message);

@@ -34,5 +34,7 @@ mod served;
 pub mod stored;
 pub mod table;
 pub mod time;
+#[doc(hidden)]
+pub mod tolerant;
 pub mod version;
 pub mod warnings;

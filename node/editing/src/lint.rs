@@ -61,10 +61,10 @@ impl<'a> Write<'a> {
         let key = self.object.key();
         match (self.object.stored_kind(), self.object.environment()) {
             (Kind::Flag, _) => {
-                let config = Extended::<FlagConfig>::parse(&key.parse().ok()?, self.value).ok()?;
+                let config = flag_config(&key.parse().ok()?, self.value)?;
                 Some(
                     [
-                        lint::config(&config.base),
+                        lint::config(&config),
                         self.of_visibility(after),
                         Vec::from_iter(self.of_schema()),
                     ]
@@ -74,7 +74,7 @@ impl<'a> Write<'a> {
             (Kind::Policy, Some(environment)) => self.of_policy(&Scope(after, environment)),
             (Kind::Segment, Some(environment)) => {
                 let key = key.parse().ok()?;
-                let segment = Segment::parse(self.value).ok()?;
+                let segment = Segment::parse_stored(self.value).ok()?;
                 let dependents = std::iter::once_with(|| after.dependents(environment, &key));
                 let scope = Scope(after, environment);
                 Some(lint::check_segment(
@@ -99,7 +99,7 @@ impl<'a> Write<'a> {
 
     /// Names what a new schema does not check.
     fn of_schema(&self) -> Option<Warning> {
-        let schema_in = |text| Flag::parse(text).ok()?.schema;
+        let schema_in = |text| Flag::parse_stored(text).ok()?.schema;
         if !self.value.contains("schema") && !self.value.contains("\\u") {
             return None;
         }
@@ -122,7 +122,7 @@ impl<'a> Write<'a> {
         if !may_be_hidden(self.value) && !self.previous.is_some_and(may_be_hidden) {
             return Vec::new();
         }
-        let is_hidden = |text: &str| Some(Flag::parse(text).ok()?.server_only);
+        let is_hidden = |text: &str| Some(Flag::parse_stored(text).ok()?.server_only);
         let now = is_hidden(self.value);
         let mut found = Vec::new();
         match (self.previous.and_then(is_hidden), now) {
@@ -145,8 +145,10 @@ impl<'a> Write<'a> {
 
     fn of_policy(&self, scope: &Scope<'_>) -> Option<Vec<Warning>> {
         let config = scope.config(&self.object.key().parse().ok()?)?;
-        let policy = Policy::parse(self.value).ok()?;
-        let previous = self.previous.and_then(|text| Policy::parse(text).ok());
+        let policy = Policy::parse_stored(self.value).ok()?;
+        let previous = self
+            .previous
+            .and_then(|text| Policy::parse_stored(text).ok());
         let rules = previous.iter().chain([&policy]).flat_map(|one| &one.rules);
         let owners = Owners::find(self.rollout.clone(), self.object, rules, |id| {
             scope.0.text(id)
@@ -160,7 +162,7 @@ impl<'a> Write<'a> {
             scope,
         ));
         if policy.rollouts().next().is_some() {
-            let flag = Flag::parse(scope.0.text(&self.object.sibling(Kind::Flag))?).ok()?;
+            let flag = Flag::parse_stored(scope.0.text(&self.object.sibling(Kind::Flag))?).ok()?;
             found.extend(served::off_variant_split(flag, previous.as_ref(), &policy));
         }
         found.extend(previous.and_then(|previous| self.of_variants(scope, &previous, &policy)));
@@ -173,7 +175,7 @@ impl<'a> Write<'a> {
         let text = scope
             .0
             .text(&ObjectId::policy(scope.1.clone(), key.as_str()))?;
-        let variants = Policy::parse(text).ok()?;
+        let variants = Policy::parse_stored(text).ok()?;
         let record = |text: &str| Some(parse_json(text).ok()?.get(IMPORTED)?.clone());
         let is_edit = record(self.value) == self.previous.and_then(record);
         let is_retargeted = (&before.targets, &before.rules, &before.default)
@@ -199,7 +201,7 @@ pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Ar
             write.object.stored_kind() == Kind::Flag
                 && (value.contains("archived") || value.contains("\\u"))
                 && before.object(&write.object).is_some()
-                && Flag::parse(value).is_ok_and(|flag| flag.archived)
+                && Flag::parse_stored(value).is_ok_and(|flag| flag.archived)
         }
         other => *other == Operation::Delete,
     });
@@ -212,7 +214,7 @@ pub fn retired(before: &Machine, writes: &[RequestedWrite]) -> Vec<(ObjectId, Ar
 pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<Warning> {
     let messages = match (object.stored_kind(), after.object(object)) {
         (Kind::Flag, Some(now)) => {
-            let is_archived = |text| Flag::parse(text).is_ok_and(|flag| flag.archived);
+            let is_archived = |text| Flag::parse_stored(text).is_ok_and(|flag| flag.archived);
             let environments = after
                 .environments()
                 .filter(|_| is_archived(&now.value) && !is_archived(previous));
@@ -240,7 +242,7 @@ pub fn left_running(after: &Machine, object: &ObjectId, previous: &str) -> Vec<W
 
 /// The experiments that lost their rule with a deleted policy, without having been stopped.
 fn ended_experiments(after: &Machine, policy: &ObjectId, previous: &str) -> Vec<String> {
-    let rules = Policy::parse(previous).map_or(Vec::new(), |policy| policy.rules);
+    let rules = Policy::parse_stored(previous).map_or(Vec::new(), |policy| policy.rules);
     let owners = Owners::of(after, policy, &rules).0.into_iter();
     owners
         .filter(|owner| !owner.is_rollout())
@@ -262,10 +264,10 @@ fn orphaned_rule(after: &Machine, experiment: &ObjectId, previous: &str) -> Opti
 
 /// What a policy serves while it is off.
 pub fn off_value(objects: &dyn Objects, policy: &ObjectId) -> Option<String> {
-    let flag = Flag::parse(objects.text(&policy.sibling(Kind::Flag))?).ok()?;
+    let flag = Flag::parse_stored(objects.text(&policy.sibling(Kind::Flag))?).ok()?;
     let policy = objects
         .text(policy)
-        .and_then(|text| Policy::parse(text).ok());
+        .and_then(|text| Policy::parse_stored(text).ok());
     Some(words::off_value(&flag.under(policy.as_ref())))
 }
 
@@ -298,13 +300,18 @@ pub fn withheld(view: &Machine, environment: &EnvironmentKey, version: Version) 
     (!flags.is_empty()).then(|| Code::NeedsNewerClient.warning(message))
 }
 
+/// A definition from a newer node is checked without its unknown fields.
+fn flag_config(key: &FlagKey, text: &str) -> Option<FlagConfig> {
+    let parse = |text: &str| Extended::<FlagConfig>::parse(key, text);
+    let config = parse(text).or_else(|_| parse(&Flag::parse_stored(text)?.to_json().to_string()));
+    Some(config.ok()?.base)
+}
+
 struct Scope<'a>(&'a dyn Objects, &'a EnvironmentKey);
 
 impl Scope<'_> {
     fn config(&self, key: &FlagKey) -> Option<FlagConfig> {
-        Extended::<FlagConfig>::parse(key, self.0.text(&ObjectId::flag(key.shared()))?)
-            .ok()
-            .map(|config| config.base)
+        flag_config(key, self.0.text(&ObjectId::flag(key.shared()))?)
     }
 }
 
@@ -317,7 +324,7 @@ impl Documents for Scope<'_> {
     fn flag(&self, key: &FlagKey) -> Option<(FlagConfig, Policy)> {
         let object = ObjectId::policy(self.1.clone(), key.shared());
         self.config(key)
-            .zip(Policy::parse(self.0.text(&object)?).ok())
+            .zip(Policy::parse_stored(self.0.text(&object)?).ok())
     }
 }
 

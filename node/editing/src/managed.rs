@@ -91,7 +91,8 @@ impl Owners {
         let running = |rule: &Rule| {
             let key = rule.experiment()?.key.as_str();
             let id = ObjectId::experiment(object.environment()?.clone(), key);
-            let config = ExperimentConfig::parse(text(&id)?).ok()?;
+            let value = serde_json::from_str(text(&id)?).ok()?;
+            let config: ExperimentConfig = crate::tolerant::from_value(&value).ok()?;
             let is_running = config.flag == object.key() && !config.is_stopped();
             is_running.then(|| Owner::Experiment { key: key.into() })
         };

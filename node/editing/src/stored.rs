@@ -38,14 +38,14 @@ pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
         rules: Option<Value>,
     }
     let rules: Rules = serde_json::from_str(text).ok()?;
-    Segment::from_json(&serde_json::json!(rules)).ok()
+    Segment::from_stored(&serde_json::json!(rules)).ok()
 }
 
 /// The segments that a policy or a segment names.
 pub fn segments_named(kind: Kind, text: &str) -> Vec<String> {
     let named = match kind {
         Kind::Segment => segment_rules(text).map(|one| one.segments().map(Into::into).collect()),
-        _ => Policy::parse(text)
+        _ => Policy::parse_stored(text)
             .ok()
             .map(|one| one.segments().map(Into::into).collect()),
     };
@@ -62,7 +62,7 @@ pub fn used_by(object: &ObjectId, text: &str) -> Vec<ObjectId> {
     used.extend(segments.map(|key| ObjectId::segment(environment.clone(), key)));
     if object.stored_kind() == Kind::Policy {
         used.push(ObjectId::flag(object.key()));
-        let prerequisites = Policy::parse(text).map(|policy| policy.prerequisites);
+        let prerequisites = Policy::parse_stored(text).map(|policy| policy.prerequisites);
         for one in prerequisites.into_iter().flatten() {
             used.push(ObjectId::flag(one.flag.as_str()));
             used.push(ObjectId::policy(environment.clone(), one.flag.as_str()));

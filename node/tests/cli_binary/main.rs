@@ -37,6 +37,7 @@ mod machines;
 mod managed;
 mod manual;
 mod members;
+mod newer_node;
 mod nodes;
 mod outputs;
 mod overview;

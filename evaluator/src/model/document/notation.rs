@@ -30,6 +30,19 @@ pub trait Document: Serialize + Sized {
         Self::from_json(&fault::parse(json)?)
     }
 
+    /// Reads a flag, policy or segment that a node has stored. The node may be newer, so unknown fields are skipped;
+    /// [`Document::to_json_like`] keeps them. Never use it to validate input.
+    #[doc(hidden)]
+    fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
+        Self::from_json(value)
+    }
+
+    /// As [`Document::from_stored`], from JSON text.
+    #[doc(hidden)]
+    fn parse_stored(json: &str) -> Result<Self, Vec<Fault>> {
+        Self::from_stored(&fault::parse(json)?)
+    }
+
     /// Writes it, omitting the fields that have their defaults.
     fn to_json(&self) -> Value {
         json!(self)
@@ -38,7 +51,7 @@ pub trait Document: Serialize + Sized {
     /// Writes it, keeping the notation of `written` wherever that means the same.
     fn to_json_like(&self, written: &Value) -> Value {
         let mut after = self.to_json();
-        let Ok(before) = Self::from_json(written).map(|before| before.to_json()) else {
+        let Ok(before) = Self::from_stored(written).map(|before| before.to_json()) else {
             return after;
         };
         // A list that lost its last item stays, for programs that read it.
@@ -55,11 +68,19 @@ impl Document for Flag {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
         Faults::collect(|faults| Format::Two.flag(None, value, faults))
     }
+
+    fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.flag(None, value, faults.skipping_unknown_fields()))
+    }
 }
 
 impl Document for Policy {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
         Faults::collect(|faults| Format::Two.policy(value, faults))
+    }
+
+    fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.policy(value, faults.skipping_unknown_fields()))
     }
 }
 
@@ -84,6 +105,10 @@ impl Document for Serve {
 impl Document for Segment {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
         Faults::collect(|faults| Format::Two.segment(value, faults))
+    }
+
+    fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
+        Faults::collect(|faults| Format::Two.segment(value, faults.skipping_unknown_fields()))
     }
 }
 

@@ -368,7 +368,7 @@ fn leaders<'a>(
     depths: &BTreeMap<Node<'a>, u8>,
 ) -> BTreeMap<Node<'a>, Node<'a>> {
     let loses_variant = |write: &&Write<'a>| match [&write.before, &write.after]
-        .map(|side| Flag::parse(side.as_ref()?).ok())
+        .map(|side| Flag::parse_stored(side.as_ref()?).ok())
     {
         [Some(old), Some(new)] => old
             .variants
@@ -393,7 +393,7 @@ fn leaders<'a>(
             .as_ref()
             .filter(|text| !groups.is_empty() && text.contains("prerequisites"));
         for required in before
-            .and_then(|text| Policy::parse(text).ok())
+            .and_then(|text| Policy::parse_stored(text).ok())
             .into_iter()
             .flat_map(|policy| policy.prerequisites)
         {
@@ -442,7 +442,7 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
             Kind::Segment => segments_named(Kind::Segment, value),
             _ if !value.contains("prerequisites") => continue,
             _ => {
-                let needed = Policy::parse(value).map(|policy| policy.prerequisites);
+                let needed = Policy::parse_stored(value).map(|policy| policy.prerequisites);
                 let needed = needed.into_iter().flatten();
                 needed.map(|one| one.flag.to_string()).collect()
             }

@@ -284,7 +284,7 @@ async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Fail
 
 /// Reads a value from the node as a document.
 pub(super) fn document<D: Document>(value: &Value) -> Result<D, Failure> {
-    D::from_json(value).map_err(|faults| {
+    D::from_stored(value).map_err(|faults| {
         let message = format!("cannot read the stored value: {}", EditError::from(faults));
         Failure::other(message).hint("Use a CLI of the nodes' release.")
     })

@@ -205,7 +205,7 @@ async fn all(
         }
         let found = page.items.iter().filter(|one| one.reason != "DISABLED");
         enabled.extend(found.map(|one| one.flag.clone()));
-        listing.add(asking, &page, page.items.iter().map(row));
+        listing.add(asking, &page, page.items.iter().map(row).map(Ok))?;
     }
     match asking.terminal.is_table() && listing.rows.is_empty() {
         true => asking.terminal.note("no active flags in this environment"),

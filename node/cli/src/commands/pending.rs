@@ -236,12 +236,11 @@ async fn take_shortcut(
 ) -> Result<(), Failure> {
     let written = why.send(asking, operation).await?;
     report(asking, &written.json(), &written).await?;
-    let change = written
-        .change
-        .as_ref()
-        .and_then(|change| decode::<PendingChange>(change).ok());
-    let applied =
-        change.filter(|change| change.state == PendingState::Applied && asking.terminal.is_table());
+    if !asking.terminal.is_table() {
+        return Ok(());
+    }
+    let change: Option<PendingChange> = written.change.as_ref().map(decode).transpose()?;
+    let applied = change.filter(|change| change.state == PendingState::Applied);
     match applied.and_then(|change| change.shortcut) {
         Some(shortcut) => print::status_of(asking, &shortcut.rollout).await,
         None => Ok(()),

@@ -16,7 +16,7 @@ use super::objects::lists::{
 use super::usage::StaleArgs;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, or_dash, shown, some_of};
-use crate::remote::connection::Asking;
+use crate::remote::connection::{Asking, decode};
 
 #[derive(Args, Debug, Default)]
 pub(crate) struct LabelArgs {
@@ -119,12 +119,13 @@ pub struct ListCommand {
 }
 
 impl ListCommand {
-    fn matches(&self, item: &Object) -> bool {
-        let flag: FlagConfig = lists::value(item);
+    fn matches(&self, item: &Object) -> Result<bool, Failure> {
+        let flag: FlagConfig = decode(&item.value)?;
         let (tags, about) = (flag.tags.unwrap_or_default(), flag.description);
         let text = format!("{}\n{}", item.key, about.unwrap_or_default()).to_lowercase();
         let is_found = |wanted: &String| text.contains(&wanted.to_lowercase());
-        self.tag.iter().all(|tag| tags.contains(tag)) && self.search.as_ref().is_none_or(is_found)
+        let has_tags = self.tag.iter().all(|tag| tags.contains(tag));
+        Ok(has_tags && self.search.as_ref().is_none_or(is_found))
     }
 
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
@@ -154,12 +155,17 @@ impl ListCommand {
         let mut listing = Listing::default();
         let mut pages = asking.admin.call_pages(list);
         while let Some(page) = pages.next().await? {
-            let mut found = Vec::from_iter(page.items.iter().enumerate());
-            found.retain(|(_, item)| self.matches(item));
+            let mut found = Vec::new();
+            for (at, item) in page.items.iter().enumerate() {
+                if self.matches(item)? {
+                    found.push((at, item));
+                }
+            }
             let wanted = found.iter().map(|(_, item)| *item);
             let flags = lists::describe(asking, env.as_deref(), wanted.clone()).await?;
             let compared = lists::describe(asking, self.differs_from.as_deref(), wanted).await?;
             let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
+            let sent = sent.transpose()?;
             for (at, item) in found {
                 let flag = flags.get(&item.key);
                 match (&sent, flag) {
@@ -167,7 +173,7 @@ impl ListCommand {
                         && self.state.as_ref() != flag.map(|one| &one.state) => {}
                     (None, _) => {
                         let other = compared.get(&item.key).map(lists::status);
-                        let row = lists::row(columns, item, flag);
+                        let row = lists::row(columns, item, flag)?;
                         listing
                             .rows
                             .extend(row.map(|own| own.into_iter().chain(other).collect()));
@@ -254,7 +260,7 @@ impl CleanupCommand {
             ]
         });
         let mut listing = Listing::default();
-        listing.add(asking, &found, rows);
+        listing.add(asking, &found, rows.map(Ok))?;
         listing.print(asking, ["FLAG", "PROJECT", "OWNER", "WHY", "USAGE", "NEXT"])?;
         for why in found
             .unknown_because

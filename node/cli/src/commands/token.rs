@@ -245,7 +245,9 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let wanted = id.unwrap_or(command.id);
     let mut all = asking.list(Kind::Token, None).await?.into_inner().items;
-    all.retain(|one| one.key == wanted || lists::holder(one).as_ref() == Some(&wanted));
+    // A token that cannot be read must not block a revocation, so only its ID matches.
+    let has_name = |value: &Value| matches!(lists::holder(value), Ok(Some(name)) if name == wanted);
+    all.retain(|one| one.key == wanted || has_name(&one.value));
     let only = all.first().filter(|_| all.len() == 1);
     let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
         let exit = all.first().map_or(Exit::NotFound, |_| Exit::Usage);
@@ -320,7 +322,9 @@ fn user_notes(token: &str, lists: &[ClientList]) -> Vec<String> {
 
 /// `a writer token for production with the role on-call (the pager)`.
 fn described(value: &Value) -> String {
-    let token: Token = decode(value).unwrap_or_default();
+    let Ok(token) = decode::<Token>(value) else {
+        return "a token that this CLI cannot read".into();
+    };
     let roles = match shown(&lists::token_roles(&token).join(", ")).as_str() {
         "" => String::new(),
         roles => format!(" with the role {roles}"),

@@ -108,9 +108,13 @@ pub struct Asking {
     pub timeout: Duration,
 }
 
-/// Decodes a stored value.
+/// Decodes a stored value, without the fields that only a newer node knows.
 pub(crate) fn decode<T: DeserializeOwned>(body: &Value) -> Result<T, Failure> {
-    T::deserialize(body).map_err(|why| Failure::other(format!("unexpected response: {why}")))
+    pennon_editing::tolerant::from_value(body).map_err(unexpected)
+}
+
+pub(crate) fn unexpected(why: serde_json::Error) -> Failure {
+    Failure::other(format!("unexpected response: {why}")).hint("Use a CLI of the nodes' release.")
 }
 
 pub(crate) fn objects(kind: Kind, environment: Option<&str>) -> ops::ListObjects {

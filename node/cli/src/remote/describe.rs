@@ -70,7 +70,7 @@ pub(crate) async fn flag_of(asking: &Asking, object: &ObjectName) -> Result<Opti
     let found = asking
         .find(&ObjectName::new("flag", None, &object.key))
         .await?;
-    Ok(found.and_then(|flag| Flag::from_json(&flag.value).ok()))
+    Ok(found.and_then(|flag| Flag::from_stored(&flag.value).ok()))
 }
 
 pub(crate) fn owners(flag: &FlagDescription) -> Owners {
@@ -91,7 +91,7 @@ pub(crate) async fn definition(asking: &Asking, flag: &str) -> Option<Flag> {
         .find(&ObjectName::new(Kind::Flag.as_str(), None, flag))
         .await
         .ok()??;
-    Flag::from_json(&found.value).ok()
+    Flag::from_stored(&found.value).ok()
 }
 
 /// The name of a variant that may be given as `true` or `false`.

@@ -1,11 +1,12 @@
 //! Reports the kill switches that a recovery has lost, as far as returning members have named them.
 
 use pennon_client::api::ObjectName;
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{KillSwitch, Predecessor};
 
 use super::finding::{Checked, Finding, State, checked};
+use crate::commands::edit::document;
 use crate::failure::Exit;
 use crate::remote::connection::{Asking, decode};
 
@@ -42,7 +43,7 @@ async fn findings(asking: &Asking, wanted: Option<&str>) -> Checked {
                 .await?
                 .map(|record| decode::<KillSwitch>(&record.value))
                 .transpose()?;
-            let state = if Policy::from_json(&policy.value).is_ok_and(|policy| policy.enabled) {
+            let state = if document::<Policy>(&policy.value)?.enabled {
                 "on"
             } else if lost.hold && record.is_none_or(|record| !record.hold) {
                 "not held"

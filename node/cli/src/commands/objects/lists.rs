@@ -12,13 +12,12 @@ use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use crate::commands::change_sets::id_of;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint, cut, or_dash};
-use crate::remote::connection::{Asking, decode, objects};
+use crate::remote::connection::{Asking, decode, objects, unexpected};
 use crate::remote::describe;
 use pennon_editing::compact::Compact;
 
@@ -31,15 +30,17 @@ pub(crate) type Column<'a> = (&'a str, Cells);
 #[derive(Clone, Copy)]
 pub(crate) enum Cells {
     Stored(fn(&Object) -> Cell),
+    /// From its typed value. A value that cannot be read fails the table.
+    Decoded(fn(&Value) -> Result<Cell, Failure>),
     /// From what the object's flag does in an environment.
     Described(fn(&FlagDescription) -> Cell),
 }
-use Cells::{Described, Stored};
+use Cells::{Decoded, Described, Stored};
 
 pub(crate) const FLAG: Column<'_> = ("FLAG", Stored(key));
 pub(crate) const PROJECT: Column<'_> = ("PROJECT", Stored(|item| label(item, "project")));
 pub(crate) const OWNER: Column<'_> = ("OWNER", Stored(|item| label(item, "owner")));
-pub(crate) const TYPE: Column<'_> = ("TYPE", Stored(flag_type));
+pub(crate) const TYPE: Column<'_> = ("TYPE", Decoded(flag_type));
 pub(crate) const STATUS: Column<'_> = ("STATUS", Described(status));
 pub(crate) const SERVES: Column<'_> = ("SERVES", Described(serves));
 pub(crate) const ACTIVITY: Column<'_> = ("ACTIVITY", Described(activity));
@@ -64,10 +65,10 @@ pub(crate) struct Listing {
 
 impl Listing {
     /// Takes the other fields of a page, and returns its items as the node sent them.
-    pub(crate) fn open<T>(&mut self, page: &Response<T>) -> Vec<Compact> {
-        let Self { items, rest, .. } = serde_json::from_slice(page.bytes()).unwrap_or_default();
+    pub(crate) fn open<T>(&mut self, page: &Response<T>) -> Result<Vec<Compact>, Failure> {
+        let Self { items, rest, .. } = serde_json::from_slice(page.bytes()).map_err(unexpected)?;
         self.rest = rest;
-        items
+        Ok(items)
     }
 
     /// Adds a page's JSON or, for a table, these rows.
@@ -75,13 +76,15 @@ impl Listing {
         &mut self,
         asking: &Asking,
         page: &Response<T>,
-        rows: impl Iterator<Item = Vec<Cell>>,
-    ) {
+        rows: impl Iterator<Item = Result<Vec<Cell>, Failure>>,
+    ) -> Result<(), Failure> {
         if asking.terminal.is_table() {
-            return self.rows.extend(rows);
+            self.rows.extend(rows.collect::<Result<Vec<_>, _>>()?);
+        } else {
+            let items = self.open(page)?;
+            self.items.extend(items);
         }
-        let items = self.open(page);
-        self.items.extend(items);
+        Ok(())
     }
 
     /// Leaves out the columns for projects, owners and activity if no row has one.
@@ -114,41 +117,46 @@ pub(crate) fn row(
     columns: &[Column<'_>],
     item: &Object,
     flag: Option<&FlagDescription>,
-) -> Option<Vec<Cell>> {
+) -> Result<Option<Vec<Cell>>, Failure> {
     let mut row = Vec::with_capacity(columns.len());
     for (_, cells) in columns {
-        row.push(match cells {
-            Stored(cell) => cell(item),
-            Described(cell) => cell(flag?),
+        row.push(match (cells, flag) {
+            (Stored(cell), _) => cell(item),
+            (Decoded(cell), _) => cell(&item.value)?,
+            (Described(cell), Some(flag)) => cell(flag),
+            (Described(_), None) => return Ok(None),
         });
     }
-    Some(row)
+    Ok(Some(row))
 }
 
 /// Lists a kind. One without its own columns shows its values.
 pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Result<(), Failure> {
     let own: &[Column<'_>] = match kind {
         Kind::Environment => &[
-            ("NAME", Stored(|item| text(value::<Environment>(item).name))),
-            ("PROTECTED", Stored(protected)),
+            (
+                "NAME",
+                Decoded(|value| Ok(text(decode::<Environment>(value)?.name))),
+            ),
+            ("PROTECTED", Decoded(protected)),
             VERSION,
             UPDATED,
         ],
-        Kind::Application => &[("TAGS", Stored(tags)), VERSION, UPDATED, DESCRIPTION],
+        Kind::Application => &[("TAGS", Decoded(tags)), VERSION, UPDATED, DESCRIPTION],
         // Without the secret.
         Kind::Webhook => &[("URL", Stored(|item| label(item, "url"))), UPDATED],
         Kind::Experiment => &[
-            ("STATE", Stored(experiment_state)),
-            ("PHASE", Stored(phase)),
+            ("STATE", Decoded(experiment_state)),
+            ("PHASE", Decoded(phase)),
             ("FLAG", Stored(|item| label(item, "flag"))),
-            ("METRICS", Stored(metrics)),
+            ("METRICS", Decoded(metrics)),
             DESCRIPTION,
         ],
         Kind::Token => &[
-            ("NAME", Stored(|item| text(holder(item)))),
+            ("NAME", Decoded(|value| holder(value).map(text))),
             ("KIND", Stored(|item| label(item, "kind"))),
-            ("ENVIRONMENTS", Stored(token_environments)),
-            ("RESTRICTIONS", Stored(restrictions)),
+            ("ENVIRONMENTS", Decoded(token_environments)),
+            ("RESTRICTIONS", Decoded(restrictions)),
             UPDATED,
             ("BY", Stored(|item| text(item.updated_by.as_deref()))),
             DESCRIPTION,
@@ -163,9 +171,9 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
         ],
         Kind::KillSwitch => &[(
             "RECORD",
-            Stored(|item| value::<KillSwitch>(item).to_string().into()),
+            Decoded(|value| Ok(decode::<KillSwitch>(value)?.to_string().into())),
         )],
-        Kind::Alert => &[VERSION, UPDATED, ("LATEST ALERT", Stored(latest_alert))],
+        Kind::Alert => &[VERSION, UPDATED, ("LATEST ALERT", Decoded(latest_alert))],
         Kind::Policy => &[STATUS, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
     };
@@ -180,8 +188,8 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
     while let Some(page) = pages.next().await? {
         let flags = describe(asking, described_in, &page.items).await?;
         let rows = page.items.iter();
-        let rows = rows.filter_map(|item| row(&columns, item, flags.get(&item.key)));
-        listing.add(asking, &page, rows);
+        let rows = rows.filter_map(|item| row(&columns, item, flags.get(&item.key)).transpose());
+        listing.add(asking, &page, rows)?;
     }
     // Settings that are not stored are listed too.
     for name in Setting::ALL.map(Setting::as_str) {
@@ -192,11 +200,6 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
         }
     }
     listing.print(asking, columns.iter().map(|column| column.0))
-}
-
-/// The value of an object. One that this release cannot read leaves its cells empty.
-pub(crate) fn value<T: DeserializeOwned + Default>(item: &Object) -> T {
-    decode(&item.value).unwrap_or_default()
 }
 
 /// Prints a table.
@@ -276,12 +279,12 @@ pub(crate) async fn history(
     Ok(())
 }
 
-fn flag_type(item: &Object) -> Cell {
-    let flag: FlagConfig = value(item);
-    match flag.server_only {
+fn flag_type(value: &Value) -> Result<Cell, Failure> {
+    let flag: FlagConfig = decode(value)?;
+    Ok(match flag.server_only {
         Some(true) => format!("{} (server-only)", flag.r#type).into(),
         _ => flag.r#type.into(),
-    }
+    })
 }
 
 fn label(item: &Object, field: &str) -> Cell {
@@ -296,12 +299,12 @@ fn stored_value(item: &Object) -> Cell {
     brief(&item.value.to_string())
 }
 
-fn tags(item: &Object) -> Cell {
-    brief(&value::<Application>(item).tags.join(", "))
+fn tags(value: &Value) -> Result<Cell, Failure> {
+    Ok(brief(&decode::<Application>(value)?.tags.join(", ")))
 }
 
-fn metrics(item: &Object) -> Cell {
-    value::<ExperimentConfig>(item).metrics.join(", ").into()
+fn metrics(value: &Value) -> Result<Cell, Failure> {
+    Ok(decode::<ExperimentConfig>(value)?.metrics.join(", ").into())
 }
 
 fn key(item: &Object) -> Cell {
@@ -316,16 +319,16 @@ fn brief(text: &str) -> Cell {
     cut(text, TEXT_CHARS_MAX).into()
 }
 
-fn protected(item: &Object) -> Cell {
-    match value::<Environment>(item).protected {
+fn protected(value: &Value) -> Result<Cell, Failure> {
+    Ok(match decode::<Environment>(value)?.protected {
         Some(true) => Cell::painted("yes", Paint::Warn),
         _ => Cell::painted("no", Paint::Dim),
-    }
+    })
 }
 
-fn experiment_state(item: &Object) -> Cell {
-    let config: ExperimentConfig = value(item);
-    match &config.shipped {
+fn experiment_state(value: &Value) -> Result<Cell, Failure> {
+    let config: ExperimentConfig = decode(value)?;
+    Ok(match &config.shipped {
         Some(variant) => format!("shipped {variant}").into(),
         None if config.is_running()
             && config
@@ -336,38 +339,38 @@ fn experiment_state(item: &Object) -> Cell {
             "test ended".into()
         }
         None => config.state().into(),
-    }
+    })
 }
 
-fn phase(item: &Object) -> Cell {
-    let config: ExperimentConfig = value(item);
-    or_dash(config.phases.last().map(|phase| phase.number)).into()
+fn phase(value: &Value) -> Result<Cell, Failure> {
+    let config: ExperimentConfig = decode(value)?;
+    Ok(or_dash(config.phases.last().map(|phase| phase.number)).into())
 }
 
-pub(crate) fn holder(item: &Object) -> Option<String> {
-    let token: Token = value(item);
-    token.person.map(|person| person.name).or(token.name)
+pub(crate) fn holder(value: &Value) -> Result<Option<String>, Failure> {
+    let token: Token = decode(value)?;
+    Ok(token.person.map(|person| person.name).or(token.name))
 }
 
-fn latest_alert(item: &Object) -> Cell {
-    let latest = value::<AlertRecord>(item).firings.pop();
-    text(latest.map(|firing| firing.name).as_deref())
+fn latest_alert(value: &Value) -> Result<Cell, Failure> {
+    let latest = decode::<AlertRecord>(value)?.firings.pop();
+    Ok(text(latest.map(|firing| firing.name).as_deref()))
 }
 
-fn token_environments(item: &Object) -> Cell {
-    let token: Token = value(item);
-    brief(&token.environments.unwrap_or_default().join(", "))
+fn token_environments(value: &Value) -> Result<Cell, Failure> {
+    let token: Token = decode(value)?;
+    Ok(brief(&token.environments.unwrap_or_default().join(", ")))
 }
 
-fn restrictions(item: &Object) -> Cell {
-    let token: Token = value(item);
+fn restrictions(value: &Value) -> Result<Cell, Failure> {
+    let token: Token = decode(value)?;
     let mut all = token_roles(&token);
     all.extend(token.relay.map(|_| "for relays".into()));
     all.extend(token.application.map(|app| format!("app {app}")));
     all.extend(token.service.map(|name| format!("service {name}")));
     all.extend(token.expires_at.map(|time| format!("until {time}")));
     all.extend(token.rate_limit.map(|rate| format!("{rate}/s")));
-    all.join(", ").into()
+    Ok(all.join(", ").into())
 }
 
 /// A role under `*` holds in the token's environments, which need not be all.

@@ -241,7 +241,7 @@ async fn rotate_secret(
     why: &WriteArgs,
 ) -> Result<(), Failure> {
     let object = asking.get(&name(key)).await?;
-    let mut webhook: Webhook = decode(&object.value)?;
+    let webhook: Webhook = decode(&object.value)?;
     let now_ms = now_ms();
     if !overlap.is_zero() && webhook.previous_secret_until_ms > Some(now_ms) {
         asking
@@ -249,10 +249,16 @@ async fn rotate_secret(
             .note("the secret from before the last rotation stops signing now");
     }
     let overlap_ms = u64::try_from(overlap.as_millis()).unwrap_or(u64::MAX);
-    webhook.previous_secret = (overlap_ms > 0).then(|| webhook.secret.clone());
-    webhook.previous_secret_until_ms = (overlap_ms > 0).then(|| now_ms.saturating_add(overlap_ms));
+    let mut value = object.value;
+    if overlap_ms > 0 {
+        value["previous_secret"] = webhook.secret.into();
+        value["previous_secret_until_ms"] = now_ms.saturating_add(overlap_ms).into();
+    } else if let Some(fields) = value.as_object_mut() {
+        fields.shift_remove("previous_secret");
+        fields.shift_remove("previous_secret_until_ms");
+    }
     let precondition = Expected::At(object.version);
-    put_with_new_secret(asking, key, json!(webhook), precondition, why).await
+    put_with_new_secret(asking, key, value, precondition, why).await
 }
 
 async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {

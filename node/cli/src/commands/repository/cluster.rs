@@ -205,7 +205,7 @@ pub(super) async fn rollout_of(
     value: &str,
 ) -> Result<Option<Owner>, Failure> {
     let has_rule =
-        Policy::parse(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
+        Policy::parse_stored(value).is_ok_and(|policy| policy.rules.iter().any(Ramp::has_written));
     let Some(environment) = object.environment().filter(|_| has_rule) else {
         return Ok(None);
     };

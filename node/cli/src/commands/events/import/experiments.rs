@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{Event, ObjectName};
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::ExperimentConfig;
 
 use super::report::{Report, quoted};
+use crate::commands::edit::document;
 use crate::failure::Failure;
 use crate::remote::connection::{Asking, decode};
 
@@ -80,7 +81,7 @@ impl Exposed {
 /// A policy can have experiments that have no metrics yet, and so are not listed.
 async fn in_policy(asking: &Asking, environment: &str, flag: &str) -> Result<Vec<String>, Failure> {
     let object = asking.find(&ObjectName::policy(environment, flag)).await?;
-    let policy = object.and_then(|object| Policy::from_json(&object.value).ok());
+    let policy: Option<Policy> = object.map(|object| document(&object.value)).transpose()?;
     let rollouts = policy.iter().flat_map(Policy::rollouts);
     let experiments = rollouts.filter_map(|(_, rollout)| rollout.experiment.as_ref());
     Ok(experiments
