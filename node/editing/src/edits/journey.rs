@@ -6,6 +6,7 @@ mod enables;
 mod files;
 mod imported;
 mod incidents;
+mod laws;
 mod projects;
 mod releases;
 mod world;

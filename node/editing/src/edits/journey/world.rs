@@ -55,6 +55,8 @@ pub(super) enum Manner {
     Overriding,
     /// As a pending change, perhaps with a time.
     Deferred(Author, Option<u64>),
+    /// As a pending change that waits for an approval.
+    Requested(Author),
 }
 
 #[derive(Clone)]
@@ -63,6 +65,8 @@ pub(super) struct World {
     pub(super) now_ms: u64,
     /// Who takes the steps.
     pub(super) caller: Caller,
+    /// Whether reviews evaluate subjects.
+    pub(super) has_test_subjects: bool,
     manner: Manner,
     origin: Origin,
     index: u64,
@@ -98,6 +102,7 @@ impl World {
             machine: Machine::new(ClusterId::new(1)),
             now_ms: 1_000,
             caller: Caller::Operator,
+            has_test_subjects: true,
             manner: Manner::Direct,
             origin: Origin::new("journey", None),
             index: 0,
@@ -206,6 +211,15 @@ impl World {
         let done = self.commit(writes);
         self.origin = plain;
         done
+    }
+
+    /// The changes of one version, with what they replaced.
+    pub(super) fn changes_at(&self, version: u64) -> Vec<(Change, api::Replaced)> {
+        let changes = self.history.iter().flat_map(|entry| entry.iter());
+        changes
+            .filter(|(change, _)| change.version.get() == version)
+            .cloned()
+            .collect()
     }
 
     /// The changes of an object after a version, from the newest.
@@ -326,7 +340,10 @@ impl World {
                     ..saved
                 })
             }
-            Step::GuardedRollout => self.start_rollout(&object),
+            Step::GuardedRollout => {
+                let ramp = json!({"steps": [10, 40, 100], "every_seconds": 60, "metric": "m"});
+                self.start_rollout(&object, &ramp)
+            }
             Step::Advance => self.act(environment, PendingAction::Apply(None)),
             Step::RollBack => self.act(environment, PendingAction::RollBack(Evidence::default())),
             Step::StartExperiment { traffic } => self.start_experiment(object, *traffic),
@@ -386,8 +403,7 @@ impl World {
         Some(done)
     }
 
-    fn start_rollout(&mut self, object: &ObjectId) -> Option<Done> {
-        let ramp = json!({"steps": [10, 40, 100], "every_seconds": 60, "metric": "m"});
+    pub(super) fn start_rollout(&mut self, object: &ObjectId, ramp: &Value) -> Option<Done> {
         let change = build!(PendingChange {
             writes: vec![PendingWrite::new(object, PendingOp::Rollout, Value::Null)],
             rollout: Ramp::parse(&ramp.to_string()).ok()
@@ -404,7 +420,7 @@ impl World {
     }
 
     /// The scheduler's writes have no response, and so no warnings.
-    fn act(&mut self, environment: &str, action: PendingAction) -> Option<Done> {
+    pub(super) fn act(&mut self, environment: &str, action: PendingAction) -> Option<Done> {
         let Owner::Rollout { key, .. } = self.rollout(environment)? else {
             return None;
         };
@@ -429,7 +445,8 @@ impl World {
         let key = policy
             .rules
             .iter()
-            .find_map(Rule::experiment)?
+            .filter_map(Rule::experiment)
+            .max_by_key(|one| one.key.as_str().starts_with('x'))?
             .key
             .to_string();
         let id = ObjectId::experiment(object.environment()?.clone(), key.as_str());
@@ -485,13 +502,22 @@ impl World {
             view: Arc::new(self.machine.clone()),
             caller: self.caller.clone(),
             now_ms: 0,
-            subjects: subjects(),
+            subjects: if self.has_test_subjects {
+                subjects()
+            } else {
+                Vec::new()
+            },
             sample_size: 1,
             has_old_clients: Box::new(|_| false),
         }
     }
 
-    fn save_draft(&mut self, object: &ObjectId, base: Value, value: Value) -> Option<Done> {
+    pub(super) fn save_draft(
+        &mut self,
+        object: &ObjectId,
+        base: Value,
+        value: Value,
+    ) -> Option<Done> {
         let edit = build!(api::DraftEdit {
             object: named(object),
             base: Some(base),
@@ -527,11 +553,17 @@ impl World {
 
     /// Plans and applies a change set, and returns the warnings of its response.
     pub(super) fn commit(&mut self, mut writes: Vec<RequestedWrite>) -> Option<Done> {
-        if let (Manner::Deferred(author, at_ms), [_, ..]) = (&self.manner, &writes[..]) {
+        let deferred = match &self.manner {
+            Manner::Deferred(author, at_ms) => Some((author, *at_ms)),
+            Manner::Requested(author) => Some((author, None)),
+            Manner::Direct | Manner::Overriding => None,
+        };
+        if let (Some((author, at_ms)), [_, ..]) = (deferred, &writes[..]) {
             let change = build!(PendingChange {
                 authors: vec![author.clone()],
                 writes: writes.iter().map(PendingWrite::deferred).collect(),
-                at_ms: *at_ms
+                needs_approval: matches!(self.manner, Manner::Requested(_)),
+                at_ms
             });
             writes = vec![PendingAction::Create(change.into()).into_write("new", Expected::Any)];
         }

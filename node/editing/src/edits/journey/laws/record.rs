@@ -1,0 +1,656 @@
+//! What the users asked for, as the manual defines their commands. It never reads a policy.
+
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Audience, Command, Delay, Plan, Stop, Variant, Wish};
+
+/// The percentage of each [`Variant`].
+pub(super) type Shares = [f64; 3];
+
+pub(super) fn only(variant: Variant) -> Shares {
+    let mut shares = [0.0; 3];
+    shares[variant as usize] = 100.0;
+    shares
+}
+
+/// The off variant takes up the difference. If it has too little, the other variants shrink in proportion.
+fn with_share(old: Shares, variant: Variant, percent: u8) -> Shares {
+    let growth = f64::from(percent) - old[variant as usize];
+    let mut new = old;
+    new[Variant::Off as usize] -= growth;
+    if new[Variant::Off as usize] < 0.0 {
+        new = old.map(|share| share * f64::from(100 - percent) / (100.0 - old[variant as usize]));
+    }
+    new[variant as usize] = percent.into();
+    new
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct AskedRule {
+    pub(super) audience: Audience,
+    pub(super) is_wide: bool,
+    pub(super) shares: Shares,
+}
+
+/// The standing requests in one environment, apart from a rollout.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Asked {
+    pub(super) is_on: bool,
+    pub(super) has_prerequisite: bool,
+    pub(super) targets: [Option<Variant>; 2],
+    pub(super) rules: Vec<AskedRule>,
+    /// Its percentage of the traffic.
+    pub(super) experiment: Option<u8>,
+    pub(super) default: Shares,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Stage {
+    Missing,
+    MerelyDisabled,
+    Configured,
+}
+
+#[derive(Clone, Debug)]
+struct AskedRollout {
+    /// Its index in [`Record::rollouts`].
+    number: usize,
+    plan: Plan,
+    control: Variant,
+    step: usize,
+    start: Asked,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct RolloutFate {
+    /// It finished, or was kept.
+    stands: bool,
+    was_disabled: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Situation {
+    pub(super) stage: Stage,
+    asked: Asked,
+    rollout: Option<AskedRollout>,
+}
+
+/// A command that wrote the policy, or will.
+#[derive(Clone, Debug)]
+struct Entry {
+    command: Command,
+    before: Situation,
+    after: Situation,
+    /// The commands that came after it.
+    since: Vec<Command>,
+}
+
+#[derive(Clone, Debug)]
+struct EnvironmentRecord {
+    now: Situation,
+    history: Vec<Entry>,
+    waiting: Option<Entry>,
+    is_held: bool,
+    /// Whether splits came from another time or environment, with the buckets that they had there.
+    has_stored_salts: bool,
+}
+
+/// What a user learns from the node without looking at the policy.
+#[derive(Clone, Copy)]
+pub(super) struct Response {
+    pub(super) has_new_version: bool,
+    pub(super) has_kill_switch: bool,
+}
+
+#[derive(Clone)]
+pub(super) struct Record {
+    pub(super) variants: usize,
+    /// The index of the current environment.
+    pub(super) here: usize,
+    environments: [EnvironmentRecord; 2],
+    rollouts: Vec<RolloutFate>,
+}
+
+impl Asked {
+    pub(super) fn position(&self, audience: Audience) -> Option<usize> {
+        self.rules.iter().position(|rule| rule.audience == audience)
+    }
+
+    fn rule(&self, audience: Audience) -> Option<AskedRule> {
+        Some(self.rules[self.position(audience)?])
+    }
+
+    fn shares(&mut self, rule: Option<Audience>) -> &mut Shares {
+        match rule.map(|audience| self.position(audience).unwrap()) {
+            Some(at) => &mut self.rules[at].shares,
+            None => &mut self.default,
+        }
+    }
+
+    /// Makes the change from `old` to `new`. A rule that it adds goes to `place`, unless `new` has both rules.
+    fn merge(&mut self, old: &Self, new: &Self, place: usize) -> Result<(), Stop> {
+        merge(&mut self.is_on, old.is_on, new.is_on)?;
+        merge(
+            &mut self.has_prerequisite,
+            old.has_prerequisite,
+            new.has_prerequisite,
+        )?;
+        merge(&mut self.default, old.default, new.default)?;
+        for at in 0..2 {
+            merge(&mut self.targets[at], old.targets[at], new.targets[at])?;
+        }
+        // The record has room for one experiment, and for one rule per audience.
+        if old.experiment != new.experiment {
+            if self.experiment != old.experiment {
+                return Err(Stop::Skipped);
+            }
+            self.experiment = new.experiment;
+        }
+        for audience in [Audience::Germany, Audience::Pro] {
+            match (
+                old.rule(audience),
+                new.rule(audience),
+                self.position(audience),
+            ) {
+                (None, Some(_), Some(_)) => return Err(Stop::Skipped),
+                (None, Some(rule), None) => self.rules.insert(place.min(self.rules.len()), rule),
+                (Some(old), Some(new), Some(at)) => {
+                    merge(&mut self.rules[at].is_wide, old.is_wide, new.is_wide)?;
+                    merge(&mut self.rules[at].shares, old.shares, new.shares)?;
+                }
+                (old, new, _) => {
+                    let mut rule = self.rule(audience);
+                    merge(&mut rule, old, new)?;
+                    self.rules
+                        .retain(|one| one.audience != audience || rule.is_some());
+                }
+            }
+        }
+        let order = |asked: &Self| Vec::from_iter(asked.rules.iter().map(|rule| rule.audience));
+        if new.rules.len() == 2 && order(old) != order(new) {
+            self.rules.sort_by_key(|rule| new.position(rule.audience));
+        }
+        Ok(())
+    }
+}
+
+fn merge<T: PartialEq>(now: &mut T, old: T, new: T) -> Result<(), Stop> {
+    if old == new || *now == new {
+        return Ok(());
+    }
+    if *now != old {
+        return Err(Stop::Violation("E3: it overwrote a later edit".into()));
+    }
+    *now = new;
+    Ok(())
+}
+
+impl Situation {
+    fn missing() -> Self {
+        let asked = Asked {
+            is_on: false,
+            has_prerequisite: false,
+            targets: [None; 2],
+            rules: Vec::new(),
+            experiment: None,
+            default: only(Variant::Off),
+        };
+        Self {
+            stage: Stage::Missing,
+            asked,
+            rollout: None,
+        }
+    }
+
+    /// With the current step of the rollout.
+    pub(super) fn served(&self) -> Asked {
+        let mut served = self.asked.clone();
+        if let Some(AskedRollout {
+            plan,
+            control,
+            step,
+            ..
+        }) = self.rollout
+        {
+            let shares = served.shares(plan.rule);
+            *shares = [0.0; 3];
+            shares[plan.variant as usize] = plan.steps[step].into();
+            shares[control as usize] = (100 - plan.steps[step]).into();
+        }
+        served
+    }
+
+    /// A flag that the rollout turned on stays on only if somebody relies on that, and its default launches nothing.
+    fn without_rollout(&self, is_wanted_on: bool) -> Asked {
+        let mut asked = self.asked.clone();
+        if let Some(AskedRollout { start, .. }) = &self.rollout
+            && !start.is_on
+        {
+            let mut rules = asked
+                .rules
+                .iter()
+                .filter(|rule| !start.rules.contains(rule));
+            let mut targets = asked.targets.iter().zip(start.targets);
+            let is_targeted = rules.any(|rule| rule.shares != only(Variant::Off))
+                || targets
+                    .any(|(now, then)| *now != then && now.is_some_and(|one| one != Variant::Off));
+            asked.is_on &= (is_wanted_on || is_targeted) && asked.default == only(Variant::Off);
+        }
+        asked
+    }
+
+    /// What a promotion or a duplicate gets. A rollout at its last step counts as done.
+    pub(super) fn copied(&self) -> Asked {
+        let mut copy = match &self.rollout {
+            Some(rollout) if rollout.step + 1 == rollout.plan.steps.len() => self.served(),
+            _ => self.without_rollout(true),
+        };
+        copy.experiment = None;
+        copy
+    }
+
+    /// A new rule comes last, but before the rule of a rollout.
+    fn new_rule_position(&self) -> usize {
+        let rollout = self
+            .rollout
+            .as_ref()
+            .filter(|one| one.plan.steps[one.step] < 100);
+        let borrowed = rollout.and_then(|one| self.asked.position(one.plan.rule?));
+        borrowed.unwrap_or(self.asked.rules.len())
+    }
+
+    fn grant(&mut self, wish: Wish) {
+        let place = self.new_rule_position();
+        let asked = &mut self.asked;
+        match wish {
+            Wish::Percent(rule, variant, percent) => {
+                *asked.shares(rule) = with_share(*asked.shares(rule), variant, percent);
+            }
+            Wish::AddRule(audience, variant, percent) => {
+                let rule = AskedRule {
+                    audience,
+                    is_wide: false,
+                    shares: with_share(only(Variant::Off), variant, percent),
+                };
+                asked.rules.insert(place, rule);
+            }
+            Wish::Widen(audience) => {
+                let at = asked.position(audience).unwrap();
+                asked.rules[at].is_wide = true;
+            }
+            Wish::MoveFirst(audience) => asked.rules.sort_by_key(|rule| rule.audience != audience),
+            Wish::RemoveRule(audience) => asked.rules.retain(|rule| rule.audience != audience),
+            Wish::Target(customer, variant) => asked.targets[customer] = variant,
+            Wish::Require(is_required) => asked.has_prerequisite = is_required,
+        }
+    }
+
+    /// Whether the wish names a rule that exists, or adds one that does not, and changes something.
+    fn can_grant(&self, wish: Wish) -> bool {
+        let is_missing = |audience| self.asked.position(audience).is_none();
+        if wish.rule().is_some_and(is_missing) != matches!(wish, Wish::AddRule(..)) {
+            return false;
+        }
+        let mut after = self.clone();
+        after.grant(wish);
+        after.asked != self.asked
+    }
+}
+
+impl Wish {
+    pub(super) fn rule(self) -> Option<Audience> {
+        match self {
+            Self::Percent(rule, ..) => rule,
+            Self::AddRule(rule, ..)
+            | Self::Widen(rule)
+            | Self::MoveFirst(rule)
+            | Self::RemoveRule(rule) => Some(rule),
+            Self::Target(..) | Self::Require(_) => None,
+        }
+    }
+
+    fn is_independent_of(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Target(one, _), Self::Target(other, _)) => one != other,
+            (Self::Percent(one, ..), Self::Percent(other, ..)) => one != other,
+            (Self::Percent(..), Self::Widen(_)) | (Self::Widen(_), Self::Percent(..)) => true,
+            (Self::Require(_), Self::Require(_)) | (Self::MoveFirst(_), Self::MoveFirst(_)) => {
+                false
+            }
+            _ => self.rule().is_none() || self.rule() != other.rule(),
+        }
+    }
+}
+
+impl Entry {
+    /// Whether it is an edit, and only edits of other parts followed it.
+    fn is_undisturbed(&self) -> bool {
+        let (Command::Edit(wish) | Command::Later(_, wish)) = self.command else {
+            return false;
+        };
+        self.since.iter().all(|later| match later {
+            Command::Edit(other) => wish.is_independent_of(*other),
+            _ => false,
+        })
+    }
+}
+
+impl Record {
+    pub(super) fn new(variants: usize) -> Self {
+        let environment = EnvironmentRecord {
+            now: Situation::missing(),
+            history: Vec::new(),
+            waiting: None,
+            is_held: false,
+            has_stored_salts: false,
+        };
+        Self {
+            variants,
+            here: 0,
+            environments: [environment.clone(), environment],
+            rollouts: Vec::new(),
+        }
+    }
+
+    fn environment(&self) -> &EnvironmentRecord {
+        &self.environments[self.here]
+    }
+
+    pub(super) fn now(&self) -> &Situation {
+        &self.environment().now
+    }
+
+    pub(super) fn has_stored_salts(&self) -> bool {
+        self.environment().has_stored_salts
+    }
+
+    fn entry(&self, back: usize) -> &Entry {
+        self.environment()
+            .history
+            .iter()
+            .nth_back(back - 1)
+            .unwrap()
+    }
+
+    /// Of all that a core command can depend on.
+    pub(super) fn digest(&self) -> u64 {
+        let mut recent = self.environment().clone();
+        recent
+            .history
+            .drain(..recent.history.len().saturating_sub(2));
+        xxh3_64(format!("{recent:?} {:?}", self.rollouts).as_bytes())
+    }
+
+    pub(super) fn makes_sense(&self, command: Command) -> bool {
+        let EnvironmentRecord {
+            now,
+            history,
+            waiting,
+            ..
+        } = self.environment();
+        match command {
+            Command::Edit(wish) => now.can_grant(wish),
+            Command::Later(_, wish) => waiting.is_none() && now.can_grant(wish),
+            Command::Land => waiting.is_some(),
+            Command::StartRollout(plan) => {
+                plan.rule.is_none_or(|one| now.asked.rule(one).is_some())
+            }
+            Command::Advance | Command::Cancel | Command::RollBack | Command::Keep => {
+                now.rollout.is_some()
+            }
+            Command::StartExperiment(_) => now.asked.experiment.is_none(),
+            Command::StopExperiment | Command::Ship => now.asked.experiment.is_some(),
+            Command::Undo(back) | Command::UndoSince(back) | Command::UndoTo(back) => {
+                back <= history.len()
+            }
+            _ => true,
+        }
+    }
+
+    pub(super) fn must_apply(&self, command: Command) -> bool {
+        let environment = self.environment();
+        match command {
+            Command::Enable | Command::Disable | Command::Hold | Command::Duplicate => true,
+            Command::Cancel | Command::RollBack | Command::Keep | Command::StopExperiment => true,
+            Command::Edit(_) | Command::Later(..) => environment.now.rollout.is_none(),
+            Command::Land => environment.waiting.as_ref().unwrap().is_undisturbed(),
+            Command::Undo(back) => self.entry(back).is_undisturbed(),
+            _ => false,
+        }
+    }
+
+    /// Notes a command that the node accepted.
+    pub(super) fn note(&mut self, command: Command, response: Response) -> Result<(), Stop> {
+        let before = self.now().clone();
+        let mut entry = Entry {
+            command,
+            after: before.clone(),
+            before,
+            since: Vec::new(),
+        };
+        match command {
+            Command::SwitchEnvironment => self.here = 1 - self.here,
+            Command::Duplicate => {}
+            Command::Later(_, wish) => {
+                entry.after.grant(wish);
+                self.environments[self.here].waiting = Some(entry);
+            }
+            _ => {
+                if response.has_new_version {
+                    entry.after.stage = Stage::Configured;
+                }
+                self.change(&mut entry.after, command, response)?;
+                self.environments[self.here].add(entry, response)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn change(
+        &mut self,
+        now: &mut Situation,
+        command: Command,
+        response: Response,
+    ) -> Result<(), Stop> {
+        let stage = self.now().stage;
+        match command {
+            Command::Edit(wish) => now.grant(wish),
+            Command::Land => {
+                let Entry { before, after, .. } = self.environment().waiting.as_ref().unwrap();
+                if before.asked.default != after.asked.default {
+                    now.rollout.take_if(|rollout| rollout.plan.rule.is_none());
+                }
+                let place = now.new_rule_position();
+                now.asked.merge(&before.asked, &after.asked, place)?;
+            }
+            Command::Enable => {
+                if stage != Stage::Configured && self.variants == 2 {
+                    now.asked.default = only(Variant::On);
+                }
+                now.asked.is_on = true;
+            }
+            Command::Disable | Command::Hold => {
+                if stage == Stage::Missing {
+                    now.stage = Stage::MerelyDisabled;
+                }
+                now.asked.is_on = false;
+            }
+            Command::Delete => *now = Situation::missing(),
+            Command::Put(variant) => {
+                let mut asked = Situation::missing().asked;
+                asked.is_on = true;
+                asked.default = only(variant);
+                replace(now, asked)?;
+            }
+            Command::StartRollout(plan) => self.start_rollout(now, plan),
+            Command::Advance => self.advance(now),
+            Command::Keep => self.finish(now),
+            Command::Cancel | Command::RollBack => self.take_back(now),
+            Command::StartExperiment(traffic) => {
+                now.asked.is_on |= stage == Stage::Missing;
+                now.asked.experiment = Some(traffic);
+            }
+            Command::StopExperiment => now.asked.experiment = None,
+            Command::Ship => {
+                now.asked.experiment = None;
+                now.asked.default = only(Variant::On);
+            }
+            Command::Promote => {
+                let mut copy = self.environments[1 - self.here].now.copied();
+                copy.experiment = now.asked.experiment;
+                now.asked = copy;
+                now.stage = Stage::Configured;
+            }
+            Command::Undo(back) => self.undo(now, self.entry(back))?,
+            Command::UndoSince(back) => self.undo_since(now, &self.entry(back).before, response),
+            Command::UndoTo(back) => {
+                let then = &self.entry(back).before;
+                match is_same_step(then, now) {
+                    true => now.asked = then.asked.clone(),
+                    false => replace(now, self.standing(then, false))?,
+                }
+            }
+            Command::Later(..) | Command::SwitchEnvironment | Command::Duplicate => {}
+        }
+        if let Some(rollout) = &now.rollout {
+            self.rollouts[rollout.number].was_disabled |= !now.asked.is_on;
+        }
+        Ok(())
+    }
+
+    fn start_rollout(&mut self, now: &mut Situation, plan: Plan) {
+        let shares = match now.asked.is_on {
+            true => *now.asked.shares(plan.rule),
+            false => only(Variant::Off),
+        };
+        let mut others = [Variant::Off, Variant::On, Variant::Alt].into_iter();
+        let control = others.find(|one| *one != plan.variant && shares[*one as usize] > 0.0);
+        now.rollout = Some(AskedRollout {
+            number: self.rollouts.len(),
+            plan,
+            control: control.unwrap(),
+            step: 0,
+            start: now.asked.clone(),
+        });
+        now.asked.is_on = true;
+        self.rollouts.push(RolloutFate::default());
+    }
+
+    /// A guard watches the last step for one more interval.
+    fn advance(&mut self, now: &mut Situation) {
+        let rollout = now.rollout.as_mut().unwrap();
+        let last = rollout.plan.steps.len() - 1;
+        let finishes = rollout.step + usize::from(!rollout.plan.is_guarded) == last;
+        rollout.step = last.min(rollout.step + 1);
+        if finishes {
+            self.finish(now);
+        }
+    }
+
+    fn finish(&mut self, now: &mut Situation) {
+        now.asked = now.served();
+        self.rollouts[now.rollout.take().unwrap().number].stands = true;
+    }
+
+    fn take_back(&self, now: &mut Situation) {
+        now.asked = self.standing(now, false);
+        now.rollout = None;
+    }
+
+    /// What is left of an earlier situation. A step of a rollout counts only if the rollout has finished or was kept.
+    fn standing(&self, then: &Situation, is_wanted_on: bool) -> Asked {
+        match then.rollout.as_ref().map(|one| self.rollouts[one.number]) {
+            Some(fate) if !fate.stands => then.without_rollout(is_wanted_on || fate.was_disabled),
+            _ => then.served(),
+        }
+    }
+
+    fn undo(&self, now: &mut Situation, entry: &Entry) -> Result<(), Stop> {
+        if matches!(entry.command, Command::Cancel | Command::RollBack) {
+            return Ok(());
+        }
+        let [old, new] =
+            [&entry.after, &entry.before].map(|side| match is_same_rollout(side, now) {
+                true => side.asked.clone(),
+                false => self.standing(side, true),
+            });
+        let is_unchanged = now.asked == old && self.now().stage == entry.after.stage;
+        now.asked.merge(&old, &new, 0)?;
+        if entry.before.stage == Stage::Missing && is_unchanged {
+            now.stage = Stage::Missing;
+        }
+        Ok(())
+    }
+
+    /// It cancels a rollout that began in the period, and leaves alone a flag with an older one or an experiment.
+    fn undo_since(&self, now: &mut Situation, then: &Situation, response: Response) {
+        if is_same_rollout(then, now) {
+            return;
+        }
+        self.take_back(now);
+        if now.asked.experiment.is_some() {
+            return;
+        }
+        if then.stage == Stage::Missing {
+            if !response.has_kill_switch {
+                *now = Situation::missing();
+            }
+            return;
+        }
+        let stays_off = !self.now().asked.is_on && self.now().stage != Stage::Missing;
+        now.asked = self.standing(then, false);
+        now.asked.is_on &= !stays_off && !response.has_kill_switch;
+        now.asked.experiment = None;
+    }
+}
+
+fn is_same_rollout(one: &Situation, other: &Situation) -> bool {
+    matches!((&one.rollout, &other.rollout), (Some(one), Some(other)) if one.number == other.number)
+}
+
+fn is_same_step(one: &Situation, other: &Situation) -> bool {
+    let step = |side: &Situation| side.rollout.as_ref().map(|rollout| rollout.step);
+    is_same_rollout(one, other) && step(one) == step(other)
+}
+
+/// A whole policy ends a rollout. At 100% that depends on whether both are written alike, which the record cannot know.
+fn replace(now: &mut Situation, asked: Asked) -> Result<(), Stop> {
+    if now
+        .rollout
+        .take()
+        .is_some_and(|one| one.plan.steps[one.step] == 100)
+    {
+        return Err(Stop::Skipped);
+    }
+    now.asked = asked;
+    Ok(())
+}
+
+impl EnvironmentRecord {
+    fn add(&mut self, entry: Entry, response: Response) -> Result<(), Stop> {
+        match entry.command {
+            Command::Hold => self.is_held = true,
+            Command::Enable => self.is_held = false,
+            Command::Land => {
+                let landed = self.waiting.take().unwrap();
+                self.has_stored_salts |= !landed.is_undisturbed()
+                    || matches!(landed.command, Command::Later(Delay::Draft, _));
+            }
+            Command::Promote | Command::Undo(_) | Command::UndoSince(_) | Command::UndoTo(_) => {
+                self.has_stored_salts = true;
+            }
+            _ => {}
+        }
+        if self.is_held && entry.after.asked.is_on {
+            return Err(Stop::Violation("E3: it lifted a hold".into()));
+        }
+        for earlier in self.history.iter_mut().chain(&mut self.waiting) {
+            earlier.since.push(entry.command);
+        }
+        self.now = entry.after.clone();
+        if response.has_new_version {
+            self.history.push(entry);
+        }
+        Ok(())
+    }
+}

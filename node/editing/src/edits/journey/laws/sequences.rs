@@ -1,0 +1,201 @@
+//! Sequences that are too long for the short search, or that need an earlier feature level.
+
+use super::Audience::{Germany, Pro};
+use super::Command::*;
+use super::Variant::{Alt, On};
+use super::Wish::*;
+use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT};
+
+const UNGUARDED: Plan = Plan {
+    is_guarded: false,
+    ..ROLLOUT
+};
+
+/// Every command must be accepted, and break no law.
+#[track_caller]
+fn check(variants: usize, commands: &[Command]) {
+    continue_with(Journey::new(variants), commands);
+}
+
+#[track_caller]
+fn continue_with(mut journey: Journey, commands: &[Command]) -> Journey {
+    for command in commands {
+        match journey.after(*command) {
+            Ok(next) => journey = next,
+            Err(why) => panic!("{command:?} after {:?}: {why:?}", journey.commands),
+        }
+    }
+    journey
+}
+
+#[test]
+fn no_undo_revives_a_cancelled_rollout() {
+    for undo in [UndoSince(2), Undo(1), UndoTo(2)] {
+        check(
+            2,
+            &[
+                Edit(Percent(None, On, 20)),
+                Enable,
+                StartRollout(UNGUARDED),
+                Advance,
+                Cancel,
+                undo,
+            ],
+        );
+    }
+}
+
+#[test]
+fn no_undo_revives_a_last_step_that_was_rolled_back() {
+    check(
+        2,
+        &[
+            StartRollout(ROLLOUT),
+            Advance,
+            Advance,
+            RollBack,
+            UndoSince(1),
+            Enable,
+        ],
+    );
+}
+
+#[test]
+fn an_undo_keeps_the_rule_that_a_rollout_borrowed() {
+    check(
+        2,
+        &[
+            Enable,
+            Edit(AddRule(Germany, On, 20)),
+            StartRollout(RULE_ROLLOUT),
+            RollBack,
+            UndoSince(1),
+        ],
+    );
+}
+
+#[test]
+fn a_kept_rollout_is_promoted_and_has_its_old_name() {
+    check(
+        2,
+        &[
+            Enable,
+            Edit(AddRule(Germany, On, 20)),
+            StartRollout(RULE_ROLLOUT),
+            Keep,
+            SwitchEnvironment,
+            Promote,
+            Edit(Widen(Germany)),
+        ],
+    );
+}
+
+#[test]
+fn a_schedule_that_ends_a_rollout_is_served() {
+    let launch = Later(Delay::Schedule, Percent(None, On, 100));
+    check(
+        2,
+        &[
+            Enable,
+            Edit(Percent(None, On, 0)),
+            launch,
+            StartRollout(ROLLOUT),
+            Land,
+        ],
+    );
+}
+
+#[test]
+fn a_variant_that_was_shipped_after_a_kept_rollout_can_be_withdrawn() {
+    for plan in [ROLLOUT, UNGUARDED] {
+        check(
+            2,
+            &[
+                StartRollout(plan),
+                Keep,
+                StartExperiment(100),
+                Ship,
+                Edit(Percent(None, On, 0)),
+            ],
+        );
+    }
+}
+
+#[test]
+fn undoing_the_first_target_of_a_disabled_flag_launches_nothing() {
+    check(2, &[Disable, Edit(Target(0, Some(On))), Enable, Undo(2)]);
+}
+
+#[test]
+fn an_experiment_keeps_a_chosen_default() {
+    check(
+        2,
+        &[Enable, Disable, StartExperiment(50), Enable, StopExperiment],
+    );
+}
+
+#[test]
+fn a_rollback_returns_the_targeting_of_a_disabled_flag() {
+    check(
+        3,
+        &[
+            Edit(Percent(None, Alt, 100)),
+            Enable,
+            Disable,
+            StartRollout(ROLLOUT),
+            RollBack,
+            Enable,
+        ],
+    );
+}
+
+#[test]
+fn a_promotion_takes_the_variant_from_nobody_if_the_rules_came_in_another_order() {
+    check(
+        2,
+        &[
+            Edit(AddRule(Germany, On, 20)),
+            Edit(Percent(None, On, 20)),
+            Enable,
+            SwitchEnvironment,
+            Edit(Percent(None, On, 40)),
+            Edit(AddRule(Pro, On, 60)),
+            Edit(AddRule(Germany, On, 60)),
+            Enable,
+            SwitchEnvironment,
+            Promote,
+        ],
+    );
+}
+
+#[test]
+fn a_trial_ends_although_another_began() {
+    for delay in [Delay::Schedule, Delay::Approval, Delay::Draft] {
+        check(
+            2,
+            &[
+                Edit(Target(0, Some(On))),
+                Enable,
+                Later(delay, Target(0, None)),
+                Edit(Target(1, Some(On))),
+                Land,
+            ],
+        );
+    }
+}
+
+#[test]
+fn an_edit_of_the_second_rule_survives_an_edit_of_the_first() {
+    let rules = [
+        Edit(AddRule(Germany, On, 20)),
+        Edit(AddRule(Pro, On, 20)),
+        Enable,
+    ];
+    let start = continue_with(Journey::new(2), &rules);
+    let raise = Percent(Some(Pro), On, 60);
+    continue_with(
+        start.clone(),
+        &[Later(Delay::Schedule, raise), Edit(Widen(Germany)), Land],
+    );
+    continue_with(start, &[Edit(raise), Edit(Widen(Germany)), Undo(2)]);
+}
