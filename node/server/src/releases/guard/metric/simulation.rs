@@ -68,6 +68,15 @@ impl Population {
     }
 }
 
+/// How a rollout grows. In both ways, a look has the same traffic.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Growth {
+    /// Up to 50%, the control group is as large as the variant's, and all steps are one phase.
+    InLayer,
+    /// All other subjects are the control group, and each step is a phase.
+    InPlace,
+}
+
 #[derive(Debug, Default)]
 struct Tally {
     rolled_back: usize,
@@ -76,13 +85,19 @@ struct Tally {
 }
 
 /// Every step is due at every look, which gives chance the most attempts.
-fn simulate(terms: Terms, steps: &[f64], groups: [&Population; 2]) -> Tally {
+fn simulate(terms: Terms, steps: &[f64], growth: Growth, groups: [&Population; 2]) -> Tally {
     let (mut random, mut tally) = (StdRng::seed_from_u64(46), Tally::default());
     for _ in 0..RUNS {
         let (mut phases, mut step, mut at) = (vec![Arms::default()], Arms::default(), 0);
         for _ in 0..LOOKS_MAX {
             let mut new = Arms::default();
-            groups[0].add_to(&mut new[0], &mut random);
+            let control_batches = match growth {
+                Growth::InLayer => 1,
+                Growth::InPlace => ((100.0 - steps[at]) / steps[at]).max(1.0) as usize,
+            };
+            for _ in 0..control_batches {
+                groups[0].add_to(&mut new[0], &mut random);
+            }
             for _ in 0..(steps[at] / (100.0 - steps[at])).max(1.0) as usize {
                 groups[1].add_to(&mut new[1], &mut random);
             }
@@ -106,7 +121,9 @@ fn simulate(terms: Terms, steps: &[f64], groups: [&Population; 2]) -> Tally {
                 }
                 GuardVerdict::Safe => {
                     (step, at) = (Arms::default(), at + 1);
-                    phases.extend((steps[at] > 50.0).then(Arms::default));
+                    phases.extend(
+                        (steps[at] > 50.0 || growth == Growth::InPlace).then(Arms::default),
+                    );
                     continue;
                 }
                 _ => continue,
@@ -119,8 +136,16 @@ fn simulate(terms: Terms, steps: &[f64], groups: [&Population; 2]) -> Tally {
 
 /// `worse` loses just more than the tolerance.
 fn check(name: &str, terms: Terms, steps: &[f64], usual: &Population, worse: &Population) {
-    let harmful = simulate(terms, steps, [usual, worse]);
-    let mut healthy = simulate(terms, steps, [usual, usual]);
+    let [in_layer, in_place] = [Growth::InLayer, Growth::InPlace].map(|growth| {
+        let harmful = simulate(terms, steps, growth, [usual, worse]);
+        let healthy = simulate(terms, steps, growth, [usual, usual]);
+        check_error_rates(&format!("{name}, {growth:?}"), &harmful, healthy)
+    });
+    assert!(in_place <= in_layer + in_layer / 4, "{name}");
+}
+
+/// Returns the median of the subjects that a healthy variant needed.
+fn check_error_rates(name: &str, harmful: &Tally, mut healthy: Tally) -> u64 {
     healthy.shipped.sort_unstable();
     let completed = healthy.shipped.len();
     println!(
@@ -133,6 +158,7 @@ fn check(name: &str, terms: Terms, steps: &[f64], usual: &Population, worse: &Po
     assert!(harmful.shipped.len() <= RUNS / 20, "{name}");
     assert!(healthy.rolled_back <= RUNS / 20, "{name}");
     assert!(completed >= RUNS - RUNS / 20, "{name}");
+    healthy.shipped[completed / 2]
 }
 
 #[test]
