@@ -71,13 +71,16 @@ codes! {
     EditConflict = "edit-conflict",
     FlagInUse = "flag-in-use",
     KillSwitch = "kill-switch",
+    Managed = "managed",
     NoProject = "no-project",
     NotSignedIn = "not-signed-in",
     PastStalenessBound = "past-staleness-bound",
     ReadWithoutQuorum = "read-without-quorum",
+    RulePosition = "rule-position",
     SegmentDiffers = "segment-differs",
     TlsRequired = "tls-required",
     UnknownPath = "unknown-path",
+    UnknownRule = "unknown-rule",
     WrongVendor = "wrong-vendor",
 
     // Failures that a client finds itself.

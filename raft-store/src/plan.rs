@@ -17,6 +17,7 @@ mod approvals;
 mod binding;
 mod bounds;
 mod derive;
+mod displacement;
 mod experiments;
 mod forecast;
 mod guards;
@@ -71,9 +72,13 @@ pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
 #[doc(hidden)]
 pub use self::value_schemas::unchecked_formats;
+#[doc(hidden)]
+pub use self::{displacement::merge_edit, forecast::expected_at, rebuilt::uncompiled};
 pub use crate::model::compat::{
     APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
 };
+#[doc(hidden)]
+pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;
 pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
 
@@ -399,6 +404,9 @@ impl Draft {
                 continue; // It holds (`fallen`).
             }
             self.resolve(at as u32, asked, &mut decided)?;
+        }
+        if authority.pending.is_none() && request.onto.is_none() {
+            displacement::update(&self.machine, &mut decided);
         }
         metrics::check(self, &decided)?;
         guards::check(self, &decided, authority, request.onto.is_some())?;

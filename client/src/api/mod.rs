@@ -17,6 +17,7 @@ mod alerts;
 mod cluster;
 mod delivery;
 mod descriptions;
+mod edits;
 mod evaluation;
 mod events;
 mod experiments;
@@ -40,7 +41,7 @@ mod usage;
 mod values;
 
 pub use self::{
-    alerts::*, cluster::*, delivery::*, descriptions::*, evaluation::*, events::*, experiments::*,
-    exposures::*, history::*, import::*, live::*, objects::*, operation::*, outlines::*,
-    preview::*, problems::*, releases::*, requests::*, usage::*, values::*,
+    alerts::*, cluster::*, delivery::*, descriptions::*, edits::*, evaluation::*, events::*,
+    experiments::*, exposures::*, history::*, import::*, live::*, objects::*, operation::*,
+    outlines::*, preview::*, problems::*, releases::*, requests::*, usage::*, values::*,
 };

@@ -69,6 +69,9 @@ operations! {
     /// Disables a flag, so that it serves its off variant.
     DisableFlag "disableFlag": Write Post "/v1/environments/{environment}/flags/{flag}:disable"
         new(environment: &str, flag: &str) -> Written { hold: bool };
+    /// Edits the targeting of a flag. [`TargetingEdits::new`] has an example.
+    EditFlag "editFlag": Write Post "/v1/environments/{environment}/flags/{flag}:edit"
+        new(environment: &str, flag: &str; edits: TargetingEdits) -> ChangesWritten;
     /// Disables several flags in one version.
     DisableFlags "disableFlags": Write Post "/v1/environments/{environment}/flags:disable"
         new(environment: &str; flags: FlagSelection) -> ChangesWritten { hold: bool };

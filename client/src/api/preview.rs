@@ -10,6 +10,8 @@ api_types! {
     /// Exactly one edit, and optional test subjects.
     #[serde(deny_unknown_fields)]
     struct PreviewRequest {
+        /// Edits the targeting of a flag.
+        edit?: FlagEdit,
         /// Writes or deletes an object.
         draft?: DraftEdit,
         /// Writes or deletes several objects in one change set.
@@ -24,11 +26,38 @@ api_types! {
         undo?: UndoEdit,
         /// Takes the targeting of an environment back to an earlier time.
         undo_since?: UndoSinceEdit,
+        /// Takes one policy back to an earlier version.
+        undo_to?: UndoToEdit,
         /// Evaluation requests to run before and after.
         subjects?: Vec<Value> [length(max = 100)],
     }
 
-    /// A new value. Clause `values` may be comma-separated text, and a serve may have `percentages` by variant.
+    /// Edits of one flag's targeting.
+    #[serde(deny_unknown_fields)]
+    struct FlagEdit {
+        /// The environment.
+        environment: String,
+        /// The flag.
+        flag: String,
+        /// They are applied in order.
+        edits: Vec<super::TargetingEdit> [length(min = 1, max = 100)],
+        /// The time for which the change set will be scheduled, in RFC 3339. The edits then follow the changes before it.
+        at?: String,
+    }
+
+    /// A policy as it was, without a rollout that has been cancelled since.
+    #[serde(deny_unknown_fields)]
+    struct UndoToEdit {
+        /// The environment.
+        environment: String,
+        /// The flag.
+        flag: String,
+        /// The version to go back to.
+        version: u64,
+    }
+
+    /// A new value. Clause `values` may be comma-separated text, and a serve may have `percentages` by variant. A rule of a
+    /// policy with `"position": "auto"` moves before any rollout, experiment or rule for all subjects.
     #[serde(deny_unknown_fields)]
     struct DraftEdit {
         /// The object.
@@ -37,6 +66,8 @@ api_types! {
         base?: Value,
         /// Omitted to delete the object.
         value?: Value,
+        /// Replaces concurrent changes. A policy keeps whether it is enabled, and the parts that a rollout or an experiment manages.
+        overwrite?: bool,
     }
 
     /// Subject keys to add to or remove from a segment. Adding creates a missing segment.

@@ -23,11 +23,13 @@ api_types! {
         base?: Value as "Map<String, Value>",
     }
 
-    /// Flags by key, tag or project. A tag and a project select only flags that have a policy in the environment.
+    /// Flags by key, tag or project. A tag and a project select only flags that have a policy or a pending change in the environment.
     #[serde(deny_unknown_fields)]
     struct FlagSelection {
         /// These flags.
         flags?: Vec<String>,
+        /// Selects among `flags` as a tag does. Warnings name the others.
+        skip_unconfigured?: bool,
         /// And those with this tag.
         tag?: String,
         /// And those of this project. With `tag`, a flag needs both.

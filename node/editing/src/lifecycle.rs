@@ -12,13 +12,13 @@ use pennon_evaluator::{
 };
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, RemovedRule, require};
+use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, Ramp, RemovedRule, require};
 use serde_json::Value;
 
 use crate::edits::draft::expand_clauses;
 use crate::managed::{self, Owner};
 use crate::present::words;
-use crate::{lint, stored};
+use crate::{lint, rollouts, stored};
 
 /// A flag's policy, being edited for one experiment.
 pub struct Edit<'a> {
@@ -86,12 +86,12 @@ impl<'a> Edit<'a> {
         ExperimentDesign::of(&Vec::from_iter(rules.cloned()))
     }
 
-    /// The position of the first rule that no subject gets past, or else of the default.
+    /// The position of the default, or of a rule that stands in for it.
     fn end(&self) -> usize {
         let rules = &self.policy.rules;
         rules
             .iter()
-            .position(Rule::matches_everyone)
+            .position(|rule| rule.matches_everyone() || rollouts::is_general(rule))
             .unwrap_or(rules.len())
     }
 
@@ -107,7 +107,12 @@ impl<'a> Edit<'a> {
     }
 
     /// Adds the experiment's rule after the targeted ones, unless the policy has it. Returns whether it was added.
-    pub fn start(&mut self, flag: &Flag, request: &ExperimentStart) -> Result<bool, Fault> {
+    pub fn start(
+        &mut self,
+        flag: &Flag,
+        request: &ExperimentStart,
+        is_placeholder: bool,
+    ) -> Result<bool, Fault> {
         self.check_no_rollout("/flag")?;
         let is_new = self.positions().is_empty();
         let others = self.other_experiments();
@@ -118,11 +123,9 @@ impl<'a> Edit<'a> {
             self.notes.extend(notes);
             let when: Result<_, _> = when.iter().map(Clause::from_json).collect();
             let when = when.map_err(|faults| Fault::new("/when", faults[0].message.clone()))?;
+            rollouts::release_all(self.view, &self.object, flag, &mut self.policy);
             self.insert(when, self.rollout(flag, request, &others)?)?;
-            // This default was stored by disabling the flag, and would serve everyone outside the experiment.
-            if !self.policy.enabled
-                && Policy::from_json(&self.written).is_ok_and(|old| old.is_untargeted(flag))
-            {
+            if is_placeholder {
                 self.policy.default = Serve::Variant(request.control.clone());
                 let message = format!(
                     "this is the flag's first targeting, so its default is now {}",
@@ -177,7 +180,10 @@ impl<'a> Edit<'a> {
             .position(takes_audience)
             .unwrap_or(self.end());
         let displaced = self.policy.rules.get(at);
-        if let Some(Experiment { key, .. }) = displaced.and_then(Rule::experiment) {
+        if let Some(Experiment { key, .. }) = displaced
+            .filter(|rule| !Ramp::has_written(rule))
+            .and_then(Rule::experiment)
+        {
             let message =
                 format!("experiment {key} already has all of these subjects; stop it first");
             return Err(Fault::new("/flag", message));
@@ -385,6 +391,14 @@ impl<'a> Edit<'a> {
             Some(RemovedRule { index, rule })
         });
         let removed = removed.collect();
+        // The guard of a rollout that an earlier release kept is stopped without its percentage.
+        let is_guard = self
+            .positions()
+            .iter()
+            .any(|at| Ramp::has_written(&self.policy.rules[*at]));
+        if is_guard && let Some(flag) = stored::flag_of(self.view, &self.object) {
+            rollouts::release_all(self.view, &self.object, &flag, &mut self.policy);
+        }
         self.policy
             .rules
             .retain(|rule| !rule.has_experiment(self.key));
@@ -428,6 +442,14 @@ impl<'a> Edit<'a> {
             let mut rule = Rule::from_json(&rule.clone().into())
                 .map_err(|mut faults| faults.swap_remove(0))?;
             rule.serve = Serve::Variant(variant.into());
+            if Ramp::has_written(&rule) {
+                rule.id = None;
+            }
+            if rule.matches_everyone() {
+                self.policy
+                    .rules
+                    .retain(|other| !rollouts::is_general(other));
+            }
             let at = match was_edited {
                 true => self.end(),
                 false => self.end().min(*index),

@@ -163,7 +163,12 @@ impl<'a> Write<'a> {
         ));
         if policy.rollouts().next().is_some() {
             let flag = Flag::parse_stored(scope.0.text(&self.object.sibling(Kind::Flag))?).ok()?;
-            found.extend(served::off_variant_split(flag, previous.as_ref(), &policy));
+            found.extend(served::off_variant_split(
+                self.object,
+                flag,
+                previous.as_ref(),
+                &policy,
+            ));
         }
         found.extend(previous.and_then(|previous| self.of_variants(scope, &previous, &policy)));
         Some(found)

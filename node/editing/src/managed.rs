@@ -2,12 +2,12 @@
 
 use std::fmt;
 
-use pennon_evaluator::Code;
 use pennon_evaluator::document::{Policy, Rule};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, HOST};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, PendingChange, PendingState, Ramp, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, Ramp, StoredValue};
 
 /// What manages a rule.
 #[derive(Clone, Debug, PartialEq)]
@@ -54,26 +54,6 @@ pub fn rollout(view: &Machine, policy: &ObjectId) -> Option<Owner> {
     })
 }
 
-/// The guarded rollout that wrote a rule, unless it has passed its guards or the cluster does not know it.
-pub(crate) fn unproven_rollout(view: &Machine, policy: &ObjectId, rule: &Rule) -> Option<String> {
-    let (key, change) = incomplete_rollout(view, policy, rule)?;
-    change.rollout?.is_guarded().then_some(key)
-}
-
-/// The same for any rollout.
-pub(crate) fn incomplete_rollout(
-    view: &Machine,
-    policy: &ObjectId,
-    rule: &Rule,
-) -> Option<(String, PendingChange)> {
-    let created = rule.id.as_deref()?.strip_prefix("rollout-")?;
-    let key = format!("{}-{created}", policy.environment()?);
-    let change =
-        PendingChange::parse(&view.object(&ObjectId::pending(key.as_str()))?.value).ok()?;
-    let is_its_own = change.objects().next().as_ref() == Some(policy);
-    (is_its_own && change.state != PendingState::Applied).then_some((key, change))
-}
-
 impl Owners {
     /// The owners of these rules of the policy `object`.
     pub fn of(view: &Machine, object: &ObjectId, rules: &[Rule]) -> Self {
@@ -99,7 +79,7 @@ impl Owners {
         // A guard's experiment belongs to its rollout.
         let mut owners = Self(Vec::from_iter(rollout));
         for rule in rules {
-            if owners.of_rule(rule).is_none() {
+            if owners.of_rule(rule).is_none() && !Ramp::has_written(rule) {
                 owners.0.extend(running(rule));
             }
         }
@@ -125,10 +105,7 @@ impl Owners {
         }
         let old = before.map_or(&[][..], |before| &before.rules);
         for (rule, position) in after.rules.iter().zip(1..) {
-            // A guard's experiment can outlive its rollout, but it rolls nothing back.
-            let is_watched = |owner: &Owner| owner.is_rollout() || !Ramp::has_written(rule);
-            let is_owned = self.of_rule(rule).is_some_and(is_watched);
-            if !is_owned && !old.iter().any(|old| is_same_split(old, rule)) {
+            if self.of_rule(rule).is_none() && !old.iter().any(|old| is_same_split(old, rule)) {
                 found.extend(unowned(rule, position));
             }
         }
@@ -142,7 +119,14 @@ pub(crate) fn altered(owner: &Owner, before: &Policy, after: &Policy) -> Option<
         let owned = policy.rules.iter().filter(|rule| owner.owns(rule));
         Vec::from_iter(owned)
     });
-    let moves_default = owner.is_rollout() && before.default != after.default;
+    // A rollout within one audience does not depend on the default.
+    let is_of_default = |rule: &&Rule| {
+        rule.when
+            .iter()
+            .all(|clause| clause.attribute.as_deref() == Some(HOST))
+    };
+    let moves_default =
+        owner.is_rollout() && old.iter().all(is_of_default) && before.default != after.default;
     if old.is_empty() || old == new && !moves_default {
         return None;
     }
@@ -154,8 +138,11 @@ pub(crate) fn altered(owner: &Owner, before: &Policy, after: &Policy) -> Option<
     }
     let message = match (owner.is_rollout(), new.is_empty()) {
         (true, true) => format!("this removes the rule of {owner}, so the rollout cannot continue"),
+        (true, false) if old == new => format!(
+            "this changes the default of {owner}, so the rollout cannot continue, and its rule is removed"
+        ),
         (true, false) => format!(
-            "this changes the rule or the default of {owner}, so the rollout cannot continue; \
+            "this changes the rule of {owner}, so the rollout cannot continue; \
              its rule stays in the policy, and no guard will roll it back"
         ),
         (false, true) => format!("this removes the rule of {owner}, which ends its enrollment"),

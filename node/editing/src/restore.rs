@@ -10,40 +10,57 @@ use pennon_raft_store::backup::differences;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::lifted;
-use pennon_raft_store::values::{ExperimentConfig, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, PendingChange, Ramp, StoredValue};
 
 use crate::lint::Objects;
-use crate::managed;
-use crate::stored::{document, used_by};
+use crate::rollouts;
+use crate::stored::{flag_of, used_by};
 
 /// The values that a restore is to leave.
 pub type Wanted = BTreeMap<ObjectId, Arc<str>>;
 
 /// Replaces in `wanted` the flags that the restore must skip with their current values, and names them.
 ///
-/// These are held flags, those disabled after `base`, and unless `is_forced` those that would get back the rule of a guarded
-/// rollout that has moved on or failed.
+/// These are held flags, those disabled after `base`, and unless `is_forced` those whose guarded rollout has moved on and is
+/// still running. Without that option, other policies come back without an earlier step of a rollout (E3).
 pub fn skip(
     view: &Machine,
     wanted: &mut Wanted,
     base: Option<u64>,
     is_forced: bool,
 ) -> Vec<Warning> {
+    let mut skipped = BTreeMap::new();
+    let mut returned = BTreeMap::new();
+    let stopped = if is_forced {
+        Vec::new()
+    } else {
+        without_rollouts(view, wanted)
+    };
+    for (policy, rollout, text) in stopped {
+        let key = format!(
+            "{}-{}",
+            policy.environment().map_or("", |key| key.as_str()),
+            rollout.created()
+        );
+        if rollout.state.is_open() && rollout.started_rollout().is_some_and(Ramp::is_guarded) {
+            let message = format!(
+                "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; force the restore to accept that"
+            );
+            skipped.insert(policy, Code::Rollout.warning(message));
+            continue;
+        }
+        keep_guards(view, wanted, &policy, &rollout);
+        let message =
+            format!("the {policy} is restored without rollout {key}, which has moved on or ended");
+        wanted.insert(policy.clone(), text);
+        returned.insert(policy, Code::Rollout.warning(message));
+    }
     let differing = differences(view, wanted);
     let values = BTreeMap::from_iter(
         differing
             .iter()
             .map(|one| (&one.object, one.then.as_deref())),
     );
-    let mut skipped = BTreeMap::new();
-    for (policy, text) in values.iter().filter(|_| !is_forced) {
-        if let Some(key) = text.and_then(|text| unguarded_rollout(view, policy, text)) {
-            let message = format!(
-                "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; force the restore to accept that"
-            );
-            skipped.insert((*policy).clone(), Code::Rollout.warning(message));
-        }
-    }
     for one in lifted(view, &values)
         .into_iter()
         .filter(|one| one.record.stops(base))
@@ -54,15 +71,45 @@ pub fn skip(
     for policy in skipped.keys() {
         keep_flag(view, wanted, policy);
     }
-    skipped.into_values().collect()
+    returned.extend(skipped);
+    returned.into_values().collect()
 }
 
-fn unguarded_rollout(view: &Machine, object: &ObjectId, text: &str) -> Option<String> {
-    let may_have_rule = object.stored_kind() == Kind::Policy && text.contains("rollout-");
-    let restored = may_have_rule.then(|| Policy::parse(text).ok())??;
-    let current = document::<Policy>(view, object).map_or(Vec::new(), |policy| policy.rules);
-    let mut new = restored.rules.iter().filter(|rule| !current.contains(rule));
-    new.find_map(|rule| managed::unproven_rollout(view, object, rule))
+/// The policies that would get back the rule of a rollout, each with that rollout and its text without it.
+fn without_rollouts(view: &Machine, wanted: &Wanted) -> Vec<(ObjectId, PendingChange, Arc<str>)> {
+    let policies = wanted
+        .iter()
+        .filter(|(object, text)| object.stored_kind() == Kind::Policy && text.contains("rollout-"));
+    let found = policies.filter_map(|(object, text)| {
+        // The planner reports a value that cannot be read.
+        let written = serde_json::from_str(text).ok()?;
+        let mut policy = Policy::from_json(&written).ok()?;
+        let rollout = rollouts::in_earlier(view, object, &policy, None)?;
+        let flag = flag_of(view, object)
+            .or_else(|| Flag::parse(wanted.get(&object.sibling(Kind::Flag))?).ok())?;
+        rollout.return_split(&mut policy, &flag, false);
+        Some((
+            object.clone(),
+            rollout,
+            policy.to_json_like(&written).to_string().into(),
+        ))
+    });
+    found.collect()
+}
+
+/// In the backup, the experiments of its guards are still running.
+fn keep_guards(view: &Machine, wanted: &mut Wanted, policy: &ObjectId, rollout: &PendingChange) {
+    let Some(environment) = policy.environment() else {
+        return;
+    };
+    for of_canary in [false, true] {
+        let guard = ObjectId::experiment(environment.clone(), rollout.experiment_name(of_canary));
+        if wanted.remove(&guard).is_some()
+            && let Some(found) = view.object(&guard)
+        {
+            wanted.insert(guard, found.value.clone());
+        }
+    }
 }
 
 /// Keeps a policy and its experiments, and its definition if that would serve differently.

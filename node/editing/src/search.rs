@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use pennon_evaluator::EnvironmentKey;
-use pennon_evaluator::document::{Clause, Policy, Segment};
+use pennon_evaluator::document::{Clause, Document, Policy, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
+use serde_json::Value;
 
+use crate::edits::buckets::Layout;
 use crate::present::diff::{Outline, has_changes};
 use crate::stored::{self, document};
 
@@ -77,8 +79,29 @@ fn differs(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> bool {
     };
     match (view.object(object), view.object(&theirs)) {
         (Some(one), Some(other)) => {
-            one.value != other.value && has_changes(&outline(object).diff(&outline(&theirs)))
+            one.value != other.value
+                && has_changes(
+                    &Outline::of(kind, &as_promoted(view, object, &theirs)).diff(&outline(&theirs)),
+                )
         }
         (one, other) => one.or(other).is_some(),
     }
+}
+
+/// A promotion keeps the buckets of the target, so those are no difference.
+fn as_promoted(view: &Machine, source: &ObjectId, target: &ObjectId) -> Value {
+    let written = stored::value(view, source);
+    if let Some(flag) = &stored::flag_of(view, source)
+        && let Some(old) = document(view, target)
+        && let Ok(mut policy) = Policy::from_json(&written)
+    {
+        Layout {
+            view,
+            object: target,
+            flag,
+        }
+        .promote(&old, &mut policy);
+        return policy.to_json_like(&written);
+    }
+    written
 }

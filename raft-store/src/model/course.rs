@@ -1,7 +1,9 @@
-//! The policy at each step of a rollout, and after it is taken back. Pure.
+//! The policy at each step of a rollout. Pure.
 //!
 //! A rollout owns one rule and, unless that rule has clauses, the default. The rule is new, or replaces the split that the
 //! rollout continues. Individual targets and other rules stay editable.
+
+pub(crate) mod ending;
 
 use pennon_evaluator::document::{Clause, Flag, Policy, Rollout, Rule, Serve};
 use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};
@@ -18,19 +20,12 @@ pub(crate) struct Course<'a> {
     /// Of its rule and its experiment.
     pub(crate) name: String,
     pub(crate) before: Option<Policy>,
+    /// See [`PendingChange::grows_in_place`](super::values::PendingChange::grows_in_place).
+    pub(crate) grows_in_place: bool,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
     pub(crate) canary_experiment: Option<String>,
-}
-
-/// The circumstances in which a rollout is taken back.
-#[derive(Clone, Copy)]
-pub(crate) struct TakenBack {
-    /// False if someone else disabled the flag since.
-    pub(crate) owns_switch: bool,
-    /// Whether a guard or a kill switch has stopped it.
-    pub(crate) after_harm: bool,
 }
 
 /// Sets the fields of a rollout that follow from the flag and its policy.
@@ -115,7 +110,9 @@ pub(crate) fn position(policy: &Policy, name: &str) -> Option<usize> {
 
 /// Whether it splits subjects outside any experiment but that of an earlier rollout.
 fn is_split(rule: &Rule) -> bool {
-    let is_guard = |one: &Experiment| Ramp::is_name(one.key.as_str()) && one.holdout.is_none();
+    let is_guard = |one: &Experiment| {
+        Ramp::is_name(one.key.as_str().trim_end_matches(ending::KEPT)) && one.holdout.is_none()
+    };
     rule.serve.rollout().is_some() && rule.experiment().is_none_or(is_guard)
 }
 
@@ -238,8 +235,8 @@ fn total(ranges: &Ranges<'_>) -> u64 {
     ranges.iter().map(|(_, length)| length).sum()
 }
 
-/// Up to 50%, a control group of the same size runs beside the variant. The split then stays the same while the audience
-/// grows, so these steps are one phase.
+/// For guarded rollouts from before feature level 14. Up to 50%, a control group of the same size runs beside the variant.
+/// The split then stays the same while the audience grows, so these steps are one phase.
 fn grow_in_layer(split: &mut Rollout, ramp: &Ramp, mut layer: Layer, parts: u32) {
     let weight = parts.max(PARTS / 2);
     split.weights =
@@ -250,7 +247,7 @@ fn grow_in_layer(split: &mut Rollout, ramp: &Ramp, mut layer: Layer, parts: u32)
     }
 }
 
-/// Gives the variant buckets of the control, and takes none from it.
+/// Gives the variant its share, with as many of its old buckets as fit. A split that is continued takes none from it.
 fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
     let (all, old) = (u64::from(PARTS), split.ranges());
     // A multiple of the total keeps every boundary.
@@ -261,7 +258,8 @@ fn grow_in_place(split: &mut Rollout, ramp: &Ramp, parts: u32) {
     let old = Vec::from_iter(old.iter().map(|(name, length)| (*name, length * factor)));
     let had = old.iter().filter(|(name, _)| *name == ramp.variant);
     let had: u64 = had.map(|(_, length)| length).sum();
-    let wanted = (total(&old) * u64::from(parts) / all).max(had);
+    let least = if ramp.from_percent.is_some() { had } else { 0 };
+    let wanted = (total(&old) * u64::from(parts) / all).max(least);
     let shares = vec![
         (&*ramp.variant, wanted),
         (&*ramp.control, total(&old) - wanted),
@@ -306,6 +304,39 @@ impl Course<'_> {
         new
     }
 
+    /// The buckets of another split in the policy, so that subjects who pass between the two keep the variant (E2).
+    fn inherited(&self) -> Option<Rollout> {
+        let ramp = self.ramp;
+        let before = self.before.as_ref()?;
+        let attribute = ramp.bucket_by.as_deref().unwrap_or(SUBJECT_KEY);
+        let mut splits = before
+            .default
+            .rollout()
+            .into_iter()
+            .chain(before.rollouts().map(|(_, split)| split));
+        // A fixed total allows only whole percentages.
+        let other = splits.find(|split| {
+            split.experiment.is_none()
+                && split.bucketing.attribute() == attribute
+                && !split.bucketing.has_fixed_total()
+        })?;
+        let mut split = other.clone();
+        for share in split
+            .weights
+            .iter_mut()
+            .filter(|share| share.variant != ramp.variant)
+        {
+            share.variant.clone_from(&ramp.control);
+        }
+        // Subjects without a key would get the last variant.
+        let is_last = split
+            .ranges()
+            .last()
+            .is_some_and(|(name, _)| *name == ramp.variant);
+        split.if_missing = (is_last && split.ranges().len() > 1).then(|| ramp.control.clone());
+        Some(split)
+    }
+
     fn canary_serve(&self) -> Serve {
         let Some(name) = &self.canary_experiment else {
             return Serve::Variant(self.ramp.variant.clone());
@@ -321,10 +352,12 @@ impl Course<'_> {
 
     fn split(&self, step: usize) -> Rollout {
         let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
-        let mut split = self
-            .continued()
-            .cloned()
-            .unwrap_or_else(|| self.new_split(&self.name, parts));
+        let earlier = match self.continued() {
+            None if self.grows_in_place => self.inherited(),
+            continued => continued.cloned(),
+        };
+        let is_new = earlier.is_none();
+        let mut split = earlier.unwrap_or_else(|| self.new_split(&self.name, parts));
         let mut layer = layer_of(&split).cloned();
         if let (false, Ok(key), Ok(own)) = (
             ramp.metrics().is_empty(),
@@ -341,11 +374,11 @@ impl Course<'_> {
                 start: 0,
                 end: PARTS,
             };
-            layer = layer.or(self.continued().is_none().then_some(own));
+            layer = layer.or((is_new && !self.grows_in_place).then_some(own));
         }
         match layer {
             Some(layer) => grow_in_layer(&mut split, ramp, layer, parts),
-            None if self.continued().is_some() => grow_in_place(&mut split, ramp, parts),
+            None if !is_new => grow_in_place(&mut split, ramp, parts),
             None => {}
         }
         split
@@ -402,61 +435,6 @@ impl Course<'_> {
         rule.is_none_or(|rule| policy.rules.contains(&rule))
             && default.is_none_or(|default| policy.default == default)
     }
-
-    /// Removes its rule, if that is unchanged. It is all that is left of a rollout whose policy was replaced.
-    pub(crate) fn remove_rule(&self, policy: &mut Policy, step: usize) {
-        if let Some(rule) = self
-            .owned(step)
-            .0
-            .filter(|rule| policy.rules.contains(rule))
-        {
-            replace_rule(policy, Some(&rule), self.replaced().cloned());
-        }
-    }
-
-    /// Undoes the steps of a policy that [is in](Self::is_in) this one.
-    pub(crate) fn take_back(
-        &self,
-        policy: &mut Policy,
-        step: usize,
-        flag: &Flag,
-        cause: TakenBack,
-    ) {
-        let absent = Policy::serving(flag.on_variant(), false);
-        let before = self.before.as_ref().unwrap_or(&absent);
-        let (rule, default) = self.owned(step);
-        replace_rule(policy, rule.as_ref(), self.replaced().cloned());
-        let is_retargeted = serves_more(policy, before, policy.off(flag));
-        let off_is_control = policy.off(flag) == self.ramp.control;
-        if !before.enabled && cause.owns_switch && !is_retargeted && off_is_control {
-            policy.enabled = false;
-        }
-        if default.is_some() {
-            // The default of a disabled flag was not served, and must not be now, or after harm by the next enable.
-            let would_launch =
-                !before.enabled && (policy.enabled || is_retargeted || cause.after_harm);
-            policy.default = match would_launch {
-                true => Serve::Variant(self.ramp.control.clone()),
-                false => before.default.clone(),
-            };
-        }
-    }
-
-    /// Serves the control wherever the rollout served anything, for when the earlier policy is no longer valid.
-    pub(crate) fn fall_back(&self, policy: &mut Policy) {
-        let control = Serve::Variant(self.ramp.control.clone());
-        let restored = self.replaced();
-        for rule in policy
-            .rules
-            .iter_mut()
-            .filter(|rule| Some(&**rule) == restored)
-        {
-            rule.serve = control.clone();
-        }
-        if restored.is_none_or(|rule| rule.when.is_empty()) {
-            policy.default = control;
-        }
-    }
 }
 
 /// Puts `new` where `old` is, or else last.
@@ -466,18 +444,4 @@ fn replace_rule(policy: &mut Policy, old: Option<&Rule>, new: Option<Rule>) {
         Some(at) => drop(rules.splice(at..=at, new)),
         None => rules.extend(new),
     }
-}
-
-/// Whether someone has added a rule or a target that serves a feature, and so relies on the flag being enabled.
-fn serves_more(policy: &Policy, before: &Policy, off: &str) -> bool {
-    let mut rules = policy
-        .rules
-        .iter()
-        .filter(|one| !before.rules.contains(one));
-    let mut targets = policy
-        .targets
-        .iter()
-        .filter(|one| !before.targets.contains(one));
-    rules.any(|rule| rule.serve.variants().any(|name| name != off))
-        || targets.any(|target| target.variant != off)
 }

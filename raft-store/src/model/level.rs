@@ -28,6 +28,7 @@
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
+//! | 14 | rollouts that grow in place, and take the buckets of another split |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -43,7 +44,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The level of this release: the highest that any of its features needs. Anything that an older
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
-    let (mut highest, mut row) = (SERVICES, 0);
+    let (mut highest, mut row) = (ROLLOUTS_IN_PLACE, 0);
     while row < Kind::ALL.len() {
         if Kind::ALL[row].spec().level > highest {
             highest = Kind::ALL[row].spec().level;
@@ -52,6 +53,10 @@ pub const FEATURE_LEVEL: u32 = {
     }
     highest
 };
+
+/// The level from which a new rollout grows in place. An older leader would expect other steps, and let it lapse.
+#[doc(hidden)]
+pub const ROLLOUTS_IN_PLACE: u32 = 14;
 
 /// The level from which the leader writes explicit fallbacks into rollouts.
 pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;

@@ -64,6 +64,7 @@ impl<'a> Binding<'a> {
             state: change.state,
             writes: vec![write.clone()],
             rollout: change.rollout.clone(),
+            grows_in_place: change.grows_in_place,
             at_ms: change.at_ms,
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),

@@ -7,11 +7,11 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::approvals::parsed;
-use super::{flag_of, pending::members, rule_shares};
+use super::{flag_of, merge_edit, pending::members, rule_shares};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::course::{self, Course};
-use crate::model::merge::{absent_policy, merge};
+use crate::model::merge::absent_policy;
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
 
 /// One object, with the rest of the configuration.
@@ -81,7 +81,11 @@ impl<'a> Forecast<'a> {
             PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
             PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
-            PendingOp::Put => merge(&self.base(write, current), &write.value, current),
+            PendingOp::Put => merge_edit(
+                self.machine,
+                self.object,
+                [&self.base(write, current), &write.value, current],
+            ),
             PendingOp::Rollout => self.stepped(change, current),
         }
     }
@@ -103,21 +107,29 @@ impl<'a> Forecast<'a> {
         match self.object.stored_kind() {
             _ if !write.before.is_null() || current.is_null() => write.before.clone(),
             Kind::Segment => json!({}),
-            Kind::Policy => {
-                let flag = flag_of(self.machine, self.object).ok();
-                let known = flag.zip(Policy::from_json(current).ok());
-                known.map_or(Value::Null, |(flag, policy)| {
-                    // The author of a first rule has not chosen a default, so one that is served by now stays.
-                    let start = Policy::serving(&flag.off_variant, false);
-                    let is_first_rule = |edited: Policy| !edited.enabled && edited != start;
-                    match policy.enabled && Policy::from_json(&write.value).is_ok_and(is_first_rule)
-                    {
-                        true => start.to_json(),
-                        false => absent_policy(&flag, &policy),
-                    }
-                })
-            }
+            Kind::Policy if self.is_placeholder_for(write, current) => current.clone(),
+            Kind::Policy => self.first_base(write, current).unwrap_or_default(),
             _ => Value::Null,
+        }
+    }
+
+    /// Whether a write that was made against no policy meets one that a disable has created. If somebody chooses the
+    /// same value, the write gets a base at once.
+    pub(super) fn is_placeholder_for(self, write: &PendingWrite, current: &Value) -> bool {
+        write.before.is_null()
+            && !current.is_null()
+            && Policy::from_json(current).ok()
+                == Policy::from_json(&self.switched(&Value::Null, false)).ok()
+    }
+
+    /// The base of a first policy, now that somebody else has made one.
+    pub(super) fn first_base(self, write: &PendingWrite, current: &Value) -> Option<Value> {
+        let flag = flag_of(self.machine, self.object).ok()?;
+        let initial = Policy::serving(&flag.off_variant, false);
+        // An edit changes a part of the initial policy, and never enables it. Anything else also states the default.
+        match Policy::from_json(&write.value) {
+            Ok(edited) if !edited.enabled && edited != initial => Some(initial.to_json()),
+            _ => Some(absent_policy(&flag, &Policy::from_json(current).ok()?)),
         }
     }
 
@@ -137,6 +149,7 @@ impl<'a> Forecast<'a> {
                 ramp: &ramp,
                 name: course.name.clone(),
                 before: policy.clone(),
+                grows_in_place: change.grows_in_place,
                 hosts: &[],
                 canary_experiment: None,
             };
@@ -150,6 +163,12 @@ impl<'a> Forecast<'a> {
         let mut policy = policy.unwrap_or_else(|| Policy::serving(&course.ramp.control, true));
         if change.step < course.ramp.steps.len() {
             course.apply(&mut policy, change.step);
+        }
+        // Guards watch the last step for one more interval.
+        let finishes =
+            change.step + usize::from(!course.ramp.is_guarded()) >= course.ramp.steps.len();
+        if finishes && change.grows_in_place {
+            course.keep(&mut policy);
         }
         Some(policy.to_json_like(current))
     }
@@ -327,6 +346,18 @@ impl<'a> Forecast<'a> {
         }
         found
     }
+}
+
+/// The value of an object after the changes that are scheduled up to a time, apart from rollouts, and whether those
+/// only disable it.
+pub fn expected_at(machine: &Machine, object: &ObjectId, at_ms: u64) -> (Value, bool) {
+    let forecast = Forecast { machine, object };
+    let mut changes = forecast.changes();
+    changes
+        .retain(|_, change| change.rollout.is_none() && change.at_ms.is_some_and(|ms| ms <= at_ms));
+    let (_, value) = forecast.run(&changes, forecast.stored(), Expecting::AllScheduled);
+    let mut writes = changes.values().filter_map(|change| forecast.write(change));
+    (value, writes.all(PendingWrite::only_disables))
 }
 
 /// The order in which changes run. Those without a time would run now.

@@ -55,6 +55,11 @@ pub(super) fn update(
     }
     let values = decided.values();
     for (object, value) in &values {
+        let is_first_switch =
+            decided.switched.contains(object) && draft.machine.object(object).is_none();
+        if object.stored_kind() == Kind::Policy && !is_first_switch {
+            others.note_chosen_default(object, *value);
+        }
         others.lapse_conflicting(object, *value);
         if object.stored_kind() == Kind::Flag {
             others.leave_project(object, *value);
@@ -140,6 +145,26 @@ impl<'a> Others<'a> {
         for (key, _) in self.draft.machine.pending_on(object) {
             self.open(key).map(&mut visit);
         }
+    }
+
+    /// Keeps the changes that were made against no policy from taking this value for a placeholder.
+    fn note_chosen_default(&mut self, object: &ObjectId, value: Option<&str>) {
+        let machine = &self.draft.machine;
+        let forecast = Forecast { machine, object };
+        let now = LazyCell::new(|| parsed(value));
+        self.each_on(object, |other| {
+            let has_started = other.change.step > 0;
+            for write in other
+                .change
+                .writes
+                .iter_mut()
+                .filter(|write| write.is_of(object))
+            {
+                if !has_started && write.is_bound() && forecast.is_placeholder_for(write, &now) {
+                    write.before = forecast.first_base(write, &now).unwrap_or_default();
+                }
+            }
+        });
     }
 
     fn lapse_conflicting(&mut self, object: &ObjectId, value: Option<&str>) {

@@ -274,6 +274,10 @@ fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
         || settings["hold_disables"] == true
         || earlier.as_ref().is_some_and(|earlier| earlier.hold);
     let version = draft.version.get();
+    let placeholder = match machine.object(policy) {
+        None => Some(version),
+        Some(_) => earlier.as_ref().and_then(|earlier| earlier.placeholder),
+    };
     match (earlier, origin.stated_reason()) {
         // Neither a repetition without a reason nor an alert may erase the one that names the incident.
         (Some(earlier), reason)
@@ -291,6 +295,7 @@ fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
             reason: reason.map(Into::into),
             version,
             hold,
+            placeholder,
         },
     }
 }

@@ -32,6 +32,7 @@ pub fn definitions() -> Map<String, Value> {
         super::experiments::register,
         super::live::register,
         super::preview::register,
+        super::edits::register,
         super::import::register,
         super::descriptions::register,
         super::usage::register,

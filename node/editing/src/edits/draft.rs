@@ -1,4 +1,4 @@
-//! The parser of a draft's two shorthands: `values` as people type them, and `percentages`.
+//! The parser of a draft's shorthands: `values` as people type them, `percentages`, and `"position": "auto"`.
 //!
 //! It rewrites them as the policy language. Anything else that is malformed is left for the planner to report.
 
@@ -7,6 +7,7 @@ use pennon_evaluator::document::{Clause, Document, Flag, Serve};
 use pennon_evaluator::lint::Warning;
 use serde_json::{Value, json};
 
+use super::buckets::Place;
 use super::percentages::{self, Split};
 use super::{EditError, invalid, list, values};
 
@@ -38,25 +39,43 @@ pub(crate) fn expand_clauses<'a>(
     Ok(notes)
 }
 
-/// Lays out the percentages in the policy of flag `key`. For `shares_salt`, see [`Targeting`](super::targeting::Targeting).
+/// Removes the marks of the rules that the node is to place, and returns their indexes.
+pub(super) fn take_unplaced(draft: &mut Value) -> Vec<usize> {
+    let marked = items(draft, "rules")
+        .enumerate()
+        .filter(|(_, rule)| rule["position"] == "auto");
+    marked
+        .filter_map(|(at, rule)| rule.as_object_mut()?.shift_remove("position").map(|_| at))
+        .collect()
+}
+
+/// Lays out the percentages in the policy of flag `key`, and returns where the splits are new and have no salt of the
+/// user's. For `shares_salt`, see [`Targeting`](super::targeting::Targeting).
 pub(super) fn expand_percentages(
     draft: &mut Value,
     key: &str,
     flag: &Flag,
     shares_salt: bool,
-) -> Result<(), EditError> {
+) -> Result<Vec<Place>, EditError> {
     let serves = list(&draft["rules"]).iter().map(|rule| &rule["serve"]);
     let taken = serves
         .chain([&draft["default"]])
         .filter_map(|serve| serve["rollout"]["salt"].as_str());
     let mut salts = percentages::salts(key, taken.map(Into::into).collect());
-    for serve in items(draft, "rules").filter_map(|rule| rule.get_mut("serve")) {
-        expand_serve(serve, flag, || salts.next())?;
+    let mut new = Vec::new();
+    for (at, rule) in items(draft, "rules").enumerate() {
+        if let Some(serve) = rule.get_mut("serve")
+            && expand_serve(serve, flag, || salts.next())?
+        {
+            new.push(Some(at));
+        }
     }
-    match draft.get_mut("default") {
-        Some(serve) => expand_serve(serve, flag, || salts.next().filter(|_| shares_salt)),
-        None => Ok(()),
+    if let Some(serve) = draft.get_mut("default")
+        && expand_serve(serve, flag, || salts.next().filter(|_| shares_salt))?
+    {
+        new.push(None);
     }
+    Ok(new)
 }
 
 /// Beside `percentages`, a serve has its former variant or weights, and may have the other fields of a rollout.
@@ -64,12 +83,12 @@ fn expand_serve(
     written: &mut Value,
     flag: &Flag,
     salt: impl FnOnce() -> Option<String>,
-) -> Result<(), EditError> {
+) -> Result<bool, EditError> {
     let Some(given) = written
         .as_object_mut()
         .and_then(|fields| fields.shift_remove("percentages"))
     else {
-        return Ok(());
+        return Ok(false);
     };
     let percentages = serde_json::from_value(given)
         .map_err(|_| invalid("percentages must map variants to numbers"))?;
@@ -89,6 +108,9 @@ fn expand_serve(
         ),
         false => settings.clone().into(),
     };
+    let is_new = settings.weights.is_empty()
+        && settings.bucketing.salt.is_none()
+        && !rollout.contains_key("algorithm");
     settings.weights.clear();
     let split = Split {
         percentages,
@@ -97,5 +119,5 @@ fn expand_serve(
     *written = split
         .lay_out(&before, settings, flag, salt())?
         .to_json_like(&notation);
-    Ok(())
+    Ok(is_new)
 }

@@ -1,22 +1,23 @@
 //! Copies a flag and its targeting under a new key: disabled, and with salts of its own.
 
-use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy};
+use pennon_evaluator::document::{Document, Flag, IMPORTED};
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
 use serde_json::Value;
 
-use super::promote::remove_managed;
+use super::promote::copy_of;
+use super::review::Editor;
+use super::targeting::without_layer;
 use super::{EditError, Edited, note};
-use crate::caller::Caller;
+use crate::rollouts;
 use crate::stored::{self, document};
 
 pub(super) fn duplicate(
-    view: &Machine,
-    caller: &Caller,
+    editor: &Editor,
     source: &ObjectId,
     target: &ObjectId,
 ) -> Result<Edited, EditError> {
+    let Editor { view, caller, .. } = editor;
     let mut flag: Flag =
         document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?;
     if view.object(target).is_some() {
@@ -37,21 +38,23 @@ pub(super) fn duplicate(
     for environment in view.environments() {
         let [from, to] =
             [source, target].map(|flag| ObjectId::policy(environment.clone(), flag.key()));
-        let Some(mut policy) = document::<Policy>(view, &from).filter(|_| caller.may_see(&from))
-        else {
+        if view.object(&from).is_none() || !caller.may_see(&from) {
             continue;
-        };
+        }
         if !caller.may_write(&to) {
             edited.notes.push(note(format!(
                 "the targeting in {environment} is not copied, because you cannot edit it"
             )));
             continue;
         }
-        let rules = policy.rules.clone();
-        remove_managed(view, &from, &mut policy);
+        let (mut policy, owners) = copy_of(editor, &from, &flag)?;
+        if let Some(kept) = policy.rules.pop_if(|rule| rollouts::is_general(rule)) {
+            policy.default = without_layer(&kept).into();
+        }
+        let rules = policy.rules.len();
         // An experiment's key and layer belong to one flag.
         policy.rules.retain(|rule| rule.experiment().is_none());
-        if policy.rules != rules {
+        if policy.rules.len() < rules || !owners.0.is_empty() {
             edited.notes.push(note(format!(
                 "the rules of rollouts and experiments in {environment} are not copied"
             )));

@@ -1,6 +1,7 @@
 //! Seeded random sequences of what users do to one flag, against the real planner.
 //!
-//! After each step, for a fixed set of subjects, the `check_*` functions must hold. A new kind of edit adds a [`Step`].
+//! [`laws`] checks that subjects get what was asked for. This module checks that each review comes true, also for imported
+//! flags, and has the steps that the other journeys share.
 
 mod enables;
 mod files;
@@ -14,8 +15,7 @@ mod world;
 use std::collections::BTreeMap;
 
 use pennon_evaluator::Op;
-use pennon_evaluator::document::{Clause, Policy, Rule};
-use pennon_raft_store::values::Ramp;
+use pennon_evaluator::document::Clause;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -31,8 +31,6 @@ enum Step {
     /// Deletes the policy, as if the flag were new here.
     Create,
     Edit(Edit),
-    /// In the console: drafts a first rule, turns the flag on, and then saves the draft.
-    DraftAcrossSwitch,
     GuardedRollout,
     Advance,
     RollBack,
@@ -89,8 +87,7 @@ fn random_step(random: &mut StdRng) -> Step {
         }),
         9 | 10 => Step::Edit(percentage(share, None)),
         11 => Step::Edit(percentage(share, Some(position.to_string()))),
-        12 => Step::DraftAcrossSwitch,
-        13..16 => Step::GuardedRollout,
+        12..16 => Step::GuardedRollout,
         16 => Step::Advance,
         17 => Step::RollBack,
         18 => Step::StartExperiment {
@@ -128,14 +125,6 @@ impl Taken<'_> {
         self.after.results(self.environment)
     }
 
-    /// The subjects without attributes that get `on`. No targeted rule applies to them.
-    fn anonymous_on(&self) -> usize {
-        let is_on = |(key, variant): &(String, Option<String>)| {
-            key.starts_with("anonymous") && variant.as_deref() == Some("on")
-        };
-        self.results().into_iter().filter(is_on).count()
-    }
-
     fn check_review_came_true(&self) {
         let Some(review) = &self.done.review else {
             return;
@@ -165,45 +154,6 @@ impl Taken<'_> {
             assert!(
                 shows_change || actual == results(self.before, environment),
                 "the diff hid a change"
-            );
-        }
-    }
-
-    fn check_exclusion_holds(&self) {
-        let Step::Edit(Edit::AddRule {
-            when,
-            serve: Choice::Variant(variant),
-            position,
-            ..
-        }) = self.step
-        else {
-            return;
-        };
-        let is_late = self.warns("after-managed-rule");
-        assert!(
-            position.is_some() || !is_late,
-            "a new rule went behind a managed one"
-        );
-        let country = when[0].values[0].as_str().unwrap();
-        let mut results = self.results().into_iter();
-        let escapes =
-            results.any(|(key, got)| key.starts_with(country) && got.as_deref() == Some("on"));
-        let is_explained = variant == "on" || self.warns("incomplete-exclusion");
-        assert!(
-            !escapes || is_explained,
-            "an exclusion does not hold, with no warning"
-        );
-    }
-
-    fn check_zero_percent_holds(&self) {
-        if let Step::Edit(Edit::Rollout { rule: None, split }) = self.step
-            && split.percentages["on"] == 0.0
-        {
-            let mut messages = self.done.warnings.iter().map(|one| &one.message);
-            let is_explained = messages.any(|text| text.starts_with("on is still served by"));
-            assert!(
-                self.anonymous_on() == 0 || is_explained,
-                "0% still serves the variant, with no warning"
             );
         }
     }
@@ -282,82 +232,6 @@ impl Taken<'_> {
             );
         }
     }
-
-    /// Beside a rollout, no step gives the variant to more subjects without attributes than the rollout chose.
-    fn check_rollout_limits_exposure(&self) {
-        let rules = |world: &World| {
-            let rules = world.policy(self.environment).map(|policy| policy.rules);
-            let general = rules
-                .into_iter()
-                .flatten()
-                .filter(|rule| rule.when.is_empty());
-            general
-                .filter(|rule: &Rule| !Ramp::has_written(rule))
-                .count()
-        };
-        let is_rolling = [self.before, self.after]
-            .iter()
-            .all(|one| one.rollout(self.environment).is_some());
-        let is_raw = matches!(self.step, Step::Undo(_))
-            && (self.warns("managed-rule") || self.warns("after-managed-rule"));
-        assert!(
-            !is_rolling || is_raw || rules(self.after) <= rules(self.before),
-            "a rule for all subjects joined a rollout"
-        );
-    }
-
-    /// The first rule or target of a flag that was never on launches it to nobody else.
-    fn check_first_targeting_is_no_launch(&self) {
-        let only_excludes = |old: Policy| {
-            let mut rules = old.rules.iter().flat_map(|rule| rule.serve.variants());
-            let mut targets = old.targets.iter().map(|target| target.variant.as_str());
-            old.default.variant().is_some()
-                && rules.all(|one| one == "off")
-                && targets.all(|one| one == "off")
-        };
-        let was_unlaunched = self.before.is_unlaunched(self.environment)
-            && self
-                .before
-                .policy(self.environment)
-                .is_none_or(only_excludes);
-        let targets_on = match self.step {
-            Step::Edit(
-                Edit::AddRule {
-                    serve: Choice::Variant(variant),
-                    ..
-                }
-                | Edit::Target {
-                    variant: Some(variant),
-                    ..
-                },
-            ) => variant == "on",
-            step => matches!(step, Step::DraftAcrossSwitch),
-        };
-        if was_unlaunched && targets_on && self.before.flag().on_variant() == "on" {
-            let default = self.after.policy(self.environment).unwrap().default;
-            assert_eq!(
-                default.variant(),
-                Some("off"),
-                "the first targeting became a launch"
-            );
-        }
-    }
-
-    /// Enabling a flag without targeting is a launch.
-    fn check_plain_enable_serves_on(&self) {
-        let flag = self.before.flag();
-        let was_untargeted = self
-            .before
-            .policy(self.environment)
-            .is_none_or(|old| old.is_untargeted(&flag));
-        if was_untargeted && !flag.archived && matches!(self.step, Step::Switch(true)) {
-            assert!(
-                self.results()
-                    .values()
-                    .all(|got| got.as_deref() == Some(flag.on_variant()))
-            );
-        }
-    }
 }
 
 /// Takes a step and checks it. Returns `None` if it was refused, which must change nothing.
@@ -375,14 +249,9 @@ fn take(world: &mut World, environment: &str, step: &Step) -> Option<Done> {
         done: &done,
     };
     taken.check_review_came_true();
-    taken.check_exclusion_holds();
-    taken.check_zero_percent_holds();
     taken.check_percentage_holds();
     taken.check_disabled_serves_off();
     taken.check_managed_rules_have_owners();
-    taken.check_rollout_limits_exposure();
-    taken.check_first_targeting_is_no_launch();
-    taken.check_plain_enable_serves_on();
     Some(done)
 }
 

@@ -1,8 +1,9 @@
 //! Every everyday edit, for the CLI and the console alike. Pure.
 //!
-//! [`targeting`] turns a policy and an edit into a new policy. [`review`] turns new values into a change set, with its
+//! [`typed`] reads the edits of the API, and [`targeting`] applies one to a policy. [`review`] turns new values into a change set, with its
 //! diffs, its warnings and the subjects that it moves.
 
+pub(crate) mod buckets;
 pub(crate) mod draft;
 mod duplicate;
 mod effects;
@@ -17,6 +18,7 @@ mod promote;
 pub mod review;
 pub(crate) mod rule_shares;
 pub mod targeting;
+pub mod typed;
 pub mod values;
 mod variants;
 
@@ -62,6 +64,21 @@ pub enum EditError {
     Conflict(ObjectId, &'static str),
     #[error("the leader would refuse it")]
     Refused(Box<Refusal>),
+    #[error("the history cannot be read: {0}")]
+    History(#[from] std::io::Error),
+}
+
+impl EditError {
+    /// The code by which the API tells it from other invalid input.
+    pub fn code(&self) -> Option<Code> {
+        match self {
+            Self::AmbiguousColumn(_) => Some(Code::AmbiguousColumn),
+            Self::SegmentDiffers(_) => Some(Code::SegmentDiffers),
+            Self::UnknownRule(_) => Some(Code::UnknownRule),
+            Self::Position(_) => Some(Code::RulePosition),
+            _ => None,
+        }
+    }
 }
 
 fn invalid(why: impl ToString) -> EditError {

@@ -33,6 +33,15 @@ pub(super) fn of_draft(flag: &Flag, before: Option<&Policy>, after: &Policy) -> 
     notes
 }
 
+/// Explains why the first edit of a placeholder changes its default.
+pub(super) fn of_placeholder(flag: &Flag, after: &Policy) -> Option<Warning> {
+    let [on, off] =
+        [flag.on_variant(), &flag.off_variant].map(|variant| words::label(Some(flag), variant));
+    let message =
+        format!("the default was never served or chosen, so it changes from {on} to {off}");
+    (on != off && after.default.variant() == Some(&flag.off_variant)).then(|| note(message))
+}
+
 /// New targeting that serves what all other subjects get too.
 fn without_effect(flag: &Flag, before: Option<&Policy>, after: &Policy) -> Option<Warning> {
     let is_targeted = !after.rules.is_empty() || !after.targets.is_empty();

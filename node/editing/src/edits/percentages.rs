@@ -21,7 +21,7 @@ pub struct Split {
     pub bucket_by: Option<String>,
 }
 
-/// The salts for new rollouts in the policy of flag `key`, so that each is independent of the others.
+/// The salts for those new splits in the policy of flag `key` that take no buckets from another.
 pub(super) fn salts(key: &str, taken: BTreeSet<String>) -> impl Iterator<Item = String> {
     let all = (1..).map(move |n| format!("{key:.240}#{n}#"));
     all.filter(move |salt| !taken.contains(salt))

@@ -12,19 +12,23 @@ use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
 use serde_json::Value;
 
+use super::buckets::Layout;
 use super::import::keep_record;
-use super::targeting::{insertion_point, refuse};
+use super::review::Editor;
+use super::targeting::{initial_policy, insertion_point, refuse};
 use super::{EditError, Edited, invalid, note};
 use crate::lint::Objects;
 use crate::managed::Owners;
+use crate::rollouts;
 use crate::stored::{self, document};
 
 pub(super) fn promote(
-    view: &Machine,
+    editor: &Editor,
     source: &ObjectId,
     target: &ObjectId,
     edit: &PromoteEdit,
 ) -> Result<Edited, EditError> {
+    let view: &Machine = &editor.view;
     let (Some(from), Some(to)) = (source.environment(), target.environment()) else {
         return Err(invalid("a policy needs an environment"));
     };
@@ -33,14 +37,14 @@ pub(super) fn promote(
     }
     let mut edited = Edited::default();
     let keeps_state = edit.keep_state == Some(true);
-    let mut needed = copy_policy(view, source, to, keeps_state, &mut edited)?;
+    let mut needed = copy_policy(editor, source, to, keeps_state, &mut edited)?;
     if let Some(variants) = stored::variant_policy(view, source) {
         // A new one is left enabled, or turning the flag on later would not bring its variants.
         let exists = view
             .object(&ObjectId::policy(to.clone(), variants.key()))
             .is_some();
         needed.extend(copy_policy(
-            view,
+            editor,
             &variants,
             to,
             keeps_state && exists,
@@ -57,31 +61,42 @@ pub(super) fn promote(
     Ok(edited)
 }
 
-/// Takes what rollouts and experiments have written out of a policy, and returns them.
-pub(super) fn remove_managed(view: &Machine, source: &ObjectId, policy: &mut Policy) -> Owners {
-    let owners = Owners::of(view, source, &policy.rules);
-    // A rollout may have taken over an earlier percentage or rule, which the target must keep.
-    if let Some(flag) = document::<Flag>(view, &ObjectId::flag(source.key())) {
-        for (_, change) in view.pending_on(source) {
-            change.take_back_targeting(policy, &flag);
-        }
+/// A stored policy without what belongs to its place: an unchosen default, a rollout and experiments. Also returns their owners.
+pub(super) fn copy_of(
+    editor: &Editor,
+    source: &ObjectId,
+    flag: &Flag,
+) -> Result<(Policy, Owners), EditError> {
+    let view: &Machine = &editor.view;
+    let mut policy = match editor.is_placeholder(source)? {
+        true => initial_policy(flag),
+        false => document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?,
+    };
+    let mut owners = Owners::of(view, source, &policy.rules);
+    for (_, change) in view.pending_on(source) {
+        change.take_back_targeting(&mut policy, flag);
+        // Its last step is copied.
+        owners
+            .0
+            .retain(|owner| !owner.is_rollout() || !change.is_at_last_step());
     }
     policy.rules.retain(|rule| owners.of_rule(rule).is_none());
-    owners
+    rollouts::release_all(view, source, flag, &mut policy);
+    Ok((policy, owners))
 }
 
 /// Returns the segments that the copied rules name.
 fn copy_policy(
-    view: &Machine,
+    editor: &Editor,
     source: &ObjectId,
     to: &EnvironmentKey,
     keeps_state: bool,
     edited: &mut Edited,
 ) -> Result<Vec<String>, EditError> {
-    let mut policy: Policy =
-        document(view, source).ok_or_else(|| EditError::Missing(source.clone()))?;
+    let view: &Machine = &editor.view;
+    let flag = &stored::flag_of(view, source).ok_or_else(|| EditError::Missing(source.clone()))?;
     let target = &ObjectId::policy(to.clone(), source.key());
-    let owners = remove_managed(view, source, &mut policy);
+    let (mut policy, owners) = copy_of(editor, source, flag)?;
     for owner in &owners.0 {
         let message = format!("the rule of {owner} is not copied; start one in {to} instead");
         edited.notes.push(note(message));
@@ -97,6 +112,14 @@ fn copy_policy(
         let message = format!("the off variant differs, and {to} keeps its own");
         edited.notes.push(note(message));
         policy.off_variant.clone_from(&old.off_variant);
+    }
+    if let Some(old) = &replaced {
+        let layout = Layout {
+            view,
+            object: target,
+            flag,
+        };
+        edited.notes.extend(layout.promote(old, &mut policy));
     }
     let mut kept = replaced.map(|old| old.rules).unwrap_or_default();
     let owners = Owners::of(view, target, &kept);

@@ -1,12 +1,13 @@
 //! Turns edits into change sets, and has `request` review them. That needs the permissions of the write.
 
+mod policy;
 mod request;
 mod undo;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
-use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
@@ -14,14 +15,12 @@ use pennon_evaluator::{
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::level::LARGE_VALUES;
 use pennon_raft_store::machine::{Machine, View};
-use pennon_raft_store::merge::{absent_policy, merge};
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
 use serde_json::{Value, json};
 
-use super::{
-    EditError, Edited, draft, duplicate, ids, invalid, note, notes, promote, rule_shares, variants,
-};
+use super::{EditError, Edited, draft, duplicate, ids, invalid, note, promote, variants};
 use crate::caller::Caller;
+use crate::placeholder::History;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
 use crate::secrets;
@@ -33,6 +32,7 @@ const DRAFTS_MAX: usize = 500;
 /// Reviews the edits of one caller at one version.
 pub struct Editor {
     pub view: View,
+    pub history: History,
     pub caller: Caller,
     pub now_ms: u64,
     /// Evaluated before and after.
@@ -101,9 +101,8 @@ impl Editor {
         }
         // An object's own draft replaces what it would get as a follower.
         followers.extend(named);
-        followers.retain(|object, value| *value != stored::value(&self.view, object));
-        let objects = Vec::from_iter(followers.keys().cloned());
-        let values = followers.into_iter().collect();
+        let values = self.changing(followers)?;
+        let objects = Vec::from_iter(values.iter().map(|(object, _)| object.clone()));
         let reviewed = self.review_as(Edited { values, notes }, Naming::Object, None);
         if let Err(EditError::Refused(refusal)) = &reviewed
             && let Refusal::Invalid { write, faults } = &**refusal
@@ -125,42 +124,23 @@ impl Editor {
         let object = self.object(kind, name.environment.as_deref(), &name.key)?;
         let mut base = edit.base.unwrap_or_default();
         let mut value = edit.value.unwrap_or_default();
-        let mut notes = match kind {
-            Kind::Policy | Kind::Segment => draft::expand_values(&mut value)?,
+        let overwrites = edit.overwrite == Some(true);
+        let notes = match kind {
+            Kind::Policy => return self.drafted_policy(object, base, value, overwrites),
+            Kind::Segment => draft::expand_values(&mut value)?,
             _ => Vec::new(),
         };
-        let (Kind::Policy, Some(environment)) = (kind, object.environment()) else {
-            let value = self.merged(&object, &base, &value)?;
-            if kind == Kind::Flag {
-                variants::check_draft(&self.view, &self.caller, &object, &value)?;
-            }
-            let follower = self.variant_flag_after(&object, &value);
-            let segments = self.generated_segments_after(&object, &value);
-            let values = [(object, value)].into_iter().chain(follower);
-            let values = values.chain(segments).collect();
-            return Ok(Edited { values, notes });
-        };
-        let definition = ObjectId::flag(object.key());
-        let flag: Flag = document(&self.view, &definition).ok_or(EditError::Missing(definition))?;
-        let namesake = self
-            .view
-            .object(&ObjectId::segment(environment.clone(), object.key()));
-        let current: Option<Policy> = document(&self.view, &object);
-        let flag = flag.under(current.as_ref());
-        draft::expand_percentages(&mut value, object.key(), &flag, namesake.is_some())?;
-        if let (Value::Null, Some(current)) = (&base, &current) {
-            base = absent_policy(&flag, current);
+        if overwrites {
+            base = stored::value(&self.view, &object);
         }
         let value = self.merged(&object, &base, &value)?;
-        if let Ok(after) = Policy::from_json(&value) {
-            notes.extend(notes::of_draft(&flag, current.as_ref(), &after));
-            if let Some(before) = &current {
-                notes.extend(rule_shares::check_draft(
-                    &self.view, &object, before, &after,
-                )?);
-            }
+        if kind == Kind::Flag {
+            variants::check_draft(&self.view, &self.caller, &object, &value)?;
         }
-        let values = vec![(object, value)];
+        let follower = self.variant_flag_after(&object, &value);
+        let segments = self.generated_segments_after(&object, &value);
+        let values = [(object, value)].into_iter().chain(follower);
+        let values = values.chain(segments).collect();
         Ok(Edited { values, notes })
     }
 
@@ -221,7 +201,8 @@ impl Editor {
         let [mut base, mut current] = [base.clone(), stored::value(&self.view, object)];
         secrets::redact(object.stored_kind(), &mut base);
         secrets::redact(object.stored_kind(), &mut current);
-        merge(&base, value, &current).ok_or_else(|| EditError::Conflict(object.clone(), why))
+        merge_edit(&self.view, object, [&base, value, &current])
+            .ok_or_else(|| EditError::Conflict(object.clone(), why))
     }
 
     /// Changes the subject keys of a segment.
@@ -315,7 +296,7 @@ impl Editor {
             return Err(EditError::Unreadable(source)); // I12
         }
         self.check_exists(&ObjectId::environment_object(from.shared()))?;
-        self.review(promote::promote(&self.view, &source, &target, edit)?)
+        self.review(promote::promote(self, &source, &target, edit)?)
     }
 
     /// Copies a flag under a new key.
@@ -323,7 +304,7 @@ impl Editor {
         let target = self.object(Kind::Flag, None, &edit.to)?;
         let source = ObjectId::flag(edit.flag.as_str());
         self.review_as(
-            duplicate::duplicate(&self.view, &self.caller, &source, &target)?,
+            duplicate::duplicate(self, &source, &target)?,
             Naming::Object,
             None,
         )
@@ -333,15 +314,29 @@ impl Editor {
         self.review_as(edited, Naming::None, None)
     }
 
+    /// The values that change something. Writing a placeholder again chooses its default.
+    fn changing(
+        &self,
+        values: impl IntoIterator<Item = (ObjectId, Value)>,
+    ) -> Result<Vec<(ObjectId, Value)>, EditError> {
+        let mut changing = Vec::new();
+        for (object, value) in values {
+            if value != stored::value(&self.view, &object) || self.is_placeholder(&object)? {
+                changing.push((object, value));
+            }
+        }
+        Ok(changing)
+    }
+
     /// With `base`, the change set lifts no later kill switch.
     fn review_as(
         &self,
-        Edited { mut values, notes }: Edited,
+        Edited { values, notes }: Edited,
         naming: Naming,
         base: Option<u64>,
     ) -> Result<api::Preview, EditError> {
         let before: &Machine = &self.view;
-        values.retain(|(object, value)| *value != stored::value(before, object));
+        let values = self.changing(values)?;
         let mut preview = build!(api::Preview {
             warnings: notes,
             base
@@ -362,7 +357,11 @@ impl Editor {
             };
             // A note quotes a kill switch that comes back.
             if object.stored_kind() != Kind::KillSwitch {
-                let old = stored::value(before, &object);
+                let mut old = stored::value(before, &object);
+                // Only a placeholder is replaced by the same value.
+                if old == value {
+                    old = Value::Null;
+                }
                 let flag = stored::flag_of(before, &object);
                 let flag = flag.as_ref().or(new_flag.as_ref());
                 preview

@@ -4,14 +4,16 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::LAYER_SLOTS;
 use pennon_evaluator::Target;
-use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rule, Serve};
+use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rollout, Rule, Serve};
 use pennon_evaluator::lint::Warning;
 
+use super::buckets::Place;
 use super::percentages::{self, Split};
 use super::{EditError, note};
 use crate::managed::{Owner, Owners};
 use crate::present::words;
 use crate::present::words::meant;
+use crate::rollouts;
 
 /// A rule is named by its id or by its position. Positions count from 1.
 #[derive(Clone, Debug)]
@@ -64,8 +66,8 @@ pub struct Targeting {
     pub owners: Owners,
     /// Whether a segment has the flag's key, and so its default salt.
     pub shares_salt: bool,
-    /// Whether no version of the policy was enabled with its current default.
-    pub is_unlaunched: bool,
+    /// Where the last edit made a split out of one variant, or added one.
+    pub(super) new_split: Option<Place>,
 }
 
 /// The policy from which editing starts: disabled, so that a flag is targeted before anyone gets it.
@@ -79,21 +81,23 @@ pub(super) fn insertion_point(rules: &[Rule], owners: &Owners) -> usize {
     rules.iter().position(is_general).unwrap_or(rules.len())
 }
 
-/// Whether a rollout wrote this split of all subjects. It stays after `cancel --keep`.
-fn is_left_by_rollout(rule: &Rule) -> bool {
-    let number = rule
-        .id
-        .as_deref()
-        .and_then(|id| id.strip_prefix("rollout-"));
-    number.is_some_and(|number| number.parse::<u64>().is_ok())
-        && rule.when.is_empty()
-        && rule.serve.rollout().is_some()
+/// A plain split with the percentages of a rule that a rollout left. Within a layer, it has other subjects.
+pub(super) fn without_layer(kept: &Rule) -> Rollout {
+    let mut plain = kept.serve.rollout().cloned().unwrap_or_default();
+    let layer = plain.experiment.take().and_then(|one| one.layer);
+    if let (Some(layer), [variant, control]) = (layer, &mut plain.weights[..]) {
+        // The subjects outside the layer get the control.
+        let outside = 1.0 - f64::from(layer.end - layer.start) / f64::from(LAYER_SLOTS);
+        let unserved = (f64::from(variant.weight) * outside).round() as u32;
+        variant.weight -= unserved;
+        control.weight += unserved;
+    }
+    plain
 }
 
 impl Targeting {
     /// Applies an edit, and returns what the user should know beyond the review of the new policy.
     pub fn apply(&mut self, edit: Edit) -> Result<Vec<Warning>, EditError> {
-        let was_parked = self.is_unlaunched && self.serves_on_by_default_only();
         match edit {
             Edit::AddRule {
                 id,
@@ -104,7 +108,9 @@ impl Targeting {
                 let mut rule = Rule::new(when, self.serve(serve)?);
                 rule.id = id;
                 let last = insertion_point(&self.policy.rules, &self.owners) + 1;
-                self.insert(rule, position.unwrap_or(last))?;
+                let position = position.unwrap_or(last);
+                self.insert(rule, position)?;
+                self.new_split = Some(Some(position - 1));
             }
             Edit::ChangeRule {
                 rule,
@@ -160,31 +166,7 @@ impl Targeting {
                     .retain(|one| one.flag.as_str() != flag);
             }
         }
-        Ok(Vec::from_iter(
-            was_parked.then(|| self.narrow_default()).flatten(),
-        ))
-    }
-
-    /// Whether the default, and nothing else, serves what enabling a flag without a policy would.
-    pub fn serves_on_by_default_only(&self) -> bool {
-        let on = self.flag.on_variant();
-        self.policy.default.variant() == Some(on) && self.sources_of(on).is_empty()
-    }
-
-    /// Disabling a flag without a policy stores a default that serves it to everyone. A first rule or target that
-    /// serves the same variant can only mean that the other subjects must not get it.
-    fn narrow_default(&mut self) -> Option<Warning> {
-        let on = self.flag.on_variant();
-        let off = &self.flag.off_variant;
-        if on == off || self.sources_of(on).is_empty() {
-            return None;
-        }
-        self.policy.default = Serve::Variant(off.clone());
-        let [on, off] = [on, off].map(|variant| words::label(Some(&self.flag), variant));
-        Some(note(format!(
-            "the default was never served, and this limits who gets {on}, so it changes \
-             from {on} to {off}"
-        )))
+        Ok(Vec::new())
     }
 
     /// The targets and rules that serve a variant.
@@ -246,11 +228,12 @@ impl Targeting {
         let rule = &self.policy.rules[at];
         let rollout = self.owners.of_rule(rule).filter(|owner| owner.is_rollout());
         refuse(format!("rule {}", at + 1), rollout)?;
+        self.new_split = rule.serve.variant().map(|_| Some(at));
         self.policy.rules[at].serve = split.apply(&rule.serve, &self.flag, self.unused_salt())?;
         Ok(())
     }
 
-    /// Unless the user named the default, a split that a rollout left before it is meant.
+    /// Unless the user named the default, a rule that serves all subjects in its place is meant.
     fn split_default(
         &mut self,
         split: &Split,
@@ -259,14 +242,25 @@ impl Targeting {
         refuse("the default".into(), self.owners.rollout())?;
         // The flag's own salt is independent, unless a segment has the same.
         let salt = self.unused_salt().filter(|_| self.shares_salt);
-        let kept = self
+        let is_for_everyone = |rule: &Rule| {
+            is_implied
+                && rule.matches_everyone()
+                && rule.experiment().is_none()
+                && !rollouts::is_general(rule)
+        };
+        let mut untouched = words::labelled(Some(&self.flag), self.policy.clone()).rules;
+        if let Some(at) = self.policy.rules.iter().position(is_for_everyone) {
+            untouched.truncate(at);
+            self.split_rule(at, split)?;
+        } else if let Some(kept) = self
             .policy
             .rules
-            .pop_if(|rule| is_implied && is_left_by_rollout(rule));
-        let untouched = words::labelled(Some(&self.flag), self.policy.clone()).rules;
-        if let Some(kept) = kept {
+            .pop_if(|rule| is_implied && rollouts::is_general(rule))
+        {
+            untouched.pop();
             self.continue_split(kept, split)?;
         } else {
+            self.new_split = self.policy.default.variant().map(|_| None);
             self.policy.default = split.apply(&self.policy.default, &self.flag, salt)?;
         }
         let mut notes = Vec::new();
@@ -290,16 +284,7 @@ impl Targeting {
 
     /// Gives new percentages to the split that a rollout left, so that its subjects keep their variant. It becomes the default if it can.
     fn continue_split(&mut self, mut kept: Rule, split: &Split) -> Result<(), EditError> {
-        let mut plain = kept.serve.rollout().cloned().unwrap_or_default();
-        let layer = plain.experiment.take().and_then(|one| one.layer);
-        if let (Some(layer), [variant, control]) = (layer, &mut plain.weights[..]) {
-            // The subjects outside the layer get the control.
-            let outside = 1.0 - f64::from(layer.end - layer.start) / f64::from(LAYER_SLOTS);
-            let unserved = (f64::from(variant.weight) * outside).round() as u32;
-            variant.weight -= unserved;
-            control.weight += unserved;
-        }
-        self.policy.default = split.apply(&plain.into(), &self.flag, None)?;
+        self.policy.default = split.apply(&without_layer(&kept).into(), &self.flag, None)?;
         // Below 50%, a guarded rollout splits a part of its layer evenly. Only that part says who has the variant.
         let wanted = self.policy.default.percentages();
         if let Serve::Rollout(rollout) = &mut kept.serve

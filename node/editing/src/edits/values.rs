@@ -86,17 +86,26 @@ fn words(text: &str, is_pattern: bool) -> Result<Vec<(String, bool)>, EditError>
     }
 }
 
-/// Which options of a rule's new clauses the user chose.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct GivenOptions {
-    pub ignore_case: bool,
-    pub lenient: bool,
-}
+/// For each new clause of a rule, the fields that the user gave.
+#[derive(Clone, Debug, Default)]
+pub struct GivenOptions(Vec<Vec<String>>);
 
 impl GivenOptions {
+    pub(super) fn of(written: &[Value]) -> Self {
+        let names = |clause: &Value| {
+            Vec::from_iter(
+                clause
+                    .as_object()
+                    .into_iter()
+                    .flat_map(|fields| fields.keys().cloned()),
+            )
+        };
+        Self(written.iter().map(names).collect())
+    }
+
     /// Gives each new clause the other options of the clause that it replaces: one on the same attribute.
     pub(super) fn keep_others(self, old: &[Clause], new: &mut [Clause]) {
-        for clause in new {
+        for (at, clause) in new.iter_mut().enumerate() {
             let same_attribute = old.iter().filter(|old| old.attribute == clause.attribute);
             let closest =
                 same_attribute.min_by_key(|old| (old.op != clause.op, old.values != clause.values));
@@ -104,17 +113,36 @@ impl GivenOptions {
                 continue;
             };
             let op = clause.op;
-            if !self.ignore_case {
-                clause.ignore_case = old.ignore_case && op.is_textual();
-            }
             let is_alike =
                 op.is_temporal() == old.op.is_temporal() && op.is_semver() == old.op.is_semver();
-            if !self.lenient && is_alike {
-                clause.lenient = old.lenient && op.compares();
+            let keep = |name: &str, option: &mut bool, value: bool| {
+                if self
+                    .0
+                    .get(at)
+                    .is_none_or(|given| given.iter().all(|one| one != name))
+                {
+                    *option = value;
+                }
+            };
+            keep(
+                "ignore_case",
+                &mut clause.ignore_case,
+                old.ignore_case && op.is_textual(),
+            );
+            if is_alike {
+                keep("lenient", &mut clause.lenient, old.lenient && op.compares());
             }
-            clause.inclusive = old.inclusive && op.is_temporal();
-            clause.if_missing = old.if_missing;
-            clause.whole_items = old.whole_items && op == Op::Contains;
+            keep(
+                "inclusive",
+                &mut clause.inclusive,
+                old.inclusive && op.is_temporal(),
+            );
+            keep("if_missing", &mut clause.if_missing, old.if_missing);
+            keep(
+                "whole_items",
+                &mut clause.whole_items,
+                old.whole_items && op == Op::Contains,
+            );
         }
     }
 }

@@ -8,9 +8,7 @@ use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
-use pennon_raft_store::values::{
-    KillSwitch, Obstacle, PendingChange, PendingState, PendingWrite, Ramp,
-};
+use pennon_raft_store::values::{KillSwitch, Obstacle, PendingChange, PendingState, PendingWrite};
 
 use super::diff::{self, Outline};
 use super::words::{self, name};
@@ -143,7 +141,7 @@ fn rule(at: usize, rule: &Rule, owners: &Owners) -> RuleDescription {
             described.rollout = Some(key.clone());
             // The other subjects get the control, whether or not the guard measures them.
             let shares = words::shares(&rule.serve);
-            let shown = if Ramp::has_written(rule) {
+            let shown = if words::is_variant_first(rule) {
                 1
             } else {
                 shares.len()

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::diff;
-use super::words::{condition, cut, label, labelled, serve, shares};
+use super::words::{condition, cut, is_variant_first, label, labelled, serve, shares};
 use crate::stored::flag_of;
 
 const PARTS_MAX: usize = 2;
@@ -193,7 +193,7 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
     let added = Vec::from_iter(after.rules.iter().filter(|rule| !old_rules.contains(rule)));
     parts.extend(added.iter().map(|rule| match &rule.when[..] {
         // The rest of its split is the control group.
-        _ if Ramp::has_written(rule)
+        _ if is_variant_first(rule)
             && let Some(share) = shares(&rule.serve).first() =>
         {
             format!("roll out {share}")

@@ -6,8 +6,9 @@
 use std::borrow::Cow;
 
 use pennon_client::api::FlagEffect;
-use pennon_evaluator::document::{Bucketing, Clause, Flag, Policy, Serve, Share};
+use pennon_evaluator::document::{Bucketing, Clause, Flag, Policy, Rule, Serve, Share};
 use pennon_evaluator::{LAYER_SLOTS, Scheme};
+use pennon_raft_store::values::Ramp;
 use serde_json::Value;
 
 pub(crate) fn rounded(percent: f64) -> f64 {
@@ -126,6 +127,16 @@ pub(crate) fn shares(serve: &Serve) -> Vec<String> {
         Some(format!("{percent}% {}", name(variant)))
     });
     shares.collect()
+}
+
+/// Whether a rollout made up the buckets of this rule, and so put its variant before the control.
+pub(crate) fn is_variant_first(rule: &Rule) -> bool {
+    let own_salt = format!("experiment={}", rule.id.as_deref().unwrap_or_default());
+    let salt = rule
+        .serve
+        .rollout()
+        .map(|split| split.bucketing.salt.as_deref().unwrap_or_default());
+    Ramp::has_written(rule) && salt.is_none_or(|salt| salt.trim_end_matches("-canary") == own_salt)
 }
 
 /// A variant, or the percentage of each.

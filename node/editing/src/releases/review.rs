@@ -149,7 +149,7 @@ impl Review<'_> {
                     )
                 }
                 (_, _, Some(_)) if self.keeps() => {
-                    vec!["+ End the rollout, and keep the policy as it is".into()]
+                    vec!["+ End the rollout, and keep its current percentage".into()]
                 }
                 (_, _, Some(effect)) => {
                     let mut diff = diff::in_view(self.view, &object, &effect.before, &effect.after);

@@ -24,6 +24,10 @@ pub struct KillSwitch {
     /// Whether only an explicit enable can lift it.
     #[serde(default)]
     pub hold: bool,
+    /// If the flag had no policy: the version of the one that the disable created. Nobody has chosen its default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub placeholder: Option<u64>,
 }
 
 impl KillSwitch {

@@ -14,7 +14,8 @@ use super::{
     require,
 };
 use crate::model::command::{Expected, Kind, ObjectId};
-use crate::model::course::{Course, TakenBack};
+use crate::model::course::Course;
+use crate::model::course::ending::TakenBack;
 use crate::model::request::{Operation, RequestedWrite};
 
 /// A change that is later than this needs a new decision, unless it only disables flags.
@@ -43,6 +44,10 @@ pub struct PendingChange {
     /// The steps, if it is a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Ramp>,
+    /// Whether its rollout has no layer of its own, and ends as a plain split. The cluster sets it from feature level 14.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub grows_in_place: bool,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -372,6 +377,7 @@ impl PendingChange {
                 .map(|_| self.experiment_name(true)),
             ramp: self.rollout.as_ref()?,
             name: self.rule_name(),
+            grows_in_place: self.grows_in_place,
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }
@@ -382,12 +388,38 @@ impl PendingChange {
             && !self.is_at_last_step()
             && course.is_in(policy, step)
         {
-            let cause = TakenBack {
-                owns_switch: false,
-                after_harm: false,
-            };
-            course.take_back(policy, step, flag, cause);
+            self.return_split(policy, flag, true);
         }
+    }
+
+    /// Takes its rollout out of a policy that was written while that ran (E3).
+    ///
+    /// If the rollout has finished or was kept, the percentage stays. Otherwise the earlier targeting returns, and a flag
+    /// that it enabled is turned off again. With `is_wanted_on`, that happens only to prevent a launch.
+    #[doc(hidden)]
+    pub fn return_split(&self, policy: &mut Policy, flag: &Flag, is_wanted_on: bool) {
+        let cause = TakenBack {
+            is_wanted_on: is_wanted_on || self.was_disabled,
+            after_harm: self.state == PendingState::RolledBack || self.was_disabled,
+        };
+        match self.course() {
+            Some(course) if self.state == PendingState::Applied => course.keep(policy),
+            Some(course) => course.take_back(policy, flag, cause),
+            None => {}
+        }
+    }
+
+    /// The version at which it was applied, cancelled or rolled back, or lapsed.
+    #[doc(hidden)]
+    pub fn ended(&self) -> Option<u64> {
+        let mut events = self.timeline.iter();
+        let end = events.find(|one| {
+            matches!(
+                one.event.as_str(),
+                "applied" | "cancelled" | "rolled_back" | "lapsed"
+            )
+        })?;
+        Some(end.version)
     }
 
     /// Whether it turns flags off and changes nothing else. Such a change is never suspended.

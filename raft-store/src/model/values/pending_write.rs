@@ -38,6 +38,11 @@ pub struct PendingWrite {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
     pub lifted: Option<KillSwitch>,
+    /// Only in a request: the version of the policy, if that is a placeholder. The write is then made against no policy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(skip)]
+    #[doc(hidden)]
+    pub placeholder: Option<u64>,
 }
 
 /// An object just before and after a pending write.
@@ -136,6 +141,7 @@ impl PendingWrite {
             before: Value::Null,
             shown: None,
             lifted: None,
+            placeholder: None,
         }
     }
 

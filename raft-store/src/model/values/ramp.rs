@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use pennon_evaluator::Fault;
 use pennon_evaluator::document::Rule;
-use pennon_evaluator::{Fault, HOST};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -207,13 +207,7 @@ impl Ramp {
 
     /// Whether a rollout wrote this rule, or the rule that it was copied from.
     pub fn has_written(rule: &Rule) -> bool {
-        let rollout = rule.serve.rollout();
-        let salt = rollout.and_then(|one| one.bucketing.salt.as_deref());
-        let name = salt.and_then(|salt| salt.strip_prefix("experiment="));
-        let is_on_hosts =
-            matches!(&rule.when[..], [only] if only.attribute.as_deref() == Some(HOST));
-        let canary = rule.id.as_deref().filter(|_| is_on_hosts);
-        name.into_iter().chain(canary).any(Self::is_name)
+        rule.id.as_deref().is_some_and(Self::is_name)
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).

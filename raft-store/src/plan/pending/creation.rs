@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Decision, Transition, invalid, members};
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
-use crate::model::level::GUARDS;
+use crate::model::level::{GUARDS, ROLLOUTS_IN_PLACE};
 use crate::model::request::Rejection;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
@@ -29,9 +29,11 @@ impl Transition<'_> {
             // The author of a policy may name the value that it will have by then.
             let has_base =
                 write.op == PendingOp::Put && write.is_of_policy() && !write.before.is_null();
+            let version = machine.object(object).map(|found| found.version.get());
+            let is_first = write.placeholder.take() == version;
             if write.op == PendingOp::Members {
                 write.before = members::base(Forecast { machine, object }, write);
-            } else if write.is_bound() && !has_base {
+            } else if write.is_bound() && !has_base && !is_first {
                 write.before = parsed(machine.object(object).map(|found| &*found.value));
             }
             if machine.pending_on(object).count() >= PER_OBJECT_MAX {
@@ -46,6 +48,7 @@ impl Transition<'_> {
             let before = &mut self.change.writes[0].before;
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
+            self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
         }
         self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {

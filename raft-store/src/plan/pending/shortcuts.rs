@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use pennon_evaluator::document::{Document, Policy};
+
 use super::Transition;
 use crate::machine::Machine;
 use crate::model::command::ObjectId;
@@ -46,7 +48,11 @@ impl Transition<'_> {
         };
         let current = forecast.stored();
         self.change.writes[0].value = match shortcut.keeps {
-            true => current,
+            true => {
+                let mut kept = Policy::from_json(&current).map_err(|_| refused())?;
+                rollout.course().ok_or_else(refused)?.keep(&mut kept);
+                kept.to_json_like(&current)
+            }
             false => forecast.after(rollout, &current).ok_or_else(refused)?,
         };
         Ok(())

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 
 use super::{Decision, Transition, differing, put};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
-use crate::model::course::TakenBack;
 use crate::model::level::{CANARY_GUARDS, GUARDS, Planted};
 use crate::model::request::{Rejection, RequestedWrite};
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
@@ -59,7 +58,7 @@ impl Transition<'_> {
             .writes
             .iter()
             .zip(effects)
-            .filter(|_| !change.is_at_last_step());
+            .filter(|(_, effect)| !change.is_at_last_step() || effect.after != effect.before);
         let mut writes =
             Vec::from_iter(all.filter_map(|(write, effect)| write.asked(&effect.after)));
         // A flag that was deleted meanwhile must not keep the others on.
@@ -209,7 +208,14 @@ impl Transition<'_> {
                 (write.op, &self.change.rollout, write.object())
             {
                 let machine = &self.draft.machine;
-                write.before = rule_shares::starting_policy(machine, &object, ramp, &effect.before);
+                let forecast = Forecast {
+                    machine,
+                    object: &object,
+                };
+                if !forecast.is_placeholder_for(write, &effect.before) {
+                    write.before =
+                        rule_shares::starting_policy(machine, &object, ramp, &effect.before);
+                }
             }
             if !is_approved || write.shown.is_none() {
                 write.shown = Some(effect);
@@ -270,13 +276,7 @@ impl Transition<'_> {
         let is_unknown = was == PendingState::Suspended && change.writes[0].shown.is_none();
         let (mut next, step) = (current.clone(), change.step - 1);
         match was.is_open() && course.is_in(&current, step) {
-            true => {
-                let cause = TakenBack {
-                    owns_switch: !change.was_disabled && !is_unknown,
-                    after_harm: change.state == PendingState::RolledBack || change.was_disabled,
-                };
-                course.take_back(&mut next, step, &flag, cause);
-            }
+            true => change.return_split(&mut next, &flag, is_unknown),
             false => course.remove_rule(&mut next, step),
         }
         let decide = |next: &Policy, written: &Value| {

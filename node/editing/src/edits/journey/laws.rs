@@ -229,6 +229,7 @@ fn enumerate(depth: usize) {
     let mut findings = Findings::default();
     for variants in [2, 3] {
         let mut seen = HashSet::new();
+        let mut revealed = HashSet::new();
         let mut frontier = vec![Journey::new(variants)];
         for level in 1..=depth {
             for journey in std::mem::take(&mut frontier) {
@@ -239,7 +240,12 @@ fn enumerate(depth: usize) {
                     if !seen.insert((next.record.digest(), next.cluster.digest())) {
                         continue;
                     }
-                    reveal(&mut findings, &next);
+                    if revealed.insert((
+                        format!("{:?}", next.record.now()),
+                        next.cluster.policy_digest(),
+                    )) {
+                        reveal(&mut findings, &next);
+                    }
                     if level < depth {
                         frontier.push(next);
                     }

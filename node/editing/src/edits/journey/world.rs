@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pennon_client::api;
-use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rule, Serve, is_enabled};
+use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{EnvironmentKey, Op, Snapshot, Subject};
+use pennon_evaluator::{EnvironmentKey, Snapshot, Subject};
 use pennon_import::{Translation, Vendor};
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{
@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::{FEATURE_LEVEL, Features, Planted};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite, RuleShare};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     Author, Evidence, ExperimentConfig, PendingAction, PendingChange, PendingOp, PendingWrite,
     PhaseSums, Ramp, StoredValue,
@@ -26,7 +26,8 @@ use serde_json::{Value, json};
 use super::Step;
 use crate::caller::Caller;
 use crate::edits::review::Editor;
-use crate::edits::targeting::{Edit, Targeting, initial_policy};
+use crate::edits::targeting::Edit;
+use crate::edits::typed::PolicyEdits;
 use crate::lifecycle;
 use crate::managed::{self, Owner, Owners};
 use crate::present::named;
@@ -98,6 +99,14 @@ pub(super) fn put(object: ObjectId, value: impl ToString) -> RequestedWrite {
 
 impl World {
     pub(super) fn new() -> Self {
+        Self::at_level(FEATURE_LEVEL)
+    }
+
+    pub(super) fn upgrade(&mut self) {
+        self.apply(&Command::Raise(FEATURE_LEVEL));
+    }
+
+    pub(super) fn at_level(level: u32) -> Self {
         let mut world = Self {
             machine: Machine::new(ClusterId::new(1)),
             now_ms: 1_000,
@@ -109,7 +118,7 @@ impl World {
             imported: None,
             history: Vec::new(),
         };
-        world.apply(&Command::Raise(FEATURE_LEVEL));
+        world.apply(&Command::Raise(level));
         let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
         let mut writes =
             Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
@@ -253,15 +262,6 @@ impl World {
         stored::document(&self.machine, &policy_id(environment))
     }
 
-    /// Whether the policy was never enabled since it was created.
-    pub(super) fn is_unlaunched(&self, environment: &str) -> bool {
-        let object = policy_id(environment);
-        let changes = self.history.iter().rev().flat_map(|entry| entry.iter());
-        let values = changes.filter(|(change, _)| change.object == object);
-        let mut values = values.map_while(|(change, _)| change.value.as_deref());
-        values.all(|value| is_enabled(value) == Some(false))
-    }
-
     pub(super) fn rollout(&self, environment: &str) -> Option<Owner> {
         managed::rollout(&self.machine, &policy_id(environment))
     }
@@ -323,23 +323,6 @@ impl World {
                 is_idle.then(|| self.commit(vec![write(object, Operation::Delete)]))?
             }
             Step::Edit(edit) => self.edit(environment, edit.clone()),
-            Step::DraftAcrossSwitch if self.policy(environment).is_some() => None,
-            Step::DraftAcrossSwitch => {
-                let mut draft = initial_policy(&self.flag());
-                let when = vec![Clause::new(Some("country"), Op::In, vec!["DE".into()])];
-                draft
-                    .rules
-                    .push(Rule::new(when, Serve::Variant("on".into())));
-                self.commit(vec![write(object.clone(), Operation::Enable(true))])?;
-                let saved = self
-                    .save_draft(&object, Value::Null, draft.to_json())
-                    .unwrap();
-                // The review is of the state after the switch.
-                Some(Done {
-                    review: None,
-                    ..saved
-                })
-            }
             Step::GuardedRollout => {
                 let ramp = json!({"steps": [10, 40, 100], "every_seconds": 60, "metric": "m"});
                 self.start_rollout(&object, &ramp)
@@ -373,39 +356,33 @@ impl World {
     }
 
     fn edit(&mut self, environment: &str, edit: Edit) -> Option<Done> {
-        let object = policy_id(environment);
-        let policy = self
-            .policy(environment)
-            .unwrap_or(initial_policy(&self.flag()));
-        let mut targeting = Targeting {
-            key: FLAG.into(),
-            flag: self.flag(),
-            owners: Owners::of(&self.machine, &object, &policy.rules),
-            policy,
-            shares_salt: false,
-            is_unlaunched: self.is_unlaunched(environment),
+        let edits = PolicyEdits {
+            edits: vec![edit],
+            notes: Vec::new(),
         };
-        let shares = RuleShare::stored(&self.machine, &object, &targeting.policy);
-        let (object, value, notes) = match targeting.edit_share(&shares, &edit).ok()? {
-            Some(edited) => {
-                let segment = ObjectId::segment(environment.parse().unwrap(), edited.key.as_str());
-                (segment, edited.segment.to_json(), edited.notes)
-            }
-            None => {
-                let notes = targeting.apply(edit).ok()?;
-                let base = stored::value(&self.machine, &object);
-                (object, targeting.policy.to_json_like(&base), notes)
-            }
-        };
-        let base = stored::value(&self.machine, &object);
-        let mut done = self.save_draft(&object, base, value)?;
-        done.warnings.extend(notes);
-        Some(done)
+        self.save(
+            self.editor()
+                .review_edits(&policy_id(environment), edits, None)
+                .ok()?,
+        )
+    }
+
+    /// As the handler does for a new pending change.
+    fn with_placeholder(&self, mut write: PendingWrite) -> PendingWrite {
+        let object = write.object().unwrap();
+        if write.op != PendingOp::Delete && self.editor().is_placeholder(&object).unwrap() {
+            write.placeholder = Some(self.machine.object(&object).unwrap().version.get());
+        }
+        write
     }
 
     pub(super) fn start_rollout(&mut self, object: &ObjectId, ramp: &Value) -> Option<Done> {
         let change = build!(PendingChange {
-            writes: vec![PendingWrite::new(object, PendingOp::Rollout, Value::Null)],
+            writes: vec![self.with_placeholder(PendingWrite::new(
+                object,
+                PendingOp::Rollout,
+                Value::Null
+            ))],
             rollout: Ramp::parse(&ramp.to_string()).ok()
         });
         self.commit(vec![
@@ -435,7 +412,8 @@ impl World {
         let mut start = api::ExperimentStart::deserialize(&request).unwrap();
         start.traffic = Some(traffic);
         let mut edit = lifecycle::Edit::new(&self.machine, object.clone(), &key, &config);
-        edit.start(&self.flag(), &start).ok()?;
+        let is_placeholder = self.editor().is_placeholder(&object).unwrap();
+        edit.start(&self.flag(), &start, is_placeholder).ok()?;
         let writes = vec![put(id, request), put(object, edit.text())];
         self.commit(writes)
     }
@@ -498,7 +476,18 @@ impl World {
     }
 
     pub(super) fn editor(&self) -> Editor {
+        let history = self.history.clone();
         Editor {
+            history: Box::new(move |object, version| {
+                let mut changes = history
+                    .iter()
+                    .rev()
+                    .flat_map(|entry| entry.iter())
+                    .map(|(change, _)| change);
+                Ok(changes
+                    .find(|change| change.object == *object && change.version <= version)
+                    .cloned())
+            }),
             view: Arc::new(self.machine.clone()),
             caller: self.caller.clone(),
             now_ms: 0,
@@ -561,7 +550,10 @@ impl World {
         if let (Some((author, at_ms)), [_, ..]) = (deferred, &writes[..]) {
             let change = build!(PendingChange {
                 authors: vec![author.clone()],
-                writes: writes.iter().map(PendingWrite::deferred).collect(),
+                writes: writes
+                    .iter()
+                    .map(|write| self.with_placeholder(PendingWrite::deferred(write)))
+                    .collect(),
                 needs_approval: matches!(self.manner, Manner::Requested(_)),
                 at_ms
             });

@@ -61,9 +61,11 @@ impl Editor {
                     .extend((old != new).then(|| diff::in_view(&self.view, object, &old, &new)));
             }
         }
-        if !asked
-            .iter()
-            .any(|object| object.stored_kind() == Kind::Pending)
+        // Of the actions on a pending change, the cancellation of a rollout moves subjects at once.
+        if !run.compiled.is_empty()
+            || !asked
+                .iter()
+                .any(|object| object.stored_kind() == Kind::Pending)
         {
             self.add_effects(&mut preview, &run);
         }

@@ -3,20 +3,22 @@
 mod period;
 
 use pennon_client::api;
-use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::values::KillSwitch;
+use pennon_raft_store::plan::merge_edit;
+use pennon_raft_store::values::{KillSwitch, PendingState};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::Editor;
-use crate::edits::targeting::refuse;
+use crate::edits::targeting::{initial_policy, refuse};
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::warnings::Naming;
-use crate::{managed, stored};
+use crate::{managed, placeholder, rollouts, stored};
 
 impl Editor {
     /// Reverses the changes of one version, each given with what it replaced.
@@ -54,15 +56,14 @@ impl Editor {
                 "this version holds unrelated changes; select one by its key and environment",
             ));
         }
-        let values = changes
-            .iter()
-            .map(|(change, before)| Ok((change.object.clone(), self.undone(change, before)?)));
-        let values = values.collect::<Result<_, EditError>>()?;
         let base = (!is_forced).then_some(first.version.get());
-        let mut edited = Edited {
-            values,
-            notes: Vec::new(),
-        };
+        let mut edited = Edited::default();
+        for (change, before) in &changes {
+            let value = self.undone(change, before, &mut edited.notes)?;
+            if value != stored::value(&self.view, &change.object) {
+                edited.values.push((change.object.clone(), value));
+            }
+        }
         for (object, record) in cleared {
             self.restore_kill_switch(&object, record, &mut edited);
         }
@@ -94,7 +95,12 @@ impl Editor {
         }
     }
 
-    fn undone(&self, change: &Change, before: &api::Replaced) -> Result<Value, EditError> {
+    fn undone(
+        &self,
+        change: &Change,
+        before: &api::Replaced,
+        notes: &mut Vec<Warning>,
+    ) -> Result<Value, EditError> {
         let object = &change.object;
         self.check_access(object)?;
         if *before == api::Replaced::NotRetained {
@@ -106,19 +112,135 @@ impl Editor {
             .value
             .as_deref()
             .and_then(|text| serde_json::from_str(text).ok());
+        let written: Value = written.unwrap_or_default();
         let before = before.value().unwrap_or(&Value::Null);
         let current = stored::value(&self.view, object);
-        let why = "has a later change to the same part, which must be undone first";
-        let mut merged = merge(&written.unwrap_or_default(), before, &current)
-            .ok_or_else(|| EditError::Conflict(object.clone(), why))?;
-        // Undoing a step would end the rollout and leave an earlier step without its guard.
-        let is_altered = |owner: &managed::Owner| match [&current, &merged].map(Policy::from_json) {
-            [Ok(current), Ok(merged)] => managed::altered(owner, &current, &merged).is_some(),
-            _ => true,
+        let merged = match object.stored_kind() {
+            Kind::Policy => self.undone_policy(change, [&written, before, &current], notes)?,
+            _ => merge(&written, before, &current),
         };
-        let rollout = managed::rollout(&self.view, object).filter(is_altered);
-        refuse("a part that this would undo".into(), rollout.as_ref())?;
+        let why = "has a later change to the same part, which must be undone first";
+        let mut merged = merged.ok_or_else(|| EditError::Conflict(object.clone(), why))?;
         crate::secrets::redact(object.stored_kind(), &mut merged);
         Ok(merged)
     }
+
+    /// `None` on a conflict.
+    fn undone_policy(
+        &self,
+        change: &Change,
+        [written, before, current]: [&Value; 3],
+        notes: &mut Vec<Warning>,
+    ) -> Result<Option<Value>, EditError> {
+        let object = &change.object;
+        let mut taken_back = rollouts::of(&self.view, object)
+            .filter(|one| one.latest("lapsed").is_none() && one.state != PendingState::Applied);
+        if taken_back.any(|rollout| rollout.ended() == Some(change.version.get())) {
+            notes.push(not_revived(object));
+            return Ok(Some(current.clone()));
+        }
+        let is_latest = written == current;
+        let written = self.standing(
+            object,
+            written,
+            change.version,
+            UndoScope::OneChange,
+            &mut Vec::new(),
+        )?;
+        let before = match change.previous {
+            Some(version) => self.standing(object, before, version, UndoScope::OneChange, notes)?,
+            None if is_latest || current.is_null() => Value::Null,
+            // Later edits stay, in a policy of their own.
+            None => initial_policy(&self.flag_of(object)?).to_json(),
+        };
+        let merged = match self.is_placeholder(object)? {
+            true if is_latest && before.is_null() => Some(Value::Null),
+            true => merge(
+                &written,
+                &before,
+                &initial_policy(&self.flag_of(object)?).to_json(),
+            ),
+            // With the sides exchanged, a rule that comes back precedes those that were added since.
+            false => merge(&written, current, &before),
+        };
+        // Undoing a step would end the rollout and leave an earlier step without its guard.
+        if let Some(owner) = managed::rollout(&self.view, object)
+            && let Some(after) = merge_edit(&self.view, object, [&written, &before, current])
+        {
+            let is_altered = match [current, &after].map(Policy::from_json) {
+                [Ok(current), Ok(after)] => {
+                    managed::altered(&owner, &current, &after).is_some()
+                        || current.default != after.default
+                }
+                _ => true,
+            };
+            refuse(
+                "a part that this would undo".into(),
+                is_altered.then_some(&owner),
+            )?;
+        }
+        Ok(merged)
+    }
+
+    /// Gives a policy the value that was written at a version.
+    pub fn undo_to(
+        &self,
+        edit: &api::UndoToEdit,
+        written_at: Version,
+        then: &Value,
+    ) -> Result<api::Preview, EditError> {
+        let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
+        let mut notes = Vec::new();
+        let value = self.standing(
+            &object,
+            then,
+            written_at,
+            UndoScope::WholePolicy,
+            &mut notes,
+        )?;
+        let values = vec![(object, value)];
+        self.review(Edited { values, notes })
+    }
+
+    /// What still stands of an earlier value of a policy: neither an unchosen default, nor a rollout that was taken back (E1, E3).
+    fn standing(
+        &self,
+        object: &ObjectId,
+        value: &Value,
+        version: Version,
+        scope: UndoScope,
+        notes: &mut Vec<Warning>,
+    ) -> Result<Value, EditError> {
+        let (Ok(mut policy), Some(flag)) = (
+            Policy::from_json(value),
+            stored::flag_of(&self.view, object),
+        ) else {
+            return Ok(value.clone());
+        };
+        if placeholder::was(&self.view, &self.history, object, &policy, version)? {
+            return Ok(initial_policy(&flag).to_json());
+        }
+        // The undo of one change leaves a running rollout and the switch to the merge.
+        let is_merged = scope == UndoScope::OneChange;
+        if let Some(rollout) = rollouts::in_earlier(&self.view, object, &policy, Some(version))
+            && !(is_merged && rollout.state.is_open())
+        {
+            rollout.return_split(&mut policy, &flag, is_merged);
+            notes.extend((rollout.state != PendingState::Applied).then(|| not_revived(object)));
+        }
+        Ok(policy.to_json_like(value))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum UndoScope {
+    OneChange,
+    WholePolicy,
+}
+
+fn not_revived(policy: &ObjectId) -> Warning {
+    note(format!(
+        "{} does not get back the rule of a rollout or experiment that has ended",
+        policy.key()
+    ))
 }

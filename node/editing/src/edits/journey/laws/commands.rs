@@ -143,6 +143,17 @@ impl Cluster {
         }
     }
 
+    /// Tells apart the states that have the same standing requests.
+    pub(super) fn policy_digest(&self) -> u64 {
+        xxh3_64(
+            self.world
+                .machine
+                .text(&policy_id(ENVIRONMENTS[0]))
+                .unwrap_or_default()
+                .as_bytes(),
+        )
+    }
+
     /// Tells apart the states that have the same record.
     pub(super) fn digest(&self) -> u64 {
         let policy = policy_id(ENVIRONMENTS[0]);
@@ -166,6 +177,7 @@ impl Cluster {
     pub(super) fn run(&mut self, command: Command, record: &Record) -> Option<Response> {
         let policy = policy_id(ENVIRONMENTS[record.here]);
         let before = self.world.machine.clone();
+        self.world.now_ms += 1;
         self.send(command, record)?;
         let after = &self.world.machine;
         let [old, new] = [&before, after].map(|one| one.object(&policy).map(|found| found.version));
@@ -174,6 +186,7 @@ impl Cluster {
         }
         Some(Response {
             has_new_version: old != new,
+            has_policy: new.is_some(),
             has_kill_switch: after.kill_switch(&policy).is_some(),
         })
     }
@@ -237,7 +250,13 @@ impl Cluster {
             ),
             Command::UndoSince(back) => undo_since(world, here, &past(back).0),
             Command::UndoTo(back) => {
-                world.commit(vec![put(policy.clone(), past(back).0.text(&policy)?)])
+                let version = past(back).0.object(&policy)?.version;
+                let then = stored::value(&past(back).0, &policy);
+                let edit = build!(api::UndoToEdit {
+                    environment: here.into(),
+                    flag: FLAG.into()
+                });
+                world.save(world.editor().undo_to(&edit, version, &then).ok()?)
             }
         }
     }

@@ -99,6 +99,7 @@ struct EnvironmentRecord {
 #[derive(Clone, Copy)]
 pub(super) struct Response {
     pub(super) has_new_version: bool,
+    pub(super) has_policy: bool,
     pub(super) has_kill_switch: bool,
 }
 
@@ -501,7 +502,7 @@ impl Record {
                 now.asked = copy;
                 now.stage = Stage::Configured;
             }
-            Command::Undo(back) => self.undo(now, self.entry(back))?,
+            Command::Undo(back) => self.undo(now, self.entry(back), response)?,
             Command::UndoSince(back) => self.undo_since(now, &self.entry(back).before, response),
             Command::UndoTo(back) => {
                 let then = &self.entry(back).before;
@@ -565,18 +566,18 @@ impl Record {
         }
     }
 
-    fn undo(&self, now: &mut Situation, entry: &Entry) -> Result<(), Stop> {
+    fn undo(&self, now: &mut Situation, entry: &Entry, response: Response) -> Result<(), Stop> {
         if matches!(entry.command, Command::Cancel | Command::RollBack) {
             return Ok(());
         }
         let [old, new] =
             [&entry.after, &entry.before].map(|side| match is_same_rollout(side, now) {
                 true => side.asked.clone(),
-                false => self.standing(side, true),
+                // The undo of a period cancels a rollout in a version of its own.
+                false => self.standing(side, !matches!(entry.command, Command::UndoSince(_))),
             });
-        let is_unchanged = now.asked == old && self.now().stage == entry.after.stage;
         now.asked.merge(&old, &new, 0)?;
-        if entry.before.stage == Stage::Missing && is_unchanged {
+        if entry.before.stage == Stage::Missing && !response.has_policy {
             now.stage = Stage::Missing;
         }
         Ok(())

@@ -5,6 +5,7 @@ use super::Command::*;
 use super::Variant::{Alt, On};
 use super::Wish::*;
 use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT};
+use crate::edits::journey::world::World;
 
 const UNGUARDED: Plan = Plan {
     is_guarded: false,
@@ -198,4 +199,38 @@ fn an_edit_of_the_second_rule_survives_an_edit_of_the_first() {
         &[Later(Delay::Schedule, raise), Edit(Widen(Germany)), Land],
     );
     continue_with(start, &[Edit(raise), Edit(Widen(Germany)), Undo(2)]);
+}
+
+/// A guarded rollout at 40% that began before the upgrade, and so has a layer.
+fn layered() -> Journey {
+    let mut journey = continue_with(
+        Journey::on(World::at_level(13), 2),
+        &[StartRollout(ROLLOUT)],
+    );
+    let rule = &journey.cluster.world.policy("staging").unwrap().rules[0];
+    assert!(rule.experiment().unwrap().layer.is_some());
+    journey.cluster.world.upgrade();
+    journey
+}
+
+#[test]
+fn a_rollout_with_a_layer_ends_in_every_way() {
+    continue_with(layered(), &[Advance, Advance, Advance]);
+    continue_with(layered(), &[Advance, Keep, Edit(AddRule(Germany, On, 80))]);
+    continue_with(layered(), &[Cancel, UndoSince(1), Enable]);
+}
+
+#[test]
+fn a_kept_layer_is_the_users_own_percentage() {
+    let kept = continue_with(layered(), &[Keep]);
+    for commands in [
+        &[Duplicate][..],
+        &[SwitchEnvironment, Promote],
+        &[Edit(Percent(None, On, 45)), Edit(Percent(None, On, 60))],
+        &[StartRollout(ROLLOUT), Advance, Cancel],
+        &[StartExperiment(100), StopExperiment],
+        &[StartExperiment(50), Ship, Edit(Percent(None, On, 0))],
+    ] {
+        continue_with(kept.clone(), commands);
+    }
 }

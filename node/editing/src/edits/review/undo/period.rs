@@ -3,18 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
-use pennon_evaluator::document::{Document, Flag, Policy, Rule};
+use pennon_evaluator::Code;
+use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, StateKey, StateKind};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::machine::project_in;
 use pennon_raft_store::plan::{Draft, Request, lifted};
-use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, Ramp, StoredValue};
+use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, StoredValue};
 use serde_json::Value;
 
-use super::Editor;
+use super::{Editor, UndoScope, not_revived};
 use crate::earlier::Earlier;
-use crate::edits::{EditError, Edited, effects, invalid, note};
+use crate::edits::{EditError, Edited, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
@@ -58,7 +58,21 @@ impl Editor {
         let version = self.view.version().get();
         let cancellations = self.cancel_rollouts(&undo)?;
         for object in earlier.changed.keys() {
-            self.undo_object(object, &mut undo);
+            let mut value = undo.earlier_value(object);
+            if let (Kind::Policy, Some((version, _))) =
+                (object.stored_kind(), &earlier.changed[object])
+                && self.is_selected(&undo, object)
+                && managed::rollout(&self.view, object).is_none()
+            {
+                value = self.standing(
+                    object,
+                    &value,
+                    *version,
+                    UndoScope::WholePolicy,
+                    &mut undo.edited.notes,
+                )?;
+            }
+            self.undo_object(object, value, &mut undo);
         }
         let mut preview = self.review_valid(&mut undo)?;
         // The advice to stage a new value does not fit the return of an old one.
@@ -113,9 +127,6 @@ impl Editor {
             )));
             let mut draft = Draft::on(&self.view).at(self.now_ms);
             draft.plan_request(&request);
-            let flag = StateKey::new(StateKind::Flag, policy.key()).map_err(invalid)?;
-            let flags = [(&undo.earlier.environment, &flag)];
-            review.effects = effects::effects([&self.view, draft.machine()], &flags, self);
             reviews.push((key.to_string(), review));
             self.view = draft.machine().clone().into();
         }
@@ -126,8 +137,7 @@ impl Editor {
         undo.edit.project.is_none() || self.project_since(undo.earlier, object) == undo.edit.project
     }
 
-    fn undo_object(&self, object: &ObjectId, undo: &mut PeriodUndo<'_>) {
-        let value = undo.earlier_value(object);
+    fn undo_object(&self, object: &ObjectId, value: Value, undo: &mut PeriodUndo<'_>) {
         let text = undo.earlier.changed[object]
             .as_ref()
             .map(|(_, text)| &**text);
@@ -341,24 +351,12 @@ impl Editor {
                 undo.edited.notes.push(note(message));
             }
         }
-        let has_ended = |rule: &Rule| match Ramp::has_written(rule) {
-            true => managed::incomplete_rollout(view, object, rule).is_some(),
-            false => rule.experiment().is_some_and(|one| {
-                let config = object
-                    .environment()
-                    .map(|key| ObjectId::experiment(key.clone(), one.key.shared()));
-                config.is_some_and(|config| view.object(&config).is_some())
-            }),
-        };
         let count = policy.rules.len();
         policy
             .rules
-            .retain(|rule| rules.contains(rule) || !has_ended(rule));
+            .retain(|rule| !self.has_ended_experiment(object, rules, rule));
         if policy.rules.len() < count {
-            undo.edited.notes.push(note(format!(
-                "{} does not get back the rule of a rollout or experiment that has ended",
-                object.key()
-            )));
+            undo.edited.notes.push(not_revived(object));
         }
         undo.edited
             .values

@@ -1,0 +1,244 @@
+//! Typed edits and drafts of a policy.
+
+use pennon_client::api;
+use pennon_evaluator::document::{Document, Flag, Policy, Rule};
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
+use pennon_raft_store::plan::Request;
+use pennon_raft_store::values::{PendingAction, PendingChange, PendingOp, PendingWrite, Ramp};
+use serde_json::{Value, json};
+
+use super::Editor;
+use crate::edits::buckets::Layout;
+use crate::edits::targeting::{initial_policy, insertion_point};
+use crate::edits::typed::{Applied, PolicyEdits};
+use crate::edits::{EditError, Edited, draft, notes, rule_shares};
+use crate::managed::Owners;
+use crate::present::named;
+use crate::warnings::Naming;
+use crate::{placeholder, rollouts, stored};
+
+impl Editor {
+    pub fn is_placeholder(&self, object: &ObjectId) -> Result<bool, EditError> {
+        Ok(placeholder::is_stored(&self.view, &self.history, object)?)
+    }
+
+    pub(super) fn flag_of(&self, policy: &ObjectId) -> Result<Flag, EditError> {
+        stored::flag_of(&self.view, policy)
+            .ok_or_else(|| EditError::Missing(policy.sibling(Kind::Flag)))
+    }
+
+    /// Reviews typed edits, as they will run at a time if one is given.
+    pub fn edit(
+        &self,
+        edit: &api::FlagEdit,
+        at_ms: Option<u64>,
+    ) -> Result<api::Preview, EditError> {
+        let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
+        self.review_edits(&object, PolicyEdits::read(&self.view, &edit.edits)?, at_ms)
+    }
+
+    /// The values that typed edits change, without a review.
+    pub fn apply_edits(
+        &self,
+        object: &ObjectId,
+        edits: PolicyEdits,
+        at_ms: Option<u64>,
+    ) -> Result<Applied, EditError> {
+        let is_placeholder = self.is_placeholder(object)?;
+        let mut applied = edits.apply(&self.view, object, is_placeholder, at_ms)?;
+        let before = match &applied.base {
+            Some(base) => base.clone(),
+            None if is_placeholder => Value::Null,
+            None => stored::value(&self.view, object),
+        };
+        if let Some(value) = applied.values.get(object) {
+            applied
+                .notes
+                .splice(0..0, self.check_policy(object, &before, value)?);
+        }
+        applied.values.retain(|one, value| match one == object {
+            true => *value != before,
+            false => *value != stored::value(&self.view, one),
+        });
+        Ok(applied)
+    }
+
+    pub(in crate::edits) fn review_edits(
+        &self,
+        object: &ObjectId,
+        edits: PolicyEdits,
+        at_ms: Option<u64>,
+    ) -> Result<api::Preview, EditError> {
+        let Applied {
+            values,
+            base,
+            notes,
+        } = self.apply_edits(object, edits, at_ms)?;
+        let (Some(base), true) = (base, values.contains_key(object)) else {
+            let values = values.into_iter().collect();
+            return self.review(Edited { values, notes });
+        };
+        // It builds on scheduled changes, so its review is that of the pending change that it becomes.
+        let mut pending = build!(PendingChange { at_ms });
+        let mut changes = Vec::new();
+        for (one, value) in values {
+            let mut write = PendingWrite::new(&one, PendingOp::Put, value.clone());
+            let mut change = api::Change::new(named(&one), Some(value), None);
+            if one == *object {
+                write.before = base.clone();
+                change.base = Some(base.clone());
+            }
+            pending.writes.push(write);
+            changes.push(json!(change));
+        }
+        let creation = PendingAction::Create(pending.into()).into_write("new", Expected::Any);
+        let mut preview = self.request(
+            Request::new(vec![creation], Origin::new("preview", None)),
+            Naming::None,
+        )?;
+        preview.changes = changes;
+        preview.warnings.splice(0..0, notes);
+        Ok(preview)
+    }
+
+    /// The notes on a new value. The planner reports one that is malformed.
+    fn check_policy(
+        &self,
+        object: &ObjectId,
+        before: &Value,
+        after: &Value,
+    ) -> Result<Vec<Warning>, EditError> {
+        let [before, Some(after)] = [before, after].map(|value| Policy::from_json(value).ok())
+        else {
+            return Ok(Vec::new());
+        };
+        let flag = self.flag_of(object)?.under(before.as_ref());
+        let mut notes = notes::of_draft(&flag, before.as_ref(), &after);
+        if let Some(before) = &before {
+            notes.extend(rule_shares::check_draft(
+                &self.view, object, before, &after,
+            )?);
+        }
+        Ok(notes)
+    }
+
+    /// Completes a draft as typed edits would, and merges it with the stored policy.
+    pub(super) fn drafted_policy(
+        &self,
+        object: ObjectId,
+        mut base: Value,
+        mut value: Value,
+        overwrites: bool,
+    ) -> Result<Edited, EditError> {
+        let written = stored::value(&self.view, &object);
+        let current = Policy::from_json(&written).ok();
+        let flag = self.flag_of(&object)?.under(current.as_ref());
+        let current = current.unwrap_or_else(|| initial_policy(&flag));
+        let is_placeholder = self.is_placeholder(&object)?;
+        if is_placeholder && base == value {
+            return Ok(Edited::default());
+        }
+        let mut notes = draft::expand_values(&mut value)?;
+        let unplaced = draft::take_unplaced(&mut value);
+        let shares_salt = self.view.object(&object.sibling(Kind::Segment)).is_some();
+        let new_splits = draft::expand_percentages(&mut value, object.key(), &flag, shares_salt)?;
+        if let Ok(mut policy) = Policy::from_json(&value) {
+            let layout = Layout {
+                view: &self.view,
+                object: &object,
+                flag: &flag,
+            };
+            for place in new_splits {
+                notes.extend(layout.inherit(&current, &mut policy, place));
+            }
+            let owners = Owners::of(&self.view, &object, &current.rules);
+            for at in unplaced {
+                let rule = policy.rules.remove(at);
+                policy
+                    .rules
+                    .insert(insertion_point(&policy.rules[..at], &owners), rule);
+            }
+            // A draft that began with a placeholder has chosen its default only by changing or enabling it.
+            if is_placeholder
+                && base == written
+                && !policy.enabled
+                && policy.default == current.default
+            {
+                policy.default = initial_policy(&flag).default;
+                notes.extend(notes::of_placeholder(&flag, &policy));
+            }
+            if overwrites && !written.is_null() {
+                self.keep_managed(&layout, &current, &owners, &mut policy);
+            }
+            value = policy.to_json_like(&value);
+        }
+        if overwrites || base.is_null() && is_placeholder {
+            base = written.clone();
+        } else if base.is_null() && !written.is_null() {
+            base = initial_policy(&flag).to_json();
+        }
+        let value = self.merged(&object, &base, &value)?;
+        notes.extend(self.check_policy(&object, &written, &value)?);
+        let values = vec![(object, value)];
+        Ok(Edited { values, notes })
+    }
+
+    /// Gives a draft the switch, the rollout and the experiments of the current policy.
+    fn keep_managed(
+        &self,
+        layout: &Layout<'_>,
+        current: &Policy,
+        owners: &Owners,
+        draft: &mut Policy,
+    ) {
+        let earlier = rollouts::in_earlier(&self.view, layout.object, draft, None);
+        if let Some(ended) = earlier.filter(|rollout| !rollout.state.is_open()) {
+            ended.return_split(draft, layout.flag, true);
+        }
+        draft.enabled = current.enabled;
+        draft.rules.retain(|rule| {
+            owners.of_rule(rule).is_some()
+                || !self.has_ended_experiment(layout.object, &current.rules, rule)
+        });
+        for owner in &owners.0 {
+            let own = Vec::from_iter(
+                current
+                    .rules
+                    .iter()
+                    .filter(|rule| owner.owns(rule))
+                    .cloned(),
+            );
+            let is_borrowed = |rule: &Rule| {
+                own.iter()
+                    .any(|one| Ramp::has_written(one) && one.when == rule.when)
+            };
+            let is_replaced =
+                |rule: &Rule| owner.owns(rule) || rule.experiment().is_none() && is_borrowed(rule);
+            let at = draft
+                .rules
+                .iter()
+                .position(is_replaced)
+                .unwrap_or(draft.rules.len());
+            draft.rules.retain(|rule| !is_replaced(rule));
+            draft.rules.splice(at..at, own);
+        }
+        if owners.rollout().is_some() {
+            draft.default = current.default.clone();
+        }
+    }
+
+    /// Whether a rule of an earlier value would restart an experiment.
+    pub(super) fn has_ended_experiment(
+        &self,
+        object: &ObjectId,
+        current: &[Rule],
+        rule: &Rule,
+    ) -> bool {
+        let Some((experiment, environment)) = rule.experiment().zip(object.environment()) else {
+            return false;
+        };
+        let config = ObjectId::experiment(environment.clone(), experiment.key.shared());
+        !Ramp::has_written(rule) && !current.contains(rule) && self.view.object(&config).is_some()
+    }
+}

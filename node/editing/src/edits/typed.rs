@@ -1,0 +1,268 @@
+//! Reads the API's edits of a flag's targeting, and applies them to a state of the cluster.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::TargetingEdit;
+use pennon_evaluator::document::{Clause, Document, Flag, Policy, Prerequisite, Segment};
+use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{RuleShare, expected_at};
+use serde_json::{Value, json};
+
+use super::buckets::Layout;
+use super::percentages::Split;
+use super::targeting::{Choice, Edit, Targeting, initial_policy};
+use super::values::GivenOptions;
+use super::{EditError, draft, invalid, note, notes};
+use crate::managed::Owners;
+use crate::present::words::meant;
+use crate::stored;
+
+const EDITS_MAX: usize = 100;
+
+/// Edits of one policy.
+pub struct PolicyEdits {
+    pub(super) edits: Vec<Edit>,
+    pub(super) notes: Vec<Warning>,
+}
+
+/// What the edits make of the stored objects.
+pub struct Applied {
+    /// The new values: of the policy, and of the segments in which an import keeps its percentages.
+    pub values: BTreeMap<ObjectId, Value>,
+    /// The policy that was edited, if scheduled changes lead to it.
+    pub base: Option<Value>,
+    pub notes: Vec<Warning>,
+}
+
+fn required<T>(field: &mut Option<T>, name: &str) -> Result<T, EditError> {
+    field
+        .take()
+        .ok_or_else(|| invalid(format!("the field {name:?} is required")))
+}
+
+impl PolicyEdits {
+    pub fn read(view: &Machine, given: &[TargetingEdit]) -> Result<Self, EditError> {
+        if !(1..=EDITS_MAX).contains(&given.len()) {
+            return Err(invalid(format!("give 1 to {EDITS_MAX} edits")));
+        }
+        let mut read = Self {
+            edits: Vec::new(),
+            notes: Vec::new(),
+        };
+        for (edit, number) in given.iter().zip(1..) {
+            match read.take(view, edit.clone()) {
+                Err(why) if given.len() > 1 => {
+                    return Err(invalid(format!("edit {number}: {why}")));
+                }
+                edit => read.edits.push(edit?),
+            }
+        }
+        Ok(read)
+    }
+
+    /// Each operation takes its fields out, so that any that is left was a mistake.
+    fn take(&mut self, view: &Machine, mut given: TargetingEdit) -> Result<Edit, EditError> {
+        let op = given.op.clone();
+        let edit = match op.as_str() {
+            "add_rule" => Edit::AddRule {
+                id: given.id.take(),
+                when: self.clauses(required(&mut given.when, "when")?)?,
+                serve: self
+                    .choice(&mut given)?
+                    .ok_or_else(|| invalid("give a variant or percentages"))?,
+                position: given.position.take(),
+            },
+            "change_rule" => Edit::ChangeRule {
+                rule: required(&mut given.rule, "rule")?,
+                id: given.id.take(),
+                options: GivenOptions::of(given.when.as_deref().unwrap_or_default()),
+                when: given
+                    .when
+                    .take()
+                    .map(|when| self.clauses(when))
+                    .transpose()?,
+                serve: self.choice(&mut given)?,
+            },
+            "move_rule" => Edit::MoveRule {
+                rule: required(&mut given.rule, "rule")?,
+                position: required(&mut given.position, "position")?,
+            },
+            "remove_rule" => Edit::RemoveRule(required(&mut given.rule, "rule")?),
+            "set_percentages" => Edit::Rollout {
+                rule: given.rule.take(),
+                split: Split {
+                    percentages: required(&mut given.percentages, "percentages")?,
+                    bucket_by: given.bucket_by.take(),
+                },
+            },
+            "target" | "remove_targets" => Edit::Target {
+                subjects: required(&mut given.subjects, "subjects")?,
+                variant: (op == "target")
+                    .then(|| required(&mut given.variant, "variant"))
+                    .transpose()?,
+            },
+            "require" => Edit::Require(prerequisite(view, &mut given)?),
+            "remove_prerequisite" => Edit::RemovePrerequisite(required(&mut given.flag, "flag")?),
+            _ => {
+                return Err(invalid(format!(
+                    "unknown op {op:?}; allowed: add_rule, change_rule, move_rule, remove_rule, set_percentages, \
+                     target, remove_targets, require, remove_prerequisite"
+                )));
+            }
+        };
+        let left = json!(given);
+        match left
+            .as_object()
+            .into_iter()
+            .flatten()
+            .find(|(name, _)| *name != "op")
+        {
+            Some((name, _)) => Err(invalid(format!("{op} does not take the field {name:?}"))),
+            None => Ok(edit),
+        }
+    }
+
+    /// A new condition accepts the common forms of times and versions, unless it says otherwise.
+    fn clauses(&mut self, mut when: Vec<Value>) -> Result<Vec<Clause>, EditError> {
+        self.notes.extend(draft::expand_clauses(&mut when)?);
+        let read = |written: &Value| {
+            let mut clause = Clause::from_json(written)?;
+            clause.lenient |= written.get("lenient").is_none()
+                && (clause.op.is_temporal() || clause.op.is_semver());
+            Ok(clause)
+        };
+        when.iter().map(read).collect()
+    }
+
+    fn choice(&mut self, given: &mut TargetingEdit) -> Result<Option<Choice>, EditError> {
+        match (
+            given.variant.take(),
+            given.percentages.take(),
+            given.bucket_by.take(),
+        ) {
+            (None, None, None) => Ok(None),
+            (Some(_), Some(_), _) => Err(invalid("give either a variant or percentages")),
+            (Some(variant), None, bucket_by) => {
+                let unused = |by| {
+                    note(format!(
+                        "bucketing by {by} has no effect, because the rule serves one variant"
+                    ))
+                };
+                self.notes.extend(bucket_by.map(unused));
+                Ok(Some(Choice::Variant(variant)))
+            }
+            (None, percentages, bucket_by) => {
+                let percentages = percentages.unwrap_or_default();
+                Ok(Some(Choice::Split(Split {
+                    percentages,
+                    bucket_by,
+                })))
+            }
+        }
+    }
+
+    /// Edits the policy `object` as it is now, or as the scheduled changes up to `at_ms` will leave it.
+    pub fn apply(
+        self,
+        view: &Machine,
+        object: &ObjectId,
+        is_placeholder: bool,
+        at_ms: Option<u64>,
+    ) -> Result<Applied, EditError> {
+        let Self { edits, mut notes } = self;
+        let definition = object.sibling(Kind::Flag);
+        let flag: Flag =
+            stored::document(view, &definition).ok_or(EditError::Missing(definition))?;
+        let current = if is_placeholder {
+            Value::Null
+        } else {
+            stored::value(view, object)
+        };
+        let base = match at_ms.map(|at_ms| expected_at(view, object, at_ms)) {
+            // Scheduled disables make a placeholder too.
+            Some((_, true)) if current.is_null() => None,
+            expected => expected
+                .map(|(value, _)| value)
+                .filter(|value| *value != current && !value.is_null()),
+        };
+        let written = base.as_ref().unwrap_or(&current);
+        let policy = match written {
+            Value::Null => initial_policy(&flag),
+            written => Policy::from_json(written)?,
+        };
+        let flag = flag.under(Some(&policy));
+        let mut targeting = Targeting {
+            key: object.key().into(),
+            flag: flag.clone(),
+            owners: Owners::of(view, object, &policy.rules),
+            policy,
+            shares_salt: view.object(&object.sibling(Kind::Segment)).is_some(),
+            new_split: None,
+        };
+        let layout = Layout {
+            view,
+            object,
+            flag: &flag,
+        };
+        let start = targeting.policy.clone();
+        let mut values = BTreeMap::new();
+        for edit in edits {
+            let shares = RuleShare::stored(view, object, &targeting.policy);
+            if let Some((edited, environment)) = targeting
+                .edit_share(&shares, &edit)?
+                .zip(object.environment())
+            {
+                let segment = ObjectId::segment(environment.clone(), edited.key);
+                let value = Segment::to_json_like(&edited.segment, &stored::value(view, &segment));
+                values.insert(segment, value);
+                notes.extend(edited.notes);
+                continue;
+            }
+            // Subjects still have their buckets after an earlier edit of the list has removed the last split.
+            let before = match targeting.policy.rollouts().next() {
+                Some(_) => targeting.policy.clone(),
+                None => start.clone(),
+            };
+            notes.extend(targeting.apply(edit)?);
+            if let Some(place) = targeting.new_split.take() {
+                notes.extend(layout.inherit(&before, &mut targeting.policy, place));
+            }
+            values.insert(object.clone(), targeting.policy.to_json_like(written));
+        }
+        if is_placeholder && base.is_none() {
+            notes.extend(notes::of_placeholder(&flag, &targeting.policy));
+        }
+        let base = if values.contains_key(object) {
+            base
+        } else {
+            None
+        };
+        Ok(Applied {
+            values,
+            base,
+            notes,
+        })
+    }
+}
+
+fn prerequisite(view: &Machine, given: &mut TargetingEdit) -> Result<Prerequisite, EditError> {
+    let key = required(&mut given.flag, "flag")?;
+    let flag = key
+        .parse()
+        .map_err(|why| invalid(format!("invalid prerequisite: {why}")))?;
+    let mut variants = given.variants.take().unwrap_or(vec!["on".into()]);
+    // The planner refuses a flag that does not exist.
+    if let Some(definition) = stored::document::<Flag>(view, &ObjectId::flag(key)) {
+        variants = variants
+            .iter()
+            .map(|text| meant(&definition, text).into())
+            .collect();
+    }
+    Ok(Prerequisite::new(
+        flag,
+        variants,
+        given.negate.take() == Some(true),
+    ))
+}

@@ -1,0 +1,140 @@
+//! How a rollout returns the split that it borrowed: as it was, or as the user's own with the percentage that it reached.
+
+use pennon_evaluator::document::{Flag, Policy, Rule, Serve};
+
+use super::{Course, PARTS, layer_of, replace_rule};
+use crate::model::values::Ramp;
+
+/// Ends the key of a guard's experiment in a rule that keeps its layer.
+pub(super) const KEPT: &str = "-kept";
+
+/// The circumstances in which a rollout is taken back.
+#[derive(Clone, Copy)]
+pub(crate) struct TakenBack {
+    /// Whether a person, and not only the rollout, wants the flag enabled.
+    pub(crate) is_wanted_on: bool,
+    /// Whether a guard or a kill switch has stopped it.
+    pub(crate) after_harm: bool,
+}
+
+impl Course<'_> {
+    fn position(&self, policy: &Policy) -> Option<usize> {
+        policy
+            .rules
+            .iter()
+            .position(|rule| rule.id.as_ref() == Some(&self.name))
+    }
+
+    pub(crate) fn owns_default(&self) -> bool {
+        self.replaced().is_none_or(|rule| rule.when.is_empty())
+    }
+
+    /// Removes its rule, if that is unchanged. It is all that is left of a rollout whose default was replaced.
+    pub(crate) fn remove_rule(&self, policy: &mut Policy, step: usize) {
+        if let Some(rule) = self
+            .owned(step)
+            .0
+            .filter(|rule| policy.rules.contains(rule))
+        {
+            replace_rule(policy, Some(&rule), self.replaced().cloned());
+        }
+    }
+
+    /// Undoes the steps in a policy that was written while it ran.
+    pub(crate) fn take_back(&self, policy: &mut Policy, flag: &Flag, cause: TakenBack) {
+        let control = Serve::Variant(self.ramp.control.clone());
+        let named = self.position(policy).map(|at| policy.rules[at].clone());
+        let has_lost_default = named.is_some() && policy.default != control;
+        // At 100%, a rule has its old name again.
+        let rule = named.or_else(|| self.owned(self.ramp.steps.len() - 1).0);
+        replace_rule(policy, rule.as_ref(), self.replaced().cloned());
+        if !self.owns_default() || has_lost_default {
+            return;
+        }
+        let absent = Policy::serving(&self.ramp.control, false);
+        let before = self.before.as_ref().unwrap_or(&absent);
+        policy.default = before.default.clone();
+        if before.enabled {
+            return;
+        }
+        if policy.off(flag) != self.ramp.control {
+            // The off variant was changed, so turning the flag off would not serve what it did.
+            policy.default = control;
+            return;
+        }
+        let is_relied_on = cause.is_wanted_on || serves_more(policy, before, &self.ramp.control);
+        // The record of an earlier release does not say whether anyone chose this default.
+        if !self.grows_in_place && before.is_untargeted(flag) && (is_relied_on || cause.after_harm)
+        {
+            policy.default = control;
+        }
+        // The default of a disabled flag was not served, and a rollback must not launch it.
+        policy.enabled &= is_relied_on
+            && policy
+                .default
+                .variants()
+                .all(|name| name == self.ramp.control);
+    }
+
+    /// Makes its split the user's own.
+    pub(crate) fn keep(&self, policy: &mut Policy) {
+        if let Some(at) = self.position(policy) {
+            let own = self.replaced().filter(|rule| !Ramp::has_written(rule));
+            release_rule(policy, at, own.and_then(|rule| rule.id.clone()));
+        }
+    }
+
+    /// Serves the control wherever the rollout served anything, for when the earlier policy is no longer valid.
+    pub(crate) fn fall_back(&self, policy: &mut Policy) {
+        let control = Serve::Variant(self.ramp.control.clone());
+        let restored = self.replaced();
+        for rule in policy
+            .rules
+            .iter_mut()
+            .filter(|rule| Some(&**rule) == restored)
+        {
+            rule.serve = control.clone();
+        }
+        if self.owns_default() {
+            policy.default = control;
+        }
+    }
+}
+
+/// Turns the rule of a rollout into a plain rule with this id, or into the default. No subject moves.
+pub fn release_rule(policy: &mut Policy, at: usize, id: Option<String>) {
+    let is_last = at + 1 == policy.rules.len();
+    let rule: &mut Rule = &mut policy.rules[at];
+    if let Serve::Rollout(split) = &mut rule.serve {
+        // Only its layer says who has the variant, and a layer needs an experiment. Another key ends that of the guard.
+        if layer_of(split).is_some_and(|layer| layer.end - layer.start < PARTS) {
+            if let Some(experiment) = &mut split.experiment
+                && let Ok(key) =
+                    format!("{}{KEPT}", experiment.key.as_str().trim_end_matches(KEPT)).parse()
+            {
+                experiment.key = key;
+            }
+            return;
+        }
+        split.experiment = None;
+    }
+    rule.id = id;
+    if is_last && rule.when.is_empty() && rule.id.is_none() {
+        policy.default = policy.rules.remove(at).serve;
+    }
+}
+
+/// Whether someone has added a rule or a target that serves a feature, and so relies on the flag being enabled.
+fn serves_more(policy: &Policy, before: &Policy, off: &str) -> bool {
+    let [now, then] = [policy, before].map(|side| {
+        let targets = side.targets.iter().filter(|target| target.variant != off);
+        foldhash::HashSet::from_iter(
+            targets.flat_map(|target| target.subjects.iter().map(|key| (key, &target.variant))),
+        )
+    });
+    let mut rules = policy
+        .rules
+        .iter()
+        .filter(|one| !before.rules.contains(one));
+    rules.any(|rule| rule.serve.variants().any(|name| name != off)) || !now.is_subset(&then)
+}

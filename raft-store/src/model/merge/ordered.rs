@@ -1,0 +1,231 @@
+//! Merges an ordered list, such as rules, by the identity of its items.
+//!
+//! Each side is aligned with the base by itself, as in diff3. Then the items merge one by one, and so does their order.
+
+use pennon_evaluator::document::{Clause, Document, Rule};
+use serde_json::Value;
+
+use super::{merge_fields, one_sided};
+use crate::model::values::Ramp;
+
+struct Item<'a> {
+    value: &'a Value,
+    /// Of an item of a policy's rules.
+    rule: Option<Rule>,
+    /// The index of the base's item in whose place it stands. `None` if it was added.
+    origin: Option<usize>,
+    /// Whether it is known to be that item. Otherwise it may be an edit of it, or another one.
+    is_identified: bool,
+}
+
+impl<'a> Item<'a> {
+    fn new(value: &'a Value) -> Self {
+        Self {
+            value,
+            rule: Rule::from_json(value).ok(),
+            origin: None,
+            is_identified: false,
+        }
+    }
+
+    /// A rule's id, or a prerequisite's flag.
+    fn id(&self) -> Option<&str> {
+        self.value["id"].as_str().or(self.value["flag"].as_str())
+    }
+
+    fn is_managed(&self) -> bool {
+        self.rule
+            .as_ref()
+            .is_some_and(|rule| rule.experiment().is_some() || Ramp::has_written(rule))
+    }
+
+    /// Whether a rule that comes after it would miss subjects.
+    fn stays_last(&self) -> bool {
+        self.is_managed() || self.rule.as_ref().is_some_and(|rule| rule.when.is_empty())
+    }
+
+    fn has_same_id(&self, other: &Self) -> bool {
+        self.id().is_some() && self.id() == other.id()
+    }
+
+    fn is_equal(&self, other: &Self) -> bool {
+        self.value == other.value
+    }
+
+    /// Both rules, unless their ids or an owner tell them apart.
+    fn comparable<'s>(&'s self, other: &'s Self) -> Option<(&'s Rule, &'s Rule)> {
+        if self.id().and(other.id()).is_some() || self.is_managed() || other.is_managed() {
+            return None;
+        }
+        self.rule.as_ref().zip(other.rule.as_ref())
+    }
+
+    fn has_same_conditions(&self, other: &Self) -> bool {
+        self.comparable(other)
+            .is_some_and(|(one, other)| one.when == other.when)
+    }
+
+    /// Whether they serve the same, and share a value for every attribute that both test. A rule for another country
+    /// may be a new rule, which must not get a percentage that was meant for the old one.
+    fn has_similar_conditions(&self, other: &Self) -> bool {
+        let Some((one, other)) = self.comparable(other) else {
+            return false;
+        };
+        let overlaps = |a: &Clause, b: &Clause| {
+            let values = foldhash::HashSet::from_iter(&a.values);
+            a == b
+                || (a.op, a.negate) == (b.op, b.negate)
+                    && b.values.iter().any(|value| values.contains(value))
+        };
+        let on_attribute =
+            |a: &Clause| Vec::from_iter(other.when.iter().filter(|b| a.attribute == b.attribute));
+        let mut shared = one
+            .when
+            .iter()
+            .filter(|a| !on_attribute(a).is_empty())
+            .peekable();
+        one.serve == other.serve
+            && shared.peek().is_some()
+            && shared.all(|a| on_attribute(a).iter().any(|b| overlaps(a, b)))
+    }
+}
+
+fn position(side: &[Item<'_>], origin: usize) -> Option<usize> {
+    side.iter().position(|item| item.origin == Some(origin))
+}
+
+fn align<'a>(base: &[Item<'a>], values: &'a [Value]) -> Vec<Item<'a>> {
+    let mut side = Vec::from_iter(values.iter().map(Item::new));
+    let mut missing = Vec::from_iter(0..base.len());
+    // The strongest evidence comes first. Only among equal items does it not matter which is which.
+    for is_same in [
+        Item::has_same_id,
+        Item::is_equal,
+        Item::has_same_conditions,
+        Item::has_similar_conditions,
+    ] {
+        for origin in missing.clone() {
+            let old = &base[origin];
+            let mut candidates = side
+                .iter_mut()
+                .filter(|item| item.origin.is_none() && is_same(old, item));
+            let Some(item) = candidates.next() else {
+                continue;
+            };
+            let mut rivals = missing
+                .iter()
+                .filter(|other| **other != origin && is_same(&base[**other], item));
+            if old.is_equal(item) || candidates.next().is_none() && rivals.next().is_none() {
+                item.origin = Some(origin);
+                item.is_identified = true;
+                missing.retain(|other| *other != origin);
+            }
+        }
+    }
+    // An item that stands where another is missing takes that place in the order.
+    let mut next = 0;
+    for item in &mut side {
+        if item.origin.is_none() && missing.contains(&next) {
+            item.origin = Some(next);
+        }
+        next = item.origin.map_or(next, |origin| origin + 1);
+    }
+    side
+}
+
+/// What becomes of an item of the base; null if it is removed. `None` on a conflict.
+fn merge_item(old: &Item<'_>, origin: usize, sides: [&[Item<'_>]; 2]) -> Option<Value> {
+    let items = sides.map(|side| position(side, origin).map(|at| &side[at]));
+    let [edited, current] = items.map(|item| item.map_or(&Value::Null, |item| item.value));
+    match items {
+        // One side may have rewritten and moved it, and then the removal would not happen.
+        [None, None] if sides.into_iter().flatten().any(|item| !item.is_identified) => None,
+        [Some(one), Some(other)]
+            if one.is_identified && other.is_identified && old.rule.is_some() =>
+        {
+            merge_fields(old.value, edited, current, |_, base, edited, current| {
+                one_sided(base, edited, current)
+            })
+        }
+        _ => one_sided(old.value, edited, current),
+    }
+}
+
+/// `None` on a conflict.
+pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Option<Value> {
+    let base = Vec::from_iter(base.iter().map(Item::new));
+    let [edited, current] = [edited, current].map(|side| align(&base, side));
+    let values = base
+        .iter()
+        .enumerate()
+        .map(|(origin, old)| merge_item(old, origin, [&edited, &current]));
+    let values: Vec<Value> = values.collect::<Option<_>>()?;
+
+    let [mut edited, mut current] = [edited, current];
+    for side in [&mut edited, &mut current] {
+        side.retain(|item| item.origin.is_none_or(|origin| !values[origin].is_null()));
+    }
+    // What both sides added is added once.
+    let is_new_in = |side: &[Item<'_>], item: &Item<'_>| {
+        side.iter()
+            .any(|one| !one.is_identified && one.is_equal(item))
+    };
+    edited.retain(|item| item.origin.is_some() || !is_new_in(&current, item));
+    current.retain(|item| item.origin.is_some() || !is_new_in(&edited, item));
+
+    let [wanted, now] =
+        [&edited, &current].map(|side| Vec::from_iter(side.iter().filter_map(|item| item.origin)));
+    let merged = if wanted.is_sorted() || wanted == now {
+        with_added(&current, &edited)?
+    } else if now.is_sorted() {
+        with_added(&edited, &current)?
+    } else {
+        return None;
+    };
+    let mut ids = foldhash::HashSet::default();
+    if !merged
+        .iter()
+        .filter_map(|item| item.id())
+        .all(|id| ids.insert(id))
+    {
+        return None;
+    }
+    let value = |item: &&Item<'_>| {
+        item.origin
+            .map_or(item.value, |origin| &values[origin])
+            .clone()
+    };
+    Some(merged.iter().map(value).collect())
+}
+
+/// The items of `first`, and those that `second` added, each between the items that surround it there.
+fn with_added<'s, 'a>(first: &'s [Item<'a>], second: &'s [Item<'a>]) -> Option<Vec<&'s Item<'a>>> {
+    let places = Vec::from_iter(second.iter().map(|item| position(first, item.origin?)));
+    let mut merged = Vec::from_iter(first);
+    // From the last, so that the places stay valid.
+    for (at, item) in second
+        .iter()
+        .enumerate()
+        .rev()
+        .filter(|(_, item)| item.origin.is_none())
+    {
+        let from = places[..at]
+            .iter()
+            .flatten()
+            .max()
+            .map_or(0, |last| last + 1);
+        let to = places[at..]
+            .iter()
+            .flatten()
+            .min()
+            .copied()
+            .unwrap_or(first.len());
+        // The range is reversed if a move has left it no place. Otherwise it has what arrived earlier.
+        let earlier = first.get(from..to)?;
+        merged.insert(
+            from + earlier.iter().take_while(|one| !one.stays_last()).count(),
+            item,
+        );
+    }
+    Some(merged)
+}
