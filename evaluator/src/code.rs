@@ -70,6 +70,7 @@ codes! {
     AmbiguousColumn = "ambiguous-column",
     EditConflict = "edit-conflict",
     FlagInUse = "flag-in-use",
+    InvalidEdit = "invalid-edit",
     KillSwitch = "kill-switch",
     Managed = "managed",
     NoProject = "no-project",

@@ -54,8 +54,8 @@ api_types! {
         rules: Vec<RuleDescription>,
         /// What its default serves. Without a policy, what enabling the flag would serve.
         default: String,
-        /// If `detailed` and nobody has set up its targeting: the value from which a draft starts, without a `base`.
-        initial_draft?: serde_json::Value,
+        /// If `detailed`, and its policy was created by a disable: the version of that. A draft treats it as no policy.
+        placeholder_version?: u64,
         /// With `compare_with`: the policy, then each segment that differs. `-` marks the other environment.
         differences: Vec<super::ObjectDiff>,
         /// With `with_reads`: its reads in each of the last 30 minutes, the oldest first.

@@ -75,6 +75,8 @@ api_types! {
         column?: usize,
         /// With the code `wrong-vendor`: the vendor whose format the file has.
         vendor?: String,
+        /// With the code `managed`: the pending change of the rollout, or the experiment.
+        owner?: super::ObjectName,
     }
 
     /// A validation error.

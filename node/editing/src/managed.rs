@@ -7,7 +7,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, HOST};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, Ramp, StoredValue};
+use pennon_raft_store::values::{ExperimentConfig, Ramp};
 
 /// What manages a rule.
 #[derive(Clone, Debug, PartialEq)]

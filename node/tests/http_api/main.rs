@@ -50,6 +50,7 @@ mod settings;
 mod stream;
 mod support;
 mod surface;
+mod typed_edits;
 mod values;
 mod verdicts;
 mod warnings;

@@ -40,8 +40,11 @@ impl Lift {
         }
         // A value that cannot be parsed is refused anyway.
         let [old, new] = [0, 1].map(|side| {
-            let flag = Flag::parse(flag[side]?).ok()?;
-            let off = Policy::parse(policy[side]?).ok()?.off(&flag).to_owned();
+            let flag = Flag::parse_stored(flag[side]?).ok()?;
+            let off = Policy::parse_stored(policy[side]?)
+                .ok()?
+                .off(&flag)
+                .to_owned();
             Some((flag.archived, flag.variants.get(&off)?.clone()))
         });
         let ((was_archived, old_value), (is_archived, new_value)) = old.zip(new)?;

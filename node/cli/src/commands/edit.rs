@@ -2,26 +2,23 @@
 
 pub(crate) mod fields;
 pub(crate) mod flag;
+pub(crate) mod older_node;
 pub mod rule;
-mod scheduled;
 pub(crate) mod segment;
 mod undo;
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use pennon_client::api::{
-    Change, DraftEdit, EvaluationRequest, HistoryLine, ObjectName, Preview, PreviewRequest, ops,
+    Change, DraftEdit, EvaluationRequest, FlagEdit, ObjectName, Preview, PreviewRequest,
+    TargetingEdit, ValidationProblem, ops,
 };
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::ids::read_edit;
-use pennon_editing::edits::targeting::{Edit, Targeting, initial_policy};
-use pennon_editing::managed::Owner;
-use pennon_evaluator::document::{Document, Flag, Policy, Segment};
+use pennon_editing::edits::typed::nothing_scheduled;
+use pennon_evaluator::document::Document;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version};
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::plan::RuleShare;
 use serde_json::{Value, json};
 
 pub use self::undo::UndoCommand;
@@ -33,7 +30,6 @@ use crate::input::values::{AttributeArgs, EnvArgs};
 use crate::output::terminal::is_interactive;
 use crate::output::warnings;
 use crate::remote::connection::Asking;
-use crate::remote::describe;
 
 /// How often an edit is previewed again after losing a race.
 const RETRIES_MAX: usize = 20;
@@ -57,19 +53,18 @@ pub struct ReviewArgs {
 }
 
 impl ReviewArgs {
-    /// `summary` is the default reason. `notes` join the warnings of the review.
+    /// `summary` is the default reason.
     async fn save(
         &self,
         asking: &Asking,
         request: PreviewRequest,
         summary: &str,
-        notes: &[Warning],
     ) -> Result<(), Failure> {
-        self.save_leaving(asking, request, summary, notes, &mut Vec::new())
+        self.save_leaving(asking, request, summary, &[], &mut Vec::new())
             .await
     }
 
-    /// As [`Self::save`]. `remaining` gets the commands for what an undo leaves alone.
+    /// As [`Self::save`]. `notes` join the warnings of the review. `remaining` gets the commands for what an undo leaves alone.
     async fn save_leaving(
         &self,
         asking: &Asking,
@@ -85,9 +80,30 @@ impl ReviewArgs {
         let subject = |key| json!(EvaluationRequest::new(key, attributes.clone()));
         request.subjects = Some(self.subjects.iter().map(subject).collect());
         loop {
-            let response = asking.question(ops::PreviewChanges::new(&request)).await?;
+            let response = match (
+                asking.question(ops::PreviewChanges::new(&request)).await,
+                &request.edit,
+            ) {
+                (Err(failure), Some(edit)) if older_node::is_unsupported(&failure) => {
+                    older_node::preview(asking, &request, edit, &self.why).await?
+                }
+                (Err(failure), Some(edit)) => {
+                    let code = failure.refusal().code.as_deref().and_then(Code::parse);
+                    // Only this kind of problem names an owner.
+                    let invalid =
+                        serde_json::from_value::<ValidationProblem>(failure.problem()).ok();
+                    return Err(explained(
+                        failure,
+                        code,
+                        invalid.and_then(|one| one.owner),
+                        edit,
+                    ));
+                }
+                (response, _) => response?,
+            };
             let mut body = response.json();
             let mut preview = response.into_inner();
+            body["changes"] = json!(preview.changes);
             preview.warnings.extend_from_slice(notes);
             *remaining = preview.remaining.take().unwrap_or_default();
             let why = self.why.with_base(preview.base.and_then(Version::new));
@@ -105,7 +121,14 @@ impl ReviewArgs {
             body["warnings"] = json!(preview.warnings);
             if terminal.is_table() {
                 if self.why.is_scheduled() && !preview.diffs.is_empty() {
-                    terminal.line("If it were applied now:")?;
+                    let follows = preview
+                        .changes
+                        .iter()
+                        .any(|change| change.get("base").is_some());
+                    terminal.line(match follows {
+                        true => "After the changes that are scheduled before it:",
+                        false => "If it were applied now:",
+                    })?;
                 }
                 review::print(terminal, &preview)?;
             }
@@ -211,59 +234,60 @@ impl ReviewArgs {
             preview.changes = vec![json!(change)];
         }
         if preview.changes.is_empty() && self.why.is_scheduled() {
-            preview.warnings.push(scheduled::unchanged());
+            preview.warnings.push(nothing_scheduled());
         }
         Ok(())
     }
 
-    /// Applies an edit to a flag's policy, and saves the result as a draft.
+    /// Has the node apply an edit to a flag's policy.
     async fn edit(
         &self,
         asking: &Asking,
         policy: &PolicyArgs,
-        edit: Edit,
-        mut notes: Vec<Warning>,
+        edit: TargetingEdit,
+        summary: &str,
     ) -> Result<(), Failure> {
-        let summary = match edit {
-            Edit::AddRule { .. } => "add a rule",
-            Edit::ChangeRule { .. } => "change a rule",
-            Edit::MoveRule { .. } => "move a rule",
-            Edit::RemoveRule(_) => "remove a rule",
-            Edit::Rollout { .. } => "set percentages",
-            Edit::Target { .. } => "change individual targets",
-            Edit::Require(_) | Edit::RemovePrerequisite(_) => "change prerequisites",
-        };
-        let (base, mut targeting) = policy.read(asking).await?;
-        let expected = scheduled::expected(asking, policy, &self.why, &base).await?;
-        if let Some(expected) = &expected {
-            targeting.policy = document(expected)?;
+        let edit = Some(build!(FlagEdit {
+            environment: policy.scope.env.clone(),
+            flag: policy.flag.clone(),
+            edits: vec![edit],
+            at: self.why.at.clone()
+        }));
+        self.save(asking, build!(PreviewRequest { edit }), summary)
+            .await
+    }
+}
+
+/// Gives a refused edit its exit code, and the command that helps.
+fn explained(
+    failure: Failure,
+    code: Option<Code>,
+    owner: Option<ObjectName>,
+    edit: &FlagEdit,
+) -> Failure {
+    let FlagEdit {
+        environment, flag, ..
+    } = edit;
+    // In JSON, these errors have the CLI's own form, with `exit_code`.
+    let failure = match code {
+        Some(Code::InvalidEdit | Code::Managed | Code::RulePosition | Code::UnknownRule) => {
+            Failure::other(failure.problem()["detail"].as_str().unwrap_or_default())
         }
-        if let Edit::Rollout { .. } = edit {
-            let mut segments = policy.generated_segments(asking, &targeting.policy).await?;
-            let read = |key: &str| Segment::from_json(segments.get(key)?).ok();
-            let shares = RuleShare::find(&policy.flag, &targeting.policy, read);
-            let edited = targeting.edit_share(&shares, &edit);
-            if let Some(edited) = edited.map_err(|why| policy.failure(why))? {
-                let place = policy.segment(&edited.key);
-                let base = segments.remove(&edited.key).unwrap_or_default();
-                let value = edited.segment.to_json_like(&base);
-                let request = draft(&place, base, value);
-                return self.save(asking, request, summary, &edited.notes).await;
-            }
-            let namesake = policy.segment(&policy.flag);
-            targeting.shares_salt = !read_or_null(asking, &namesake).await?.is_null();
-        }
-        if !base.is_null() && !targeting.policy.enabled && targeting.serves_on_by_default_only() {
-            targeting.is_unlaunched = policy.never_served(asking, &targeting.policy).await?;
-        }
-        notes.extend(targeting.apply(edit).map_err(|why| policy.failure(why))?);
-        if let Some(expected) = expected {
-            let values = [targeting.policy.to_json_like(&expected), expected];
-            return self.schedule(asking, policy, values, summary, notes).await;
-        }
-        let value = targeting.policy.to_json_like(&base);
-        let request = draft(&policy.place(), base, value);
-        self.save(asking, request, summary, &notes).await
+        _ => failure,
+    };
+    match (code, owner) {
+        (Some(Code::RulePosition), _) => failure.with_exit(Exit::Usage),
+        (Some(Code::UnknownRule), _) => failure
+            .with_exit(Exit::NotFound)
+            .hint(format!("Run: pennon rule list {flag} --env {environment}")),
+        (_, Some(owner)) if owner.kind == Kind::Experiment.as_str() => failure.hint(format!(
+            "Run: pennon experiment stop {} --env {environment}",
+            owner.key
+        )),
+        (_, Some(_)) => failure.hint(format!(
+            "Run: pennon rollout cancel {flag} --env {environment}"
+        )),
+        _ => failure,
     }
 }
 
@@ -296,85 +320,4 @@ pub struct PolicyArgs {
     pub(super) flag: String,
     #[command(flatten)]
     pub(super) scope: EnvArgs,
-}
-
-impl PolicyArgs {
-    fn place(&self) -> ObjectName {
-        ObjectName::policy(&self.scope.env, &self.flag)
-    }
-
-    fn segment(&self, key: &str) -> ObjectName {
-        ObjectName::new(Kind::Segment.as_str(), Some(&self.scope.env), key)
-    }
-
-    /// The stored value, or null, and the policy to edit.
-    async fn read(&self, asking: &Asking) -> Result<(Value, Targeting), Failure> {
-        let base = read_or_null(asking, &self.place()).await?;
-        let described = describe::rules(asking, &self.scope.env, &self.flag).await?;
-        let name = ObjectName::new(Kind::Flag.as_str(), None, &self.flag);
-        let flag: Flag = document(&asking.get(&name).await?.value)?;
-        let policy = match &base {
-            Value::Null => initial_policy(&flag),
-            stored => document(stored)?,
-        };
-        let targeting = Targeting {
-            key: self.flag.clone(),
-            flag: flag.under(Some(&policy)),
-            policy,
-            owners: describe::owners(&described),
-            shares_salt: false,
-            is_unlaunched: false,
-        };
-        Ok((base, targeting))
-    }
-
-    /// The values of the segments in which an import has put the percentages of this policy.
-    async fn generated_segments(
-        &self,
-        asking: &Asking,
-        policy: &Policy,
-    ) -> Result<BTreeMap<String, Value>, Failure> {
-        let mut keys = Vec::from_iter(policy.segments());
-        keys.retain(|key| RuleShare::is_generated(&self.flag, key));
-        let mut found = BTreeMap::new();
-        for key in keys {
-            let place = self.segment(key);
-            found.insert(key.to_owned(), read_or_null(asking, &place).await?);
-        }
-        Ok(found)
-    }
-
-    /// Whether no version served this policy's default. One that the history no longer has may have.
-    async fn never_served(&self, asking: &Asking, now: &Policy) -> Result<bool, Failure> {
-        let history = asking.call(ops::ListHistory::new(&self.place())).await?;
-        let is_off = |line: &HistoryLine| {
-            let policy = line.value.as_ref().map(Policy::from_json);
-            policy.is_some_and(|policy| {
-                policy.is_ok_and(|old| !old.enabled || old.default != now.default)
-            })
-        };
-        let mut disabled = history.items.iter().take_while(|line| is_off(line));
-        Ok(disabled.any(|line| line.previous_version.is_none()))
-    }
-
-    fn failure(&self, error: EditError) -> Failure {
-        let message = error.to_string();
-        let (flag, env) = (&self.flag, &self.scope.env);
-        let hint = match error {
-            EditError::Position(_) => return Failure::usage(message),
-            EditError::UnknownRule(_) => {
-                return Failure::new(Exit::NotFound, format!("{message}; see pennon rule list"));
-            }
-            EditError::Managed {
-                owner: Owner::Rollout { .. },
-                ..
-            } => format!("pennon rollout cancel {flag} --env {env}"),
-            EditError::Managed {
-                owner: Owner::Experiment { key },
-                ..
-            } => format!("pennon experiment stop {key} --env {env}"),
-            _ => return Failure::other(message),
-        };
-        Failure::other(message).hint(format!("Run: {hint}"))
-    }
 }

@@ -106,7 +106,7 @@ pub struct WriteArgs {
 
     /// Apply the change at this time: relative, such as +7d, or with its time zone, as YYYY-MM-DDThh:mm+hh:mm
     #[arg(long, value_name = "TIME", value_parser = future_time, conflicts_with = "ack")]
-    at: Option<String>,
+    pub(super) at: Option<String>,
 
     /// Apply the change once another person approves it
     #[arg(long, conflicts_with_all = ["ack", "is_override"])]
@@ -516,7 +516,9 @@ impl WriteArgs {
     pub(crate) async fn check_override(&self, asking: &Asking, set: &Value) -> Result<(), Failure> {
         if self.is_override && self.is_dry_run() {
             let post = ops::PostChanges::new(set).reason(self.reason.as_deref());
-            let post = post.approval(Some(Approval::Override));
+            let post = post
+                .approval(Some(Approval::Override))
+                .at(self.at.as_deref());
             asking.question(DryRun::new(post)).await?;
         }
         Ok(())

@@ -279,8 +279,8 @@ pub fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
     }
     if let (Some(_), Ok(definition), Ok(current)) = (
         lift(flag, policy),
-        Flag::from_json(&flag.current),
-        Policy::from_json(&policy.current),
+        Flag::from_stored(&flag.current),
+        Policy::from_stored(&policy.current),
     ) {
         let off = current.off(&definition);
         flag.value["variants"][off] = flag.current["variants"][off].clone();

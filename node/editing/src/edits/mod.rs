@@ -22,9 +22,10 @@ pub mod typed;
 pub mod values;
 mod variants;
 
+use pennon_client::api::ObjectName;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault};
-use pennon_raft_store::command::{ObjectId, Refusal};
+use pennon_raft_store::command::{Kind, ObjectId, Refusal};
 use serde_json::Value;
 
 use crate::managed::Owner;
@@ -69,15 +70,27 @@ pub enum EditError {
 }
 
 impl EditError {
-    /// The code by which the API tells it from other invalid input.
+    /// Of a typed edit that is invalid: its code in the API.
     pub fn code(&self) -> Option<Code> {
         match self {
-            Self::AmbiguousColumn(_) => Some(Code::AmbiguousColumn),
-            Self::SegmentDiffers(_) => Some(Code::SegmentDiffers),
+            Self::Invalid(_) => Some(Code::InvalidEdit),
+            Self::Managed { .. } => Some(Code::Managed),
             Self::UnknownRule(_) => Some(Code::UnknownRule),
             Self::Position(_) => Some(Code::RulePosition),
             _ => None,
         }
+    }
+
+    /// The rollout or experiment that is in the way.
+    pub fn owner(&self) -> Option<ObjectName> {
+        let Self::Managed { owner, .. } = self else {
+            return None;
+        };
+        let (kind, key) = match owner {
+            Owner::Rollout { key, .. } => (Kind::Pending, key),
+            Owner::Experiment { key } => (Kind::Experiment, key),
+        };
+        Some(ObjectName::new(kind.as_str(), None, key))
     }
 }
 

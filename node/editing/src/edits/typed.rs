@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::TargetingEdit;
+use pennon_evaluator::Code;
 use pennon_evaluator::document::{Clause, Document, Flag, Policy, Prerequisite, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -34,6 +35,12 @@ pub struct Applied {
     /// The policy that was edited, if scheduled changes lead to it.
     pub base: Option<Value>,
     pub notes: Vec<Warning>,
+}
+
+/// The warning about a scheduled edit without an effect.
+pub fn nothing_scheduled() -> Warning {
+    let message = "nothing was scheduled: the edit does not change the value at that time";
+    Code::NothingScheduled.warning(message.into())
 }
 
 fn required<T>(field: &mut Option<T>, name: &str) -> Result<T, EditError> {

@@ -239,6 +239,12 @@ impl Core {
         read.await.flatten()
     }
 
+    /// Reads the history like [`Self::consult`], for work that is already in [`Self::compute`].
+    pub(crate) fn history_reader(&self) -> pennon_editing::placeholder::History {
+        let changes = self.raft.changes();
+        Box::new(move |object, version| Ok(changes.of(object, version.checked_add(1), 1)?.pop()))
+    }
+
     /// Writes a backup of a view of this node, with the history up to its version; returns where it
     /// went.
     ///

@@ -124,7 +124,7 @@ impl EnvironmentFields {
         });
         set_given(&mut value, &given);
         review
-            .save(asking, draft(&object, base, value), "edit", &[])
+            .save(asking, draft(&object, base, value), "edit")
             .await
     }
 }

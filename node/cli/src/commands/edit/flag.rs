@@ -3,23 +3,22 @@
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::api::{
     DescribeRequest, DuplicateEdit, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
+    TargetingEdit,
 };
 use pennon_client::compat;
-use pennon_editing::edits::targeting::Edit;
 use pennon_editing::present::diff::has_changes;
 use pennon_evaluator::Code;
-use pennon_evaluator::document::{Document, Flag, Prerequisite};
+use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::fields::FlagFields;
-use super::rule::read_split;
+use super::rule::read_percentages;
 use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
-use crate::remote::describe::variant_name;
 
 #[derive(Debug, Subcommand)]
 pub enum EditVerb {
@@ -36,7 +35,7 @@ pub enum EditVerb {
   pennon flag rollout ranking --env production a=60 b=20 c=20
 
 As few subjects as possible move. The off variant takes up the difference to 100%; if it is the
-caller's default, the variants in use do. A disabled flag stays disabled.")]
+caller's default or has too little, the variants in use do. A disabled flag stays disabled.")]
     Rollout {
         #[command(flatten)]
         policy: PolicyArgs,
@@ -174,9 +173,10 @@ impl EditVerb {
                 bucket_by,
                 review,
             } => {
-                let split = read_split(&shares, bucket_by)?;
-                let edit = Edit::Rollout { rule, split };
-                review.edit(asking, &policy, edit, Vec::new()).await
+                let mut edit =
+                    TargetingEdit::set_percentages(rule.as_deref(), read_percentages(&shares)?);
+                edit.bucket_by = bucket_by;
+                review.edit(asking, &policy, edit, "set percentages").await
             }
             Self::Target {
                 policy,
@@ -185,32 +185,34 @@ impl EditVerb {
                 review,
                 ..
             } => {
-                let edit = Edit::Target {
-                    subjects: ids,
-                    variant: serve,
+                let edit = match serve {
+                    Some(variant) => TargetingEdit::target(ids, &variant),
+                    None => TargetingEdit::remove_targets(ids),
                 };
-                review.edit(asking, &policy, edit, Vec::new()).await
+                review
+                    .edit(asking, &policy, edit, "change individual targets")
+                    .await
             }
             Self::Require {
                 policy,
                 prerequisite,
-                mut variant,
+                variant,
                 negate,
                 remove,
                 review,
             } => {
-                for name in &mut variant {
-                    *name = variant_name(asking, &prerequisite, name).await;
-                }
-                let edit = match prerequisite.parse() {
-                    _ if remove => Edit::RemovePrerequisite(prerequisite),
-                    Ok(flag) => Edit::Require(Prerequisite::new(flag, variant, negate)),
-                    Err(why) => {
-                        let text = format!("invalid prerequisite: {why}");
-                        return Err(Failure::other(text));
+                let edit = match remove {
+                    true => TargetingEdit::remove_prerequisite(&prerequisite),
+                    false => {
+                        let mut edit = TargetingEdit::require(&prerequisite);
+                        edit.variants = Some(variant);
+                        edit.negate = Some(negate);
+                        edit
                     }
                 };
-                review.edit(asking, &policy, edit, Vec::new()).await
+                review
+                    .edit(asking, &policy, edit, "change prerequisites")
+                    .await
             }
             Self::Compare(between) => between.compare(asking).await,
             Self::Promote {
@@ -228,7 +230,7 @@ impl EditVerb {
                 }));
                 let request = build!(PreviewRequest { promote });
                 let summary = format!("promote from {}", between.from);
-                match review.save(asking, request, &summary, &[]).await {
+                match review.save(asking, request, &summary).await {
                     Err(failure) => Err(between.with_remedy(asking, failure).await),
                     saved => saved,
                 }
@@ -241,7 +243,7 @@ impl EditVerb {
                 let summary = format!("duplicate {flag}");
                 let duplicate = Some(build!(DuplicateEdit { flag, to: new_key }));
                 review
-                    .save(asking, build!(PreviewRequest { duplicate }), &summary, &[])
+                    .save(asking, build!(PreviewRequest { duplicate }), &summary)
                     .await
             }
             Self::Archive { restore, flag } => {
@@ -279,7 +281,7 @@ impl Definition {
         edit(&mut flag)?;
         let value = flag.to_json_like(&base);
         let request = draft(&place, base, value);
-        self.review.save(asking, request, summary, &[]).await
+        self.review.save(asking, request, summary).await
     }
 }
 

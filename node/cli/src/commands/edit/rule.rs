@@ -1,15 +1,16 @@
 //! `pennon rule`.
 
-use clap::{Arg, ArgGroup, Args, Subcommand};
-use pennon_editing::edits::percentages::Split;
-use pennon_editing::edits::targeting::{Choice, Edit};
-use pennon_editing::edits::values;
-use pennon_evaluator::document::{Clause, Policy};
-use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, Op};
-use serde_json::json;
+use std::collections::BTreeMap;
 
-use super::{PolicyArgs, ReviewArgs};
+use clap::{Arg, ArgGroup, Args, Subcommand};
+use pennon_client::api::{ObjectName, TargetingEdit};
+use pennon_editing::edits::values;
+use pennon_evaluator::Op;
+use pennon_evaluator::document::{Clause, Flag, Policy};
+use pennon_raft_store::command::Kind;
+use serde_json::{Value, json};
+
+use super::{PolicyArgs, ReviewArgs, document, read_or_null};
 use crate::failure::Failure;
 use crate::input::values::{percent, split};
 use crate::output::terminal::shown;
@@ -103,7 +104,7 @@ fn required(option: Arg) -> Arg {
 
 impl RuleCommand {
     pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let (review, policy, edit, notes) = match self {
+        let (target, edit, summary) = match self {
             Self::List(policy) => return list(asking, &policy).await,
             Self::Add {
                 policy,
@@ -111,55 +112,41 @@ impl RuleCommand {
                 position,
                 review,
             } => {
-                let (when, notes) = rule.clauses(&policy)?;
-                let serve = rule.choice()?;
-                let edit = Edit::AddRule {
-                    id: rule.id,
-                    when,
-                    serve,
-                    position,
-                };
-                (review, policy, edit, notes)
+                let mut edit = rule.fill(TargetingEdit::add_rule([]))?;
+                edit.position = position;
+                return review.edit(asking, &policy, edit, "add a rule").await;
             }
             Self::Edit { fields, target } => {
-                let (when, notes) = fields.clauses(&target.policy)?;
-                let serve = fields.serve.first().or(fields.bucket_by.as_ref());
-                let serve = serve.map(|_| fields.choice()).transpose()?;
-                let edit = Edit::ChangeRule {
-                    rule: target.rule,
-                    when: Some(when).filter(|when| !when.is_empty()),
-                    options: values::GivenOptions {
-                        ignore_case: fields.ignore_case || fields.match_case,
-                        lenient: fields.lenient || fields.strict,
-                    },
-                    serve,
-                    id: fields.id,
-                };
-                (target.review, target.policy, edit, notes)
+                let edit = fields.fill(TargetingEdit::change_rule(&target.rule))?;
+                (target, edit, "change a rule")
             }
             Self::Move { to, target } => {
-                let (rule, position) = (target.rule, to);
-                let edit = Edit::MoveRule { rule, position };
-                (target.review, target.policy, edit, Vec::new())
+                let edit = TargetingEdit::move_rule(&target.rule, to);
+                (target, edit, "move a rule")
             }
             Self::Remove(target) => {
-                let edit = Edit::RemoveRule(target.rule);
-                (target.review, target.policy, edit, Vec::new())
+                let edit = TargetingEdit::remove_rule(&target.rule);
+                (target, edit, "remove a rule")
             }
         };
-        review.edit(asking, &policy, edit, notes).await
+        target
+            .review
+            .edit(asking, &target.policy, edit, summary)
+            .await
     }
 }
 
 async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
     let terminal = &asking.terminal;
-    let (stored, mut targeting) = args.read(asking).await?;
     let flag = describe::rules(asking, &args.scope.env, &args.flag).await?;
+    let name = ObjectName::new(Kind::Flag.as_str(), None, &args.flag);
+    let definition: Flag = document(&asking.get(&name).await?.value)?;
     if !terminal.is_table() {
-        if stored.is_null() {
-            targeting.policy = Policy::serving(targeting.flag.on_variant(), false);
-        }
-        let Policy { rules, default, .. } = targeting.policy;
+        let name = ObjectName::policy(&args.scope.env, &args.flag);
+        let Policy { rules, default, .. } = match read_or_null(asking, &name).await? {
+            Value::Null => Policy::serving(definition.on_variant(), false),
+            stored => document(&stored)?,
+        };
         return terminal.value(&json!({"items": rules, "default": default, "description": flag}));
     }
     let rows = flag.rules.iter().zip(1..).map(|(rule, n)| {
@@ -177,11 +164,13 @@ async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
     terminal.line(terminal.table(&["#", "RULE", "WHEN", "SERVES"], rows))?;
     match flag.state.as_str() {
         "on" => {}
-        "unconfigured" => terminal.note(format!(
-            "The flag has no targeting here. Enabling it now serves the default above; \
+        state if state == "unconfigured" || flag.placeholder_version.is_some() => {
+            terminal.note(format!(
+                "The flag has no targeting here. Enabling it now serves the default above; \
              adding a rule first makes {} the default.",
-            shown(&targeting.flag.off_variant)
-        )),
+                shown(&definition.off_variant)
+            ))
+        }
         state => terminal.note(format!(
             "The flag is {state}, so these rules do not apply now."
         )),
@@ -197,15 +186,12 @@ async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
 }
 
 /// Reads `VARIANT=PERCENT` pairs.
-pub(super) fn read_split(shares: &[String], bucket_by: Option<String>) -> Result<Split, Failure> {
-    let mut read = Split {
-        bucket_by,
-        ..Split::default()
-    };
+pub(super) fn read_percentages(shares: &[String]) -> Result<BTreeMap<String, f64>, Failure> {
+    let mut read = BTreeMap::new();
     for share in shares {
         let (variant, text) = split("the share", share)?;
         let percent = percent(text).map_err(|why| Failure::usage(format!("{share:?}: {why}")))?;
-        if read.percentages.insert(variant.into(), percent).is_some() {
+        if read.insert(variant.into(), percent).is_some() {
             return Err(Failure::usage(format!(
                 "the variant {variant:?} is given twice"
             )));
@@ -237,26 +223,35 @@ pub(crate) fn read_conditions(
 }
 
 impl RuleFields {
-    fn clauses(&self, policy: &PolicyArgs) -> Result<(Vec<Clause>, Vec<Warning>), Failure> {
-        let mut when = Vec::new();
-        let mut notes = Vec::new();
+    /// Puts the given options into the edit of a rule.
+    fn fill(&self, mut edit: TargetingEdit) -> Result<TargetingEdit, Failure> {
         for text in &self.when {
-            let (mut clause, values) = self.clause(text)?;
-            notes.extend(values::fill(&mut clause, values).map_err(|why| policy.failure(why))?);
-            when.push(clause);
+            edit.when
+                .get_or_insert_default()
+                .push(self.condition(text)?);
         }
-        if self.bucket_by.is_some() && matches!(self.choice()?, Choice::Variant(_)) {
-            let text = "--bucket-by has no effect, because the rule serves one variant";
-            notes.push(Code::Note.warning(text.to_owned()));
-        }
-        Ok((when, notes))
+        edit.id.clone_from(&self.id);
+        edit.bucket_by.clone_from(&self.bucket_by);
+        Ok(match &self.serve[..] {
+            [] => edit,
+            [variant] if !variant.contains('=') => edit.with_variant(variant),
+            shares => edit.with_percentages(read_percentages(shares)?),
+        })
     }
 
-    fn choice(&self) -> Result<Choice, Failure> {
-        Ok(match &self.serve[..] {
-            [variant] if !variant.contains('=') => Choice::Variant(variant.clone()),
-            shares => Choice::Split(read_split(shares, self.bucket_by.clone())?),
-        })
+    /// A clause with only the options that were given. The node chooses the others.
+    fn condition(&self, text: &str) -> Result<Value, Failure> {
+        let (mut clause, values) = self.clause(text)?;
+        let lenient = std::mem::take(&mut clause.lenient);
+        let mut written = json!(clause);
+        written["values"] = values.into();
+        if self.ignore_case || self.match_case {
+            written["ignore_case"] = clause.ignore_case.into();
+        }
+        if self.lenient || self.strict {
+            written["lenient"] = lenient.into();
+        }
+        Ok(written)
     }
 
     /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`, and returns the values as text.

@@ -79,7 +79,9 @@ impl SegmentVerb {
         }));
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
-        args.review.save(asking, request, &summary, &notes).await
+        args.review
+            .save_leaving(asking, request, &summary, &notes, &mut Vec::new())
+            .await
     }
 }
 

@@ -57,7 +57,7 @@ impl UndoCommand {
             let request = build!(PreviewRequest { undo: Some(undo) });
             let saved = self
                 .review
-                .save(asking, request, &format!("undo version {version}"), &[])
+                .save(asking, request, &format!("undo version {version}"))
                 .await;
             return saved.map_err(
                 |failure| match failure.is(Code::KillSwitch) && !self.force {

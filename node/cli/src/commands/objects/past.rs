@@ -9,12 +9,16 @@
 
 use clap::Args;
 use pennon_client::Version;
-use pennon_client::api::{Change, Expected, Object, ObjectName, Replaced, ops};
+use pennon_client::api::{
+    Change, Expected, Object, ObjectName, PreviewRequest, Replaced, UndoToEdit, ops,
+};
+use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
 use serde_json::{Value, json};
 
 use crate::commands::delivery;
+use crate::commands::edit::older_node;
 use crate::commands::live::LiveArgs;
 use crate::commands::review::Review;
 use crate::commands::write::{self, WriteArgs};
@@ -131,7 +135,10 @@ impl RevertCommand {
             Some(version) => Expected::At(version),
             None => write::current(asking, place).await?,
         };
-        let value = then.value.unwrap_or_default();
+        let value = standing(asking, place, self.to)
+            .await?
+            .or(then.value)
+            .unwrap_or_default();
         let why = self
             .why
             .with_review(Review::Print)
@@ -158,6 +165,38 @@ impl RevertCommand {
                 )),
         })
     }
+}
+
+/// What the node brings back of a policy's earlier value. `None` if that is written as it was.
+async fn standing(
+    asking: &Asking,
+    place: &ObjectName,
+    version: Version,
+) -> Result<Option<Value>, Failure> {
+    let (Ok(Kind::Policy), Some(environment)) = (place.kind.parse(), place.environment.clone())
+    else {
+        return Ok(None);
+    };
+    let undo_to = Some(build!(UndoToEdit {
+        environment,
+        flag: place.key.clone(),
+        version: version.get()
+    }));
+    let request = build!(PreviewRequest { undo_to });
+    let mut preview = match asking.question(ops::PreviewChanges::new(&request)).await {
+        Err(failure) if older_node::is_unsupported(&failure) => return Ok(None),
+        response => response?.into_inner(),
+    };
+    if asking.terminal.is_table() {
+        warnings::report(
+            &asking.terminal,
+            preview.warnings.iter().filter(|one| one.is(Code::Note)),
+        );
+    }
+    Ok(Some(match preview.changes.pop() {
+        Some(mut change) => change["value"].take(),
+        None => asking.get(place).await?.value,
+    }))
 }
 
 /// The write that brings back the kill switch which a policy had at a version, unless it has one now.

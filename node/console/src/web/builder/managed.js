@@ -55,15 +55,5 @@ export function managedParts(env, description, saved) {
       if (!same(policy.default, base.default)) return [notice('Your draft changes the default, which ', link(rollout), ' manages.'), fields];
       return view({ ...rollout, condition: 'other subjects', serves: description?.default });
     },
-    /** Gives a draft the managed parts as they are saved. @param {Json} policy */
-    keep(policy) {
-      const added = missingFrom(policy).flatMap(savedRules);
-      const rules = rulesOf(policy).flatMap((rule) => {
-        const owner = ownerOf(rule);
-        return owner ? savedRules(owner) : [rule];
-      });
-      if (policy.rules || added.length > 0) policy.rules = [...rules, ...added];
-      if (rollout) policy.default = saved?.default;
-    },
   };
 }

@@ -1,7 +1,7 @@
 // @ts-check
 // The targeting form of a flag. It sends percentages; the node lays out the bucket ranges.
 
-import { path, read } from '../api.js';
+import { path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
@@ -121,22 +121,6 @@ async function returnButton(page, { key, value: { project } }, saved) {
   });
 }
 
-/** @param {Json} policy */
-const isTargeted = ({ rules, targets }) => rules?.length > 0 || targets?.length > 0;
-
-/**
- * An early disable or a cancelled first rollout stores a default that serves the feature, which nobody chose.
- * A version that the history no longer has may have served it.
- * @type {(page: Watched, key: string, policy: Json | undefined, variant: string) => Promise<boolean>}
- */
-const hasUnchosenDefault = async (page, key, policy, variant) => {
-  if (!policy || policy.enabled || isTargeted(policy) || policy.default.variant !== variant) return false;
-  const history = await read(path('environments', page.env, 'policies', key, 'history'), undefined, page.signal);
-  const versions = /** @type {{items: Json[]}} */ (history).items;
-  const first = versions.findIndex((one) => !one.previous_version);
-  return first >= 0 && versions.slice(0, first + 1).every(({ value }) => value && !(value.enabled && value.default.variant === variant));
-};
-
 /** @param {Watched} page Its result is the flag's detailed description. @param {Item} flag */
 export async function targeting(page, flag) {
   const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
@@ -145,20 +129,11 @@ export async function targeting(page, flag) {
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
   const returning = await returnButton(page, flag, saved);
-  const unlaunched = await hasUnchosenDefault(page, flag.key, saved(), variant) && saved();
-  let wasTargeted = true;
   const hooks = {
     dependsOn: () => ownersIn(page.result),
-    /** Overwriting spares a kill switch, a rollout and an experiment. @param {Json} policy */
-    keep(policy) {
-      policy.enabled = saved()?.enabled ?? policy.enabled;
-      managedParts(page.env, page.result, saved()).keep(policy);
-    },
+    isPlaceholder: (/** @type {Item} */ { version }) => version === page.result?.placeholder_version,
   };
   return editor(page, { kind: 'policy', environment: page.env, key: flag.key }, { enabled: false, default: { variant: off } }, (policy, redraw, base) => {
-    // A first rule or target can only mean that the other subjects must not get the feature.
-    if (unlaunched === saved() && !wasTargeted && isTargeted(policy) && policy.default.variant === variant) policy.default = { variant: off };
-    wasTargeted = isTargeted(policy);
     const managed = managedParts(page.env, page.result, saved());
     /** @type {Json[][]} */
     const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
@@ -176,7 +151,7 @@ export async function targeting(page, flag) {
       rulesCard(policy, [...segments.keys()], redraw, {
         outcome: (rule) => serveFields(rule, 'serve', variants, redraw),
         suggestions,
-        template: { serve: { variant } },
+        template: { serve: { variant }, position: 'auto' },
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),

@@ -153,13 +153,13 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
   const move = (at, step) => {
+    // The user has chosen the order.
+    for (const rule of rules) delete rule.position;
     rules.splice(at + step, 0, ...rules.splice(at, 1));
     redraw();
   };
   const add = () => {
-    // After a managed rule or one without conditions, a new rule would miss subjects.
-    const at = rules.findIndex((rule) => !rule.when?.length || managed?.(rule));
-    value.rules = rules.toSpliced(at < 0 ? rules.length : at, 0, { when: [{ op: 'in', values: '' }], ...template });
+    value.rules = [...rules, { when: [{ op: 'in', values: '' }], ...template }];
     redraw();
   };
   /** @type {(rule: Json, at: number) => HTMLElement} */
@@ -171,6 +171,7 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
     ],
     conditionFields(rule, segments, redraw, suggestions),
     outcome(rule),
+    rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
   );
   const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map(
     (view, at) => (view ? ruleBox(at, badge('read-only', 'warn'), view) : editable(rules[at], at)),

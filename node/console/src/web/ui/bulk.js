@@ -79,21 +79,13 @@ const apply = (page, flags, keys, name, text) => {
   return review(page, title + rest, { drafts }, { label: name, danger: name === 'Archive' });
 };
 
-/**
- * Leaves out flags without a policy: they serve nothing, and creating one could need an approval that delays the others.
- * @type {(page: Page, flags: Map<string, Item>, keys: string[]) => Promise<unknown>}
- */
-const turnOffAll = async (page, flags, keys) => {
-  const policies = await page.store.list('policy', page.env);
-  const { served = [], skipped = [] } = Object.groupBy(keys, (key) => (policies.has(key) ? 'served' : 'skipped'));
-  if (served.length === 0) throw new Error(`None of the selected flags has targeting in ${page.env}.`);
-  return turnOff(page, page.env, `${path('environments', page.env, 'flags')}:disable`, {
-    title: `Turn off ${counted(served.length, 'flag')} in ${page.env}?`,
-    about: [h('p', null, served.join(', ')), skipped.length > 0 && hint(`Skipped, because they have no targeting in ${page.env}: ${skipped.join(', ')}`)],
-    body: { flags: served },
-    immediate: served.some((key) => !mayEdit(page.env, flags.get(key)?.value.project)),
-  });
-};
+/** @type {(page: Page, flags: Map<string, Item>, keys: string[]) => Promise<unknown>} */
+const turnOffAll = (page, flags, keys) => turnOff(page, page.env, `${path('environments', page.env, 'flags')}:disable`, {
+  title: `Turn off ${counted(keys.length, 'flag')} in ${page.env}?`,
+  about: h('p', null, keys.join(', ')),
+  body: { flags: keys, skip_unconfigured: true },
+  immediate: keys.some((key) => !mayEdit(page.env, flags.get(key)?.value.project)),
+});
 
 /** @type {(flags: Map<string, Item>, typed: Json, asks?: string) => unknown} */
 const argumentField = (flags, typed, asks) => {

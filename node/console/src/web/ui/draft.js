@@ -13,7 +13,7 @@ import { environmentBadge, notice, refill, row } from './layout.js';
 import { proceed, review, reviewButton } from './review.js';
 import { lackNotice, lackedRole } from './rights.js';
 /** @import { DraftEdit } from '../openapi.js' */
-/** @import { Json, Name, Page } from '../store.js' */
+/** @import { Item, Json, Name, Page } from '../store.js' */
 
 /**
  * @typedef {(value: Json, redraw: () => void, base: Json) => unknown} Fields
@@ -31,7 +31,7 @@ import { lackNotice, lackedRole } from './rights.js';
  * @property {unknown} [about]
  * @property {(name: Name, value: Json) => unknown} [follow] Makes the same edit in another draft, after the save.
  * @typedef {object} Hooks
- * @property {(value: Json) => void} [keep] Restores in a draft what overwriting must spare.
+ * @property {(stored: Item) => boolean} [isPlaceholder] Whether a draft treats the object as missing.
  * @property {() => unknown} [dependsOn] The fields are drawn again when its result changes.
  * @property {(base: any, value: any) => Promise<Followers>} [followers]
  */
@@ -66,6 +66,16 @@ function updateDrafts(follow) {
 export function unsavedNotice(environment, key) {
   const own = [{ kind: 'policy', environment, key }, { kind: 'flag', key }].map((name) => drafts.get(idOf(name)));
   return own.some((draft) => draft && isDirty(draft)) && notice(`You have unsaved changes to ${key}. They do not apply until you save them.`);
+}
+
+/**
+ * The user has turned on a flag while drafting its first targeting. The default in that draft is then an edit of their launch.
+ * @param {Page} page @param {string} environment @param {string} key
+ */
+export async function continueFirstDraft(page, environment, key) {
+  const draft = drafts.get(idOf({ kind: 'policy', environment, key }));
+  const launched = (await page.store.list('policy', environment)).get(key)?.value;
+  if (draft && isDirty(draft) && launched) draft.base ??= { enabled: false, default: launched.default };
 }
 
 /**
@@ -116,11 +126,14 @@ const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.val
  * With the key `+`, it creates an object. A user who may not write the object can only read the form.
  * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: Hooks) => Promise<HTMLElement>}
  */
-export const editor = async (page, name, initial, fields, { keep, dependsOn, followers } = {}) => {
+export const editor = async (page, name, initial, fields, { isPlaceholder, dependsOn, followers } = {}) => {
   const [objects, lacked] = await Promise.all([page.store.list(name.kind, name.environment), lackedRole(page, name)]);
   const [id, isNew] = [idOf(name), name.key === '+'];
   if (isNew && lacked) return h('div', null, lackNotice(lacked, `Creating this ${name.kind}`));
-  const stored = () => objects.get(name.key)?.value;
+  function stored() {
+    const found = objects.get(name.key);
+    return found && isPlaceholder?.(found) ? undefined : found?.value;
+  }
   /** @returns {Draft} */
   const fresh = () => {
     const original = JSON.stringify(stored() ?? initial);
@@ -132,6 +145,7 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
   const body = h('fieldset', { disabled: Boolean(lacked), class: lacked && 'read-only' });
   const [status, conflict] = [h('span', { class: 'about', role: 'status' }), h('div')];
   let drawnFor = '';
+  let overwrites = false;
 
   function update() {
     draft.hasFault = Boolean(faultIn(body));
@@ -160,18 +174,15 @@ export const editor = async (page, name, initial, fields, { keep, dependsOn, fol
   }
   function overwrite() {
     if (!element.reportValidity()) return;
-    draft.base = stored();
-    keep?.(draft.value);
-    // The draft must share no part with the store.
-    draft.value = parse(JSON.stringify(draft.value));
-    if (!draft.asJson) redraw();
+    overwrites = true;
     element.requestSubmit();
   }
   async function save() {
     const { key, base, value } = draft;
     fill(conflict);
     try {
-      const own = { object: { ...name, key }, base, value };
+      const own = { object: { ...name, key }, base, value, overwrite: overwrites || undefined };
+      overwrites = false;
       const { drafts: more, about, follow: edit } = base && followers ? await followers(base, value) : { drafts: [] };
       const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
       if (written) reset();

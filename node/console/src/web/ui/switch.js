@@ -5,7 +5,7 @@ import { path } from '../api.js';
 import { h } from '../dom.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
 import { button, checkbox } from './controls.js';
-import { unsavedNotice } from './draft.js';
+import { continueFirstDraft, unsavedNotice } from './draft.js';
 import { act, reviewButton } from './review.js';
 import { variantView } from './subject.js';
 /** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
@@ -31,8 +31,12 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
     return h('span', { class: 'fixed-state', title }, isOn ? 'On' : 'Off');
   }
   const where = path('environments', env, 'flags', key);
+  async function turnOn() {
+    const written = await act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+    if (written && !written.pending) await continueFirstDraft(page, env, key);
+  }
   return button(isOn ? 'On' : 'Off', () => {
-    if (!isOn) return act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+    if (!isOn) return turnOn();
     const off = policies.get(key)?.value.off_variant ?? value.off_variant;
     const served = value.variants[off] === null ? 'the default in the code' : variantView(off, value.variants[off]);
     return turnOff(page, env, `${where}:disable`, {

@@ -99,11 +99,20 @@ impl<'a> Base<'a> {
         if marks.is_empty() || !before.is_array() {
             return before.clone();
         }
-        let is_marked = |item: &&Value| marks.contains(&self.mark(json!([name, item])));
-        let unmarked = list(before).iter().filter(|item| !is_marked(item));
-        unmarked
-            .chain(list(base).iter().filter(is_marked))
-            .cloned()
+        let is_marked = |item: &Value| marks.contains(&self.mark(json!([name, item])));
+        // Releases before 0.6.0 marked whole lists of targets.
+        let [before, base] = [before, base].map(|side| {
+            list(side).iter().flat_map(|item| {
+                if is_marked(item) {
+                    vec![item.clone()]
+                } else {
+                    parts(item)
+                }
+            })
+        });
+        before
+            .filter(|item| !is_marked(item))
+            .chain(base.filter(is_marked))
             .collect()
     }
 
@@ -123,7 +132,7 @@ impl<'a> Base<'a> {
                 && merge_field(name, base, &file[name], &current[name]).is_some()
             {
                 let [base, file, current] = [base, &file[name], &current[name]]
-                    .map(|side| HashSet::<&Value>::from_iter(list(side)));
+                    .map(|side| HashSet::<Value>::from_iter(list(side).iter().flat_map(parts)));
                 let adopted = base
                     .symmetric_difference(&file)
                     .filter(|item| file.contains(*item) == current.contains(*item));
@@ -139,5 +148,16 @@ impl<'a> Base<'a> {
         part.sort_all_objects();
         let object = [self.object.history_key(), part.to_string().into_bytes()];
         xxh3_64(&object.concat()) as u32
+    }
+}
+
+/// The parts of an item that merge separately. A list of targets has one for each subject.
+fn parts(item: &Value) -> Vec<Value> {
+    match item["subjects"].as_array() {
+        Some(keys) => keys
+            .iter()
+            .map(|key| json!({"variant": item["variant"], "subjects": [key]}))
+            .collect(),
+        None => vec![item.clone()],
     }
 }

@@ -74,7 +74,7 @@ impl Existing {
     }
 
     pub(super) fn document<D: Document>(&self, object: &ObjectId) -> Option<D> {
-        D::from_json(self.value(object)?).ok()
+        D::from_stored(self.value(object)?).ok()
     }
 
     pub(super) fn record(&self, object: &ObjectId) -> Option<Record> {
@@ -166,7 +166,7 @@ impl Existing {
         let waiting = self.pending.values().flat_map(|change| &change.writes);
         for write in waiting.filter(|write| write.environment.as_deref() != Some(except.as_str())) {
             if let (Some(environment), Ok(policy)) =
-                (&write.environment, Policy::from_json(&write.value))
+                (&write.environment, Policy::from_stored(&write.value))
             {
                 let uses = all.entry(write.key.clone()).or_default();
                 uses.environments.insert(environment.clone());
@@ -209,10 +209,10 @@ pub(super) fn uses(object: &ObjectId, value: &Value) -> Vec<ObjectId> {
     };
     let segment = |key: &str| ObjectId::segment(environment.clone(), key);
     if object.stored_kind() == Kind::Segment {
-        let parsed = Segment::from_json(value);
+        let parsed = Segment::from_stored(value);
         return parsed.unwrap_or_default().segments().map(segment).collect();
     }
-    let Ok(policy) = Policy::from_json(value) else {
+    let Ok(policy) = Policy::from_stored(value) else {
         return Vec::new();
     };
     let flags = policy.prerequisites.iter();

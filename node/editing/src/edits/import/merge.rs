@@ -242,7 +242,7 @@ impl Planner<'_> {
             )));
         }
         let written = self.existing.value(&ObjectId::flag(key));
-        written.map(Flag::from_json).transpose()?;
+        written.map(Flag::from_stored).transpose()?;
         let config = Extended::<FlagConfig>::parse(
             &key.parse().map_err(invalid)?,
             &flag.to_json().to_string(),
@@ -336,7 +336,7 @@ impl Planner<'_> {
             self.definition_of(&policy, checked.get(&policy)?)
         });
         let written = self.value_or_null(object);
-        let current = Policy::from_json(&written).unwrap_or_else(|_| vendor.clone());
+        let current = Policy::from_stored(&written).unwrap_or_else(|_| vendor.clone());
         if let Some(owner) = self.existing.owner(object).filter(|_| current != vendor) {
             let end = if owner.is_rollout() {
                 "finish or cancel"
@@ -386,7 +386,7 @@ impl Planner<'_> {
     fn merge_segment(&mut self, object: &ObjectId, vendor: &Segment, verdict: &mut Verdict) {
         let force = self.import.options.force;
         let written = self.value_or_null(object);
-        let current = Segment::from_json(&written).unwrap_or_else(|_| vendor.clone());
+        let current = Segment::from_stored(&written).unwrap_or_else(|_| vendor.clone());
         if let Origin::OtherSource(source) = self.origin(object)
             && has_same_members(&current, vendor)
         {
@@ -454,7 +454,7 @@ fn merge_fields<D: Document + Clone>(
     let sentence = (!edited.is_empty()).then(|| format!("{why}: {}", edited.join(", ")));
     // Each field comes from a valid document, and null means absent.
     (
-        D::from_json(&merged).unwrap_or_else(|_| current.clone()),
+        D::from_stored(&merged).unwrap_or_else(|_| current.clone()),
         sentence,
     )
 }

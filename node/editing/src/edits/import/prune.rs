@@ -91,10 +91,13 @@ impl Planner<'_> {
             return Some("it was disabled in Pennon (kill switch)".into());
         }
         let (fields, current) = match object.stored_kind() {
-            Kind::Policy => (&POLICY_FIELDS[..], Policy::from_json(value).ok()?.to_json()),
+            Kind::Policy => (
+                &POLICY_FIELDS[..],
+                Policy::from_stored(value).ok()?.to_json(),
+            ),
             _ => (
                 &SEGMENT_FIELDS[..],
-                Segment::from_json(value).ok()?.to_json(),
+                Segment::from_stored(value).ok()?.to_json(),
             ),
         };
         let edited = fields
@@ -130,7 +133,7 @@ impl Planner<'_> {
         let what = match (
             object.stored_kind(),
             self.elsewhere.get(object.key()),
-            Flag::from_json(&written),
+            Flag::from_stored(&written),
         ) {
             (Kind::Policy, None, Ok(mut flag)) => {
                 let mut record = self.base(&definition);
@@ -162,7 +165,7 @@ impl Planner<'_> {
             .into_keys()
             .filter(|object| object.stored_kind() == Kind::Policy)
         {
-            let Some(Ok(policy)) = self.value(&object).as_deref().map(Policy::from_json) else {
+            let Some(Ok(policy)) = self.value(&object).as_deref().map(Policy::from_stored) else {
                 continue;
             };
             for one in &policy.prerequisites {
@@ -202,7 +205,7 @@ impl Planner<'_> {
     ) -> Vec<String> {
         let (object, options) = (ObjectId::flag(policy.key()), &self.import.options);
         let written = self.value_or_null(&object);
-        let Ok(mut flag) = Flag::from_json(&written) else {
+        let Ok(mut flag) = Flag::from_stored(&written) else {
             return Vec::new();
         };
         let before = self.existing.variants_of(policy);

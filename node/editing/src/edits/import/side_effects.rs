@@ -19,7 +19,7 @@ impl Planner<'_> {
                 continue;
             }
             let written = self.value_or_null(&object);
-            if let Ok(mut flag) = Flag::from_json(&written)
+            if let Ok(mut flag) = Flag::from_stored(&written)
                 && !std::mem::replace(&mut flag.server_only, true)
             {
                 let mut record = self.base(&object);

@@ -159,15 +159,15 @@ impl Planner<'_> {
                 .iter()
                 .for_each(|name| record.set(name, &document[*name]));
         };
-        if let Ok(policy) = Policy::from_json(value) {
+        if let Ok(policy) = Policy::from_stored(value) {
             set(&["enabled"], policy.to_json());
             set(&POLICY_FIELDS, policy.to_json());
-        } else if let Ok(flag) = Flag::from_json(value) {
+        } else if let Ok(flag) = Flag::from_stored(value) {
             record.set("off_variant", &json!(flag.off_variant));
             for (name, value) in &flag.variants {
                 record.set(&variant_field(name), value);
             }
-        } else if let Ok(segment) = Segment::from_json(value) {
+        } else if let Ok(segment) = Segment::from_stored(value) {
             set(&SEGMENT_FIELDS, segment.to_json());
         }
         record

@@ -98,6 +98,7 @@ impl Editor {
             Naming::None,
         )?;
         preview.changes = changes;
+        preview.summary = None;
         preview.warnings.splice(0..0, notes);
         Ok(preview)
     }

@@ -16,7 +16,7 @@ use pennon_raft_store::values::KillSwitch;
 
 use super::history::{self, AsOf, is_whole};
 use super::pending::require_level;
-use super::preview::invalid;
+use super::preview::{invalid, visible_environment};
 use crate::http::framework::call::Call;
 use crate::http::framework::parse;
 use crate::http::framework::problem::Problem;
@@ -55,6 +55,26 @@ pub(super) async fn before_period(
         _ => return Err(invalid("give either a time or a version")),
     };
     at(call, view, environment, point).await
+}
+
+/// The policy to go back to.
+pub(super) async fn policy(
+    call: &Call,
+    view: &View,
+    edit: &api::UndoToEdit,
+) -> Result<api::Object, Problem> {
+    let environment = visible_environment(call, view, &edit.environment)?;
+    let object = ObjectId::of_kind(Kind::Policy, Some(environment), &edit.flag).map_err(invalid)?;
+    let version = Version::new(edit.version).filter(|version| *version <= view.version());
+    let version = version.ok_or_else(|| invalid("that version is in the future"))?;
+    let view = view.clone();
+    let found = call.core()?.consult(move |changes| {
+        Ok(match AsOf::find(changes, &view, &object, version)? {
+            AsOf::There(_, then) => Ok(then),
+            missing => Err(missing.problem(&object, version)),
+        })
+    });
+    found.await.map_err(|why| Problem::unread(&why))?
 }
 
 /// The environment at a point.

@@ -356,8 +356,11 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
         )
         .decided(request.read.decided));
     }
+    let view = request.read.view.clone();
+    let placeholders =
+        super::preview::placeholders(&request.call, view, vec![edit.object.clone()]).await?;
     let is_new = edit
-        .start(&request.flag(&body.flag)?, &body)
+        .start(&request.flag(&body.flag)?, &body, !placeholders.is_empty())
         .map_err(|fault| Problem::faults(&[fault]))?;
     if body.bucket_by.is_some() && request.read.view.level() < ANALYSIS {
         let why = "needs all nodes to be upgraded first, because older ones do not store the unit of an exposure";

@@ -10,7 +10,7 @@ use pennon_evaluator::{Code, EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
 use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite, is_kill_switch};
 use pennon_raft_store::values::{KillSwitch, StoredValue};
 
 use super::preview::invalid;
@@ -79,23 +79,48 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
     let selection: api::FlagSelection =
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
     let environment = call.environment()?;
-    let notes = check_hold(&call)?;
+    let mut notes = check_hold(&call)?;
     let mut policies = BTreeSet::new();
     for (at, key) in selection.flags.iter().flatten().enumerate() {
         let policy = ObjectId::of_kind(Kind::Policy, Some(environment.clone()), key);
         let located = |why: String| Problem::faults(&[Fault::new(format!("/flags/{at}"), why)]);
         policies.insert(policy.map_err(|why| located(why.to_string()))?);
     }
-    if selection.tag.is_some() || selection.project.is_some() {
+    let is_labelled = selection.tag.is_some() || selection.project.is_some();
+    let skips = selection.skip_unconfigured == Some(true);
+    if is_labelled || skips {
         let view = read::environment(&call, Consistency::Linearizable, None)
             .await?
             .view;
-        let selected = selected(&view, &environment, &selection);
+        let mut candidates = if skips {
+            std::mem::take(&mut policies)
+        } else {
+            BTreeSet::new()
+        };
+        if is_labelled {
+            candidates.extend(labelled(&view, &environment, &selection));
+        }
+        let (selected, mut skipped): (Vec<_>, Vec<_>) = candidates
+            .into_iter()
+            .partition(|policy| is_covered(&view, &environment, policy));
+        skipped.retain(|policy| !policies.contains(policy));
+        let unstopped = unstopped(&call, &view, &skipped);
         if selected.is_empty() {
-            let why = format!(
-                "no flag with that tag or project has a policy in {environment}; nothing was changed"
-            );
+            let which = if is_labelled {
+                "flag with that tag or project"
+            } else {
+                "selected flag"
+            };
+            let mut why = format!("no {which} has a policy in {environment}; nothing was changed");
+            why.extend(unstopped.iter().map(|one| format!("; {}", one.message)));
             return Err(Problem::new(Slug::NotFound, why));
+        }
+        notes.extend(unstopped);
+        if skips && !skipped.is_empty() {
+            let keys = Vec::from_iter(skipped.iter().map(ObjectId::key)).join(", ");
+            notes.push(Code::Note.warning(format!(
+                "skipped, because they have no targeting in {environment}: {keys}"
+            )));
         }
         policies.extend(selected);
     }
@@ -110,7 +135,28 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
 }
 
 /// A flag without a policy serves nothing, so it is selected only to stop a pending change.
-fn selected(
+fn is_covered(view: &Machine, environment: &EnvironmentKey, policy: &ObjectId) -> bool {
+    // Creating a policy could need an approval, which must not hold up the others.
+    let is_open = || !view.requires_approval(environment.as_str()) || is_kill_switch(view, policy);
+    view.object(policy).is_some() || view.pending_on(policy).next().is_some() && is_open()
+}
+
+/// Names the pending changes of the skipped flags.
+fn unstopped(call: &Call, view: &Machine, skipped: &[ObjectId]) -> Vec<Warning> {
+    let pending = skipped.iter().flat_map(|policy| view.pending_on(policy));
+    let visible = pending
+        .filter(|(key, change)| !change.only_disables() && call.caller.may_see_pending(view, key)); // I12
+    let warnings = visible.map(|(key, change)| {
+Code::PendingChange.warning(format!(
+            "{key} ({}) is not stopped, because its flag has no policy and creating one needs an approval; cancel it",
+            change.summary()
+        ))
+});
+    warnings.collect()
+}
+
+/// The policies of the flags with the tag and the project, whether or not they exist.
+fn labelled(
     view: &Machine,
     environment: &EnvironmentKey,
     selection: &api::FlagSelection,
@@ -130,10 +176,5 @@ fn selected(
                 && (selection.project.is_none() || selection.project == flag.project);
             is_selected.then(|| ObjectId::policy(environment.clone(), id.key_arc()))
         });
-    // Creating a policy could need an approval, which must not hold up the others.
-    let is_open = !view.requires_approval(environment.as_str());
-    let serves = |policy: &ObjectId| {
-        view.object(policy).is_some() || is_open && view.pending_on(policy).next().is_some()
-    };
-    policies.filter(serves).collect()
+    policies.collect()
 }

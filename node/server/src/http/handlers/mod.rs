@@ -11,6 +11,7 @@ mod compat;
 pub(super) mod console;
 pub(crate) mod counts;
 pub(crate) mod earlier;
+pub(crate) mod edit;
 pub(super) mod evaluate;
 pub(crate) mod events;
 pub(crate) mod experiments;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use pennon_client::api;
+use pennon_editing::present::words::meant;
 use pennon_editing::projects;
 use pennon_editing::releases::review::{Review, lifted_by};
 use pennon_editing::stored;
@@ -89,12 +90,12 @@ pub(super) async fn defer(
         .iter()
         .any(|one| one.object.stored_kind().is_operational());
     let in_list = in_list && !has_operational;
-    let writes = deferred(call, writes, bases)?;
+    let writes = deferred(call, writes, bases).await?;
     respond(call, writes, in_list, notes, StatusCode::ACCEPTED).await
 }
 
 /// Commits an action on a pending change, unless this is a dry run.
-async fn respond(
+pub(super) async fn respond(
     call: &Call,
     writes: Vec<RequestedWrite>,
     in_list: bool,
@@ -115,10 +116,10 @@ pub(super) async fn store(
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
-    commit(call, deferred(call, writes, bases)?, true, Vec::new()).await
+    commit(call, deferred(call, writes, bases).await?, true, Vec::new()).await
 }
 
-fn deferred(
+async fn deferred(
     call: &Call,
     writes: Vec<RequestedWrite>,
     bases: BTreeMap<usize, Value>,
@@ -133,14 +134,17 @@ fn deferred(
         .into_iter()
         .filter(|write| write.expected != Expected::Any)
         .map(|write| RequestedWrite::new(write.object, Operation::Rely, write.expected));
-    creation(call, change, preconditions.collect())
+    creation(call, change, preconditions.collect()).await
 }
 
 pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
-    let ramp =
+    let mut ramp =
         Ramp::parse(&json::compact(&call.body)?).map_err(|faults| Problem::faults(&faults))?;
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
+    if let Some(flag) = stored::document(&call.core()?.view(), &object.sibling(Kind::Flag)) {
+        ramp.variant = meant(&flag, &ramp.variant).into();
+    }
     // An older leader could not read the request.
     require_level(&call, ramp.level()).await?;
     let notes = try_queries(&call, &ramp).await?;
@@ -151,7 +155,7 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let precondition = call
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
-    let writes = creation(&call, change, Vec::from_iter(precondition))?;
+    let writes = creation(&call, change, Vec::from_iter(precondition)).await?;
     respond(&call, writes, false, notes, StatusCode::OK).await
 }
 
@@ -175,7 +179,7 @@ pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Pro
     let precondition = call
         .expected()?
         .map(|expected| RequestedWrite::new(object, Operation::Rely, expected));
-    let writes = creation(&call, change, Vec::from_iter(precondition))?;
+    let writes = creation(&call, change, Vec::from_iter(precondition)).await?;
     respond(&call, writes, false, notes, StatusCode::OK).await
 }
 
@@ -224,9 +228,12 @@ fn author(call: &Call) -> Result<Author, Problem> {
 
 /// The time in the parameter `at`.
 pub(super) fn scheduled_ms(call: &Call) -> Result<Option<u64>, Problem> {
-    let Some(text) = call.param("at") else {
-        return Ok(None);
-    };
+    call.param("at")
+        .map(|text| future_ms(call, text))
+        .transpose()
+}
+
+pub(super) fn future_ms(call: &Call, text: &str) -> Result<u64, Problem> {
     let time = text.parse::<jiff::Timestamp>().map_err(|_| {
         Problem::parameter(
             "at",
@@ -237,11 +244,11 @@ pub(super) fn scheduled_ms(call: &Call) -> Result<Option<u64>, Problem> {
     if at_ms + SKEW_MAX_MS < call.core()?.replica.clock.unix_ms() {
         return Err(Problem::parameter("at", format!("{time} has passed")));
     }
-    Ok(Some(at_ms))
+    Ok(at_ms)
 }
 
 /// Adds the creation of a pending change to its preconditions.
-fn creation(
+async fn creation(
     call: &Call,
     mut change: PendingChange,
     mut writes: Vec<RequestedWrite>,
@@ -260,8 +267,28 @@ fn creation(
     change.needs_approval = call.param("approval") == Some("request");
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);
+    mark_placeholders(call, &mut change).await?;
     writes.push(PendingAction::Create(change.into()).into_write("new", Expected::Any));
     Ok(writes)
+}
+
+/// Tells the leader which edits and rollouts meet a placeholder. Files are stored as they are written.
+async fn mark_placeholders(call: &Call, change: &mut PendingChange) -> Result<(), Problem> {
+    let is_edit = |write: &&mut PendingWrite| {
+        write.kind == Kind::Policy.as_str()
+            && matches!(write.op, PendingOp::Put | PendingOp::Rollout)
+    };
+    let edits = Vec::from_iter(change.writes.iter_mut().filter(is_edit));
+    if edits.is_empty() || change.from_files == Some(true) {
+        return Ok(());
+    }
+    let view = read::global(call, Consistency::Linearizable).await?.view;
+    let policies = edits.iter().filter_map(|write| write.object()).collect();
+    let mut versions = preview::placeholders(call, view, policies).await?;
+    for write in edits {
+        write.placeholder = write.object().and_then(|policy| versions.remove(&policy));
+    }
+    Ok(())
 }
 
 async fn commit(

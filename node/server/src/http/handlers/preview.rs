@@ -1,12 +1,14 @@
 //! Previews of edits, and flags in words. Both only read.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
 use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::review::Editor;
-use pennon_editing::present;
 use pennon_editing::warnings::Naming;
+use pennon_editing::{placeholder, present};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_fleet::usage::retirement::Retirements;
@@ -14,9 +16,10 @@ use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::warnings::{deleted_events, readers};
-use super::{changes, earlier, evaluate, history, objects};
+use super::{changes, earlier, evaluate, history, objects, pending};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -31,20 +34,22 @@ pub(super) fn invalid(why: impl ToString) -> Problem {
     Problem::faults(&[Fault::new("", why.to_string())])
 }
 
-pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let request: api::PreviewRequest = changes::read_body(&call, |text| {
-        serde_json::from_str(text).map_err(|why| {
-            // The position would be one in the compact text.
-            let message = why.to_string();
-            vec![Fault::new(
-                "",
-                message
-                    .rsplit_once(" at line ")
-                    .map_or(&*message, |(start, _)| start),
-            )]
-        })
+/// Reads the compact text of a body.
+pub(super) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, Vec<Fault>> {
+    serde_json::from_str(text).map_err(|why| {
+        // The position would be one in the compact text.
+        let message = why.to_string();
+        vec![Fault::new(
+            "",
+            message
+                .rsplit_once(" at line ")
+                .map_or(&*message, |(start, _)| start),
+        )]
     })
-    .await?;
+}
+
+pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
+    let request: api::PreviewRequest = changes::read_body(&call, parse).await?;
     let core = call.core()?;
     let read = read::global(&call, Consistency::Linearizable).await?;
     let subjects = request.subjects.unwrap_or_default();
@@ -73,6 +78,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         Some(undo) => Some(changes_at(core, call.caller.clone(), undo).await?),
         None => None,
     };
+    let reverted = match request.undo_to {
+        Some(edit) => Some((earlier::policy(&call, &read.view, &edit).await?, edit)),
+        None => None,
+    };
+    let at = request.edit.as_ref().and_then(|edit| edit.at.as_deref());
+    let at_ms = at.map(|text| pending::future_ms(&call, text)).transpose()?;
     // Of all edits, only the undoing of its creation deletes an environment.
     let created = undone
         .iter()
@@ -90,9 +101,15 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.duplicate.is_some(),
             undone.is_some(),
             period.is_some(),
+            request.edit.is_some(),
+            reverted.is_some(),
         ];
-        let names = "draft, drafts, members, promote, duplicate, undo and undo_since";
+        let names =
+            "edit, draft, drafts, members, promote, duplicate, undo, undo_since and undo_to";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
+            1 if let Some(edit) = request.edit => Ok(editor
+                .edit(&edit, at_ms)
+                .map_err(|why| edit_problem(&editor, &why))?),
             1 if let Some(edit) = request.draft => editor.draft(edit),
             1 if let Some(edits) = request.drafts => editor.drafts(edits),
             1 if let Some(edit) = request.members => editor.members(&edit),
@@ -100,6 +117,9 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
             1 if let Some(changes) = undone => editor.undo(changes, is_forced),
             1 if let Some((earlier, since)) = period => editor.undo_since(&earlier, &since),
+            1 if let Some((then, edit)) = reverted => {
+                editor.undo_to(&edit, then.version, &then.value)
+            }
             _ => return Err(invalid(format!("give exactly one of {names}"))),
         };
         let mut preview = preview.map_err(|why| problem(&editor, &why))?;
@@ -142,12 +162,35 @@ pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<
     let node = call.core()?.clone();
     Ok(Editor {
         now_ms: node.sharing.time_ms(),
+        history: node.history_reader(),
         has_old_clients: Box::new(move |key| node.may_have_format_1_clients(key)),
         view,
         caller: call.caller.clone(),
         subjects,
         sample_size: SAMPLE_SIZE,
     })
+}
+
+/// The versions of those objects that are [placeholders](placeholder).
+pub(super) async fn placeholders(
+    call: &Call,
+    view: View,
+    objects: Vec<ObjectId>,
+) -> Result<BTreeMap<ObjectId, u64>, Problem> {
+    let history = call.core()?.history_reader();
+    let found = call.core()?.compute(move || {
+        let mut versions = BTreeMap::new();
+        for object in objects {
+            if let Some(found) = view.object(&object)
+                && placeholder::is_stored(&view, &history, &object)
+                    .map_err(|why| Problem::unread(&why))?
+            {
+                versions.insert(object, found.version.get());
+            }
+        }
+        Ok(versions)
+    });
+    found.await.map_err(|why| Problem::internal(&why))?
 }
 
 /// Responds to `dry_run=true` instead of sending the request to the leader. `notes` join the warnings.
@@ -215,6 +258,18 @@ pub(super) fn request_problem(editor: &Editor, error: &EditError, in_list: bool)
     }
 }
 
+/// As [`problem`], with the narrower codes of typed edits.
+pub(super) fn edit_problem(editor: &Editor, error: &EditError) -> Problem {
+    let Some(code) = error.code() else {
+        return problem(editor, error);
+    };
+    let problem = invalid(error).with_code(code);
+    match error.owner() {
+        Some(owner) => problem.with(serde_json::json!({"owner": owner})),
+        None => problem,
+    }
+}
+
 fn problem(editor: &Editor, error: &EditError) -> Problem {
     match error {
         EditError::Missing(object) => Problem::missing(object),
@@ -231,6 +286,7 @@ fn problem(editor: &Editor, error: &EditError) -> Problem {
         }
         EditError::AmbiguousColumn(_) => invalid(error).with_code(Code::AmbiguousColumn),
         EditError::SegmentDiffers(_) => invalid(error).with_code(Code::SegmentDiffers),
+        EditError::History(why) => Problem::unread(why),
         other => invalid(other),
     }
 }
@@ -282,6 +338,7 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
         _ => Default::default(),
     };
     let caller = call.caller.clone();
+    let history = call.core()?.history_reader();
     let (decided, now_ms) = (read.decided, call.core()?.replica.clock.unix_ms());
     let text = call.core()?.compute(move || {
         let items = request.flags.iter().filter_map(|key| {
@@ -290,6 +347,11 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
             (item.created_at, item.created_by) = objects::creation(&read.view, key);
             item.reads = reads.remove(key);
+            // If the history cannot be read, saving a draft reports that.
+            if detailed && placeholder::is_stored(&read.view, &history, &object).unwrap_or(false) {
+                item.placeholder_version =
+                    read.view.object(&object).map(|found| found.version.get());
+            }
             if let Some(other) = &other {
                 item.differences = present::flag::compare(&read.view, &object, other);
             }

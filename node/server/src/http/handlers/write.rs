@@ -141,9 +141,8 @@ pub(crate) async fn submit_noting(
     in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
-    let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
     crate::http::framework::read::check_disk(call)?;
-    let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
+
     for write in &mut writes {
         webhooks::restore_secrets(call, write).await?;
     }
@@ -166,6 +165,19 @@ pub(crate) async fn submit_noting(
             )),
         };
     }
+    submit_now(call, writes, onto, in_list, notes).await
+}
+
+/// Writes a change set that is [checked](check) and not deferred.
+pub(super) async fn submit_now(
+    call: &Call,
+    writes: Vec<RequestedWrite>,
+    onto: Option<Digest>,
+    in_list: bool,
+    notes: Vec<Warning>,
+) -> Result<Submitted, Problem> {
+    let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
+    let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     let deletions = writes
         .iter()
         .filter(|write| write.operation == Operation::Delete);

@@ -7,7 +7,7 @@ use super::params::{
 };
 use super::rows::{MIB, derived, sdk_post, switch, untyped_get};
 use crate::http::framework::route::{Conditions, Gives, Param, ParamKind, Permission, Route};
-use crate::http::handlers::{changes, counts, import, preview, roster, usage, usage_reports};
+use crate::http::handlers::{changes, counts, edit, import, preview, roster, usage, usage_reports};
 
 const PERIOD: &[Param] = &[Param {
     name: "period",
@@ -25,7 +25,7 @@ const TRAFFIC_PERIOD: &[Param] = &[Param {
     about: "How far to look back. Default: 3h.",
 }];
 
-pub(super) const ROUTES: &[Route] = &[
+pub(super) const ROUTES: &[Route] = &[switch(ops::EditFlag::SPEC, "Edit the rules, percentages, targets or prerequisites of a flag. It never turns the flag on.", |call| Box::pin(edit::post(call))).body_max(16 * MIB).etag(false),
     Route {
         permission: Permission::WriteEach,
         tag: "changes",
