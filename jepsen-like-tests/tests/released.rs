@@ -3,13 +3,16 @@
 //! `PENNON_RELEASED` names a folder of other archives; `scripts/compat` records new ones there.
 
 mod common;
+mod mid_life;
 mod mock;
 mod since_0_3;
+mod since_0_4;
 mod transcript;
 mod v0_1;
 mod v0_2;
 mod v0_3;
 mod v0_4;
+mod v0_5;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -152,6 +155,15 @@ impl Released {
         let answer = self.send("token", Call::get(path)).await;
         assert!(answer.status.is_success(), "{path}: {}", answer.shown());
         answer.json()
+    }
+
+    /// Repeats a GET until its response meets a condition.
+    async fn get_when(&self, path: &str, is_met: impl Fn(&Value) -> bool) -> Value {
+        let response = until(path, DEADLINE, async || match self.get(path).await {
+            body if is_met(&body) => Ok(body),
+            body => Err(body.to_string()),
+        });
+        response.await.unwrap()
     }
 
     /// A client of this tree. Without a node, it has only what is in the cache file.

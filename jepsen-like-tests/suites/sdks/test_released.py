@@ -10,11 +10,16 @@ from typing import Any
 import pytest
 from rig.processes import ROOT, free_addresses
 
-COMMITS = {"0.2.0": "bebf037", "0.3.0": "0b47d679", "0.4.0": "d991aeac"}
+COMMITS = {
+    "0.2.0": "bebf037",
+    "0.3.0": "0b47d679",
+    "0.4.0": "d991aeac",
+    "0.5.0": "b3288691",
+}
 # Today's client, the release, and its client that wrote the cache. Each pair of languages shares a format.
 CASES = [
     *product(["python", "node"], COMMITS, ["python", "js"]),
-    *product(["golang", "java"], ["0.3.0", "0.4.0"], ["go", "java"]),
+    *product(["golang", "java"], ["0.3.0", "0.4.0", "0.5.0"], ["go", "java"]),
 ]
 
 

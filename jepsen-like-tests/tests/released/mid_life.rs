@@ -1,0 +1,245 @@
+//! The policies that `compat/recording-mid-life.sh` stored with 0.5.0: running, kept and cancelled rollouts, early
+//! disables, and waiting changes. Each subject must get the variant that the release served after the same commands.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use jepsen_like_tests::http1::Call;
+use jepsen_like_tests::until;
+use serde_json::Value;
+
+use super::common::LATER;
+use super::{DEADLINE, Released, v0_5};
+
+/// The flags whose rollout is at the first of the steps 20, 40, 70 and 100.
+const RUNNING: [&str; 9] = [
+    "running-default",
+    "running-guarded",
+    "running-rule",
+    "running-guarded-rule",
+    "running-continued",
+    "running-guarded-continued",
+    "running-on-disabled",
+    "running-first",
+    "running-edited",
+];
+/// Longer than one step of those rollouts, and not so long that the next step is suspended as late.
+const NEXT_STEP: Duration = Duration::from_secs(24 * 3600 + 10 * 60);
+
+/// For each flag, the variant of each subject.
+type Assignments = BTreeMap<String, Vec<Value>>;
+
+fn unpack() -> Released {
+    let mut released = Released::unpack(v0_5::COMMIT);
+    for name in ["token", "recorded-at"] {
+        fs::copy(released.path("mid-life").join(name), released.path(name)).unwrap();
+    }
+    released.set_clock(Duration::ZERO);
+    released
+}
+
+/// Waits for the node's own feature level, so that the commands of a test never race with the rise.
+async fn serve(released: &mut Released, data: &str) {
+    released.serve(data).await;
+    let risen = until("the node's feature level", DEADLINE, async || {
+        let cluster = released.get("/v1/cluster").await;
+        let is_risen = cluster["feature_level"] == cluster["members"][0]["feature_level"];
+        is_risen.then_some(()).ok_or(cluster.to_string())
+    });
+    risen.await.unwrap();
+}
+
+async fn open() -> Released {
+    let mut released = unpack();
+    serve(&mut released, "mid-life/data").await;
+    released
+}
+
+fn recorded(released: &Released, stage: &str) -> Assignments {
+    serde_json::from_str(&released.text(&format!("mid-life/{stage}.json"))).unwrap()
+}
+
+async fn served(released: &Released) -> Assignments {
+    let subjects: Vec<Value> =
+        serde_json::from_str(&released.text("mid-life/subjects.json")).unwrap();
+    let mut served = Assignments::new();
+    for subject in &subjects {
+        let call = Call::post("/v1/environments/compat/evaluate", subject);
+        let response = released.send("token", call).await.json();
+        for item in response["items"].as_array().unwrap() {
+            let flag = item["flag"].as_str().unwrap().to_owned();
+            served
+                .entry(flag)
+                .or_default()
+                .push(item["variant"].clone());
+        }
+    }
+    served
+}
+
+/// Compares every flag with what the release served at this stage of the recording.
+async fn assert_serves(released: &Released, stage: &str) {
+    let served = served(released).await;
+    let mut differences = Vec::new();
+    let recorded = recorded(released, stage);
+    // A flag without a policy is in neither list.
+    assert_eq!(
+        Vec::from_iter(served.keys()),
+        Vec::from_iter(recorded.keys())
+    );
+    for (flag, recorded) in recorded {
+        assert_eq!(served[&flag].len(), recorded.len(), "{flag}");
+        let pairs = recorded.iter().zip(&served[&flag]).enumerate();
+        let moved = Vec::from_iter(pairs.filter(|(_, (old, new))| old != new));
+        if let Some((number, (old, new))) = moved.first() {
+            let count = moved.len();
+            differences.push(format!(
+                "{flag}: {count} subjects differ; user-{number} got {old}, and gets {new}"
+            ));
+        }
+    }
+    assert!(
+        differences.is_empty(),
+        "{stage}:\n{}",
+        differences.join("\n")
+    );
+}
+
+fn on_each_rollout(released: &Released, action: &str) {
+    for flag in RUNNING {
+        released.run(&format!("rollout {action} {flag} -e compat"));
+    }
+}
+
+/// Waits until each pending change in this list of the recording meets a condition.
+async fn await_changes(released: &Released, list: &str, is_met: fn(&Value) -> bool) {
+    for key in released.text(&format!("mid-life/{list}")).lines() {
+        let path = format!("/v1/pending-changes/{key}");
+        released
+            .get_when(&path, |change| is_met(&change["value"]))
+            .await;
+    }
+}
+
+fn has_taken_effect(change: &Value) -> bool {
+    change["state"] == "applied" || change["step"] == 1
+}
+
+#[test]
+fn the_recording_has_each_rollout_at_each_step() {
+    let released = Released::unpack(v0_5::COMMIT);
+    let stages =
+        ["cancelled", "stored", "at-40", "at-70", "at-100"].map(|stage| recorded(&released, stage));
+    for flag in RUNNING {
+        let counts = stages.each_ref().map(|stage| {
+            let variants = stage[flag].iter();
+            variants
+                .filter(|name| *name == "on" || *name == "v2")
+                .count()
+        });
+        assert!(counts.is_sorted_by(|a, b| a < b), "{flag}: {counts:?}");
+        assert!(counts[4] >= 150, "{flag}: {counts:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_upgrade_changes_no_policy_and_no_variant() {
+    let released = open().await;
+    assert_serves(&released, "stored").await;
+    released.replay("mid-life").await;
+    released.run("diff -f mid-life/export");
+}
+
+#[tokio::test]
+async fn replaying_the_log_changes_no_policy_and_no_variant() {
+    let mut released = unpack();
+    fs::remove_dir_all(released.path("mid-life/data/state")).unwrap();
+    serve(&mut released, "mid-life/data").await;
+    assert_serves(&released, "stored").await;
+    released.replay("mid-life").await;
+}
+
+#[tokio::test]
+async fn a_recovery_from_the_backup_changes_no_variant() {
+    let mut released = unpack();
+    released.run("recover --backup mid-life/backup --data recovered");
+    serve(&mut released, "recovered").await;
+    assert_serves(&released, "stored").await;
+}
+
+#[tokio::test]
+async fn rollouts_advance_to_the_same_subjects_and_finish() {
+    let mut released = open().await;
+    for stage in ["at-40", "at-70", "at-100"] {
+        on_each_rollout(&released, "advance");
+        assert_serves(&released, stage).await;
+    }
+    // A guard may watch the last step for one more interval.
+    released.set_clock(NEXT_STEP);
+    await_changes(&released, "running", |change| change["state"] == "applied").await;
+    let served = served(&released).await;
+    let recorded = recorded(&released, "at-100");
+    for flag in RUNNING {
+        assert_eq!(served[flag], recorded[flag], "{flag}");
+    }
+}
+
+#[tokio::test]
+async fn a_cancel_returns_to_the_same_subjects() {
+    let released = open().await;
+    on_each_rollout(&released, "cancel");
+    assert_serves(&released, "cancelled").await;
+}
+
+#[tokio::test]
+async fn a_cancel_also_takes_back_the_steps_after_the_upgrade() {
+    let released = open().await;
+    for action in ["advance", "advance", "cancel"] {
+        on_each_rollout(&released, action);
+    }
+    assert_serves(&released, "cancelled").await;
+}
+
+#[tokio::test]
+async fn keeping_a_rollout_moves_nobody() {
+    let released = open().await;
+    on_each_rollout(&released, "cancel --keep");
+    await_changes(&released, "running", |change| change["state"] == "applied").await;
+    assert_serves(&released, "stored").await;
+}
+
+#[tokio::test]
+async fn enabling_a_disabled_flag_serves_the_same_subjects() {
+    let released = open().await;
+    for flag in [
+        "early-disable",
+        "early-disable-targeted",
+        "enabled-then-disabled",
+        "chosen-never-enabled",
+        "no-policy",
+    ] {
+        released.run(&format!("flag enable {flag} -e compat"));
+    }
+    assert_serves(&released, "enabled").await;
+}
+
+#[tokio::test]
+async fn schedules_serve_the_same_subjects_when_due() {
+    let mut released = open().await;
+    released.set_clock(LATER);
+    await_changes(&released, "scheduled", has_taken_effect).await;
+    assert_serves(&released, "due").await;
+}
+
+#[tokio::test]
+async fn requests_serve_the_same_subjects_once_approved() {
+    let released = open().await;
+    for key in released.text("mid-life/requested").lines() {
+        released.run(&format!(
+            "pending approve {key} --yes --token-file mid-life/approver"
+        ));
+    }
+    await_changes(&released, "requested", has_taken_effect).await;
+    assert_serves(&released, "approved").await;
+}
