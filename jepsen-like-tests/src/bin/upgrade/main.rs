@@ -6,6 +6,9 @@
 //! throughout (I1, I2); the feature level of the cluster does not rise before the last node knows it, and
 //! then does; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
+//! Rollouts run throughout, under leaders of both releases, and finish afterwards. No restart and no new feature level
+//! may change a subject's variant. The newer CLI edits flags through nodes of both releases.
+//!
 //! With `--relay-client`, a relay of the older release delivers every change meanwhile, and is upgraded last.
 //!
 //! Nodes get no option that an older release may not know.
@@ -13,8 +16,10 @@
 //! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
 
 mod approvals;
+mod assignments;
 mod events;
 mod old_clients;
+mod policies;
 mod relay;
 mod rollout;
 
@@ -37,6 +42,7 @@ use serde_json::{Value, json};
 use approvals::Approvals;
 use events::Events;
 use old_clients::OldClients;
+use policies::Policies;
 use relay::Relay;
 use rollout::Rollout;
 
@@ -176,6 +182,7 @@ async fn upgrade(
     let before = level(cluster, 0).await?;
     let assignments = old.follow(cluster, 0, "").await?;
     let rollout = Rollout::start(cluster).await?;
+    let mut policies = Policies::start(cluster, &settings.old, new).await?;
     let mut approvals = Approvals::start(cluster).await?;
     let mut events = Events::start(cluster).await?;
     approvals.write_through_all(cluster).await?;
@@ -201,7 +208,9 @@ async fn upgrade(
         tool::print(format!("n{} was away for {away:?}, then {now}", at + 1))?;
         old.kill_switch(cluster, at).await?;
         old.follow(cluster, at, &assignments).await?;
+        policies.check_unchanged(cluster, at).await?;
         rollout.advance(cluster, at).await?;
+        policies.edit_and_advance(cluster, at).await?;
         approvals.write_through_all(cluster).await?;
         events.write_through_all(cluster).await?;
         approvals.check(cluster).await?;
@@ -214,6 +223,9 @@ async fn upgrade(
     let risen = supported_level(new)?;
     await_level(cluster, risen).await?;
     tool::print(format!("all nodes are upgraded, at feature level {risen}"))?;
+    policies.check_unchanged(cluster, at).await?;
+    rollout.finish(cluster, at).await?;
+    policies.finish(cluster, at).await?;
     // From feature level 3 on, they also agree about a missing bucketing key.
     old.follow(cluster, at, &format!("off {assignments}"))
         .await?;

@@ -17,7 +17,7 @@ pub(crate) struct Rollout {
 impl Rollout {
     pub(crate) async fn start(cluster: &Cluster) -> Result<Self> {
         create_flag(cluster, "rollouts", "gradual").await?;
-        let steps: Vec<u32> = (1..=20).collect();
+        let steps: Vec<u32> = (5..=100).step_by(5).collect();
         let request = json!({"steps": steps, "every_seconds": 2});
         let call = Call::post("/v1/environments/rollouts/flags/gradual:rollout", &request);
         let started = send(cluster, 0, call).await?;
@@ -35,6 +35,17 @@ impl Rollout {
         let step = self.step(cluster, at).await?;
         self.act(cluster, at, "resume").await?;
         self.pause_after(cluster, at, step).await
+    }
+
+    /// Lets it take all remaining steps.
+    pub(crate) async fn finish(&self, cluster: &Cluster, at: usize) -> Result<()> {
+        self.act(cluster, at, "resume").await?;
+        let finished = async || match send(cluster, at, Call::get(&self.path)).await {
+            Ok(change) if change["value"]["state"] == "applied" => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        until("the end of the rollout", 2 * STEP_MAX, finished).await?;
+        tool::print("the rollout finished")
     }
 
     async fn pause_after(&self, cluster: &Cluster, at: usize, step: u64) -> Result<()> {

@@ -1,0 +1,189 @@
+//! Policies that the older CLI leaves in mid-life, and that the newer CLI edits through nodes of either release.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use jepsen_like_tests::cluster::Cluster;
+use jepsen_like_tests::http1::Call;
+use jepsen_like_tests::{Failure, Result, tool, until};
+use serde_json::{Value, json};
+
+use super::assignments::Assignments;
+use super::{NODES, STEP_MAX, send};
+
+/// The first step, one after each node, and one at the new feature level.
+const STEPS: [usize; NODES + 2] = [20, 40, 60, 80, 100];
+/// The flags with a running rollout.
+const RUNNING: [&str; 3] = ["guarded", "continued", "by-rule"];
+
+pub(crate) struct Policies {
+    new: PathBuf,
+    /// The index of the rollouts' current step.
+    step: usize,
+    /// What was served after the last edit.
+    served: Assignments,
+}
+
+impl Policies {
+    pub(crate) async fn start(cluster: &Cluster, old: &Path, new: &Path) -> Result<Self> {
+        let cli = Cli::new(old, cluster, 0);
+        for flag in RUNNING
+            .into_iter()
+            .chain(["kept", "cancelled", "early-disable"])
+        {
+            cli.run(&format!("flag create {flag}")).await?;
+        }
+        cli.run("metric create converted --kind conversion").await?;
+        cli.run("flag disable early-disable").await?;
+        cli.run("flag rollout continued on=10").await?;
+        cli.run("flag enable continued").await?;
+        cli.add_rule("by-rule", "country in DE", "on=10").await?;
+        cli.run("flag enable by-rule").await?;
+        for rollout in [
+            "guarded --guard converted",
+            "continued",
+            "by-rule --rule 1",
+            "kept --guard converted",
+            "cancelled",
+        ] {
+            cli.start_rollout(rollout).await?;
+        }
+        cli.run("rollout cancel kept --keep").await?;
+        cli.run("rollout cancel cancelled").await?;
+        Ok(Self {
+            new: new.into(),
+            step: 0,
+            served: Assignments::read(cluster, 0).await?,
+        })
+    }
+
+    pub(crate) async fn check_unchanged(&self, cluster: &Cluster, at: usize) -> Result<()> {
+        let served = Assignments::read(cluster, at).await?;
+        served.check_nobody_moved(&self.served)?;
+        tool::print(format!("n{} serves every subject as before", at + 1))
+    }
+
+    /// Edits flags through every node, and then advances each rollout through another node.
+    pub(crate) async fn edit_and_advance(&mut self, cluster: &Cluster, at: usize) -> Result<()> {
+        self.step += 1;
+        let edited =
+            Vec::from_iter((1..=NODES).map(|node| format!("edited-{}-n{node}", self.step)));
+        for (node, flag) in edited.iter().enumerate() {
+            Cli::new(&self.new, cluster, node).edit(flag).await?;
+        }
+        for (node, flag) in RUNNING.iter().enumerate() {
+            let cli = Cli::new(&self.new, cluster, node);
+            cli.run(&format!("rollout advance {flag}")).await?;
+        }
+
+        // This node is upgraded next, so its answers are compared with its own.
+        let served = Assignments::read(cluster, (at + 1) % NODES).await?;
+        let percent = STEPS[self.step];
+        served.check_nobody_lost(&self.served)?;
+        served.check_shares("guarded", [percent, percent])?;
+        served.check_shares("continued", [percent, percent])?;
+        served.check_shares("by-rule", [percent, 0])?;
+        for flag in &edited {
+            served.check_shares(flag, [100, 30])?;
+            check_exclusions(cluster, at, flag).await?;
+        }
+        self.served = served;
+        tool::print(format!(
+            "the newer CLI edited through every node, and advanced the rollouts to {percent}%"
+        ))
+    }
+
+    /// Takes the last step. The timed rollout must have finished before.
+    pub(crate) async fn finish(mut self, cluster: &Cluster, at: usize) -> Result<()> {
+        let cli = Cli::new(&self.new, cluster, at);
+        cli.run("flag enable early-disable").await?;
+        self.edit_and_advance(cluster, at).await?;
+        self.served.check_shares("early-disable", [100, 100])?;
+        self.served.check_shares("gradual", [100, 100])
+    }
+}
+
+/// Checks the target and the rule with which [`Cli::edit`] excludes a subject.
+async fn check_exclusions(cluster: &Cluster, at: usize, edited: &str) -> Result<()> {
+    let subject = json!({"subject_key": "tester", "attributes": {"country": "DE", "team": edited}});
+    for flag in [edited, "guarded"] {
+        let path = format!("/v1/environments/rollouts/evaluate/{flag}");
+        let result = send(cluster, at, Call::post(path, &subject)).await?;
+        if result["variant"] != "off" || !result["bucket"].is_null() {
+            return Err(Failure::during("an exclusion was lost", result));
+        }
+    }
+    Ok(())
+}
+
+/// The CLI of one release, which knows the URL of only one node.
+struct Cli<'a> {
+    binary: &'a Path,
+    cluster: &'a Cluster,
+    at: usize,
+}
+
+impl<'a> Cli<'a> {
+    fn new(binary: &'a Path, cluster: &'a Cluster, at: usize) -> Self {
+        Self {
+            binary,
+            cluster,
+            at,
+        }
+    }
+
+    /// Launches a new flag, and adds a rule to one that is in mid-rollout.
+    async fn edit(&self, flag: &str) -> Result<()> {
+        self.run(&format!("flag create {flag}")).await?;
+        self.add_rule(flag, "country in DE", "on").await?;
+        self.run(&format!("flag rollout {flag} on=30")).await?;
+        self.run(&format!("flag target {flag} tester --serve off"))
+            .await?;
+        self.run(&format!("flag enable {flag}")).await?;
+        self.add_rule("guarded", &format!("team in {flag}"), "off")
+            .await
+    }
+
+    async fn add_rule(&self, flag: &str, when: &str, serve: &str) -> Result<()> {
+        self.run_with(&["rule", "add", flag, "--when", when, "--serve", serve])
+            .await?;
+        Ok(())
+    }
+
+    /// Takes the flag and further options, and waits for the first step.
+    async fn start_rollout(&self, rollout: &str) -> Result<()> {
+        let steps = STEPS.map(|step| step.to_string()).join(",");
+        let line = format!("rollout start {rollout} --steps {steps} --every 1d");
+        let started = self.run(&line).await?;
+        let Some(key) = started["pending"].as_str() else {
+            return Err(Failure::during("no rollout was started", started));
+        };
+        let call = Call::get(format!("/v1/pending-changes/{key}"));
+        let has_started = async || match send(self.cluster, self.at, call.clone()).await {
+            Ok(change) if change["value"]["step"] == 1 => Ok(()),
+            other => Err(format!("{other:?}")),
+        };
+        until("the first step of a rollout", STEP_MAX, has_started).await
+    }
+
+    async fn run(&self, line: &str) -> Result<Value> {
+        self.run_with(&Vec::from_iter(line.split(' '))).await
+    }
+
+    async fn run_with(&self, arguments: &[&str]) -> Result<Value> {
+        let mut command = Command::new(self.binary);
+        command
+            .args(arguments)
+            .args(["-o", "json"])
+            .env_clear()
+            .env("PENNON_URL", &self.cluster.urls()[self.at])
+            .env("PENNON_ENV", "rollouts");
+        let what = format!("`pennon {}` on n{}", arguments.join(" "), self.at + 1);
+        let finished = tokio::task::spawn_blocking(move || command.output()).await;
+        let output = finished.map_err(|why| Failure::during(&what, why))??;
+        if !output.status.success() {
+            return Err(Failure::during(&what, format!("{output:?}")));
+        }
+        serde_json::from_slice(&output.stdout).map_err(|why| Failure::during(&what, why))
+    }
+}
