@@ -138,7 +138,6 @@ impl NewerNode {
     }
 
     fn run(&self, line: &str) -> Said {
-        println!("pennon {line}");
         self.folder
             .run(&format!("{line} --url {} --timeout 60s", self.url))
     }

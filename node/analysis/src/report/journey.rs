@@ -194,7 +194,7 @@ impl Run {
         let mut start: ExperimentStart = serde_json::from_value(body).unwrap();
         start.traffic = Some(100.0 * self.traffic);
         self.act(&config, |edit, flag, _| {
-            assert!(edit.start(flag, &start).is_ok())
+            assert!(edit.start(flag, &start, false).is_ok())
         });
     }
 
