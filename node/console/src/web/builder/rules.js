@@ -153,8 +153,9 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
   const move = (at, step) => {
-    // The user has chosen the order.
-    for (const rule of rules) delete rule.position;
+    // Swapping a new rule with a placed one chooses its position. Other moves leave that to the node.
+    const swapped = [rules[at], rules[at + step]];
+    if (swapped.some((rule) => !rule.position)) for (const rule of swapped) delete rule.position;
     rules.splice(at + step, 0, ...rules.splice(at, 1));
     redraw();
   };

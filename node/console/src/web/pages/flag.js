@@ -119,12 +119,14 @@ async function delivery(page, key, flag) {
 }
 
 /** Why a flag's targeting does not apply. @type {(env: string, off: string, description: FlagDescription) => string | undefined} */
-const idleText = (env, off, { state, default: first }) => ({
-  archived: 'This flag is archived. All subjects get the default in the code.',
-  off: `This flag is off in ${env}, so all subjects get ${off}. Targeting applies once you turn it on.`,
-  unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. Turning it on now gives them all `
-    + `${first}. If you save targeting first, its default is ${off} unless you choose another.`,
-})[String(state)];
+const idleText = (env, off, { state, default: first, placeholder_version: placeholder }) => {
+  const launch = `Turning it on now gives them all ${first}. If you save targeting first, its default is ${off} unless you choose another.`;
+  return {
+    archived: 'This flag is archived. All subjects get the default in the code.',
+    off: `This flag is off in ${env}, so all subjects get ${off}. ${placeholder ? launch : 'Targeting applies once you turn it on.'}`,
+    unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. ${launch}`,
+  }[String(state)];
+};
 
 /** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription, action?: unknown) => HTMLElement} */
 const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description, action) => {

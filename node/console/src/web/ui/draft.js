@@ -176,13 +176,13 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
     if (!element.reportValidity()) return;
     overwrites = true;
     element.requestSubmit();
+    overwrites = false;
   }
   async function save() {
     const { key, base, value } = draft;
     fill(conflict);
     try {
       const own = { object: { ...name, key }, base, value, overwrite: overwrites || undefined };
-      overwrites = false;
       const { drafts: more, about, follow: edit } = base && followers ? await followers(base, value) : { drafts: [] };
       const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
       if (written) reset();
