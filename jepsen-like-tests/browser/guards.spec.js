@@ -18,12 +18,12 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
   await ui.sees('no exposure has arrived at this step');
 
   const [{ value: { timeline } }] = (await cluster.call('pending-changes')).items;
-  const events = Array.from({ length: 400 }, (_, n) => {
+  const events = Array.from({ length: 2000 }, (_, n) => {
     const subject = { id: `u${n}`, subject_key: `u${n}` };
-    const exposure = { ...subject, flag: 'checkout', variant: n % 2 ? 'on' : 'off', experiment: `rollout-${timeline[0].version}` };
-    return n % 4 < 2 ? [exposure, { ...subject, metric: 'ok' }] : [exposure];
+    const exposure = { ...subject, flag: 'checkout', variant: n < 200 ? 'on' : 'off', experiment: `rollout-${timeline[0].version}` };
+    return n % 2 ? [exposure, { ...subject, metric: 'ok' }] : [exposure];
   });
-  await cluster.call('environments/staging/events', { events: events.flat() });
+  while (events.length > 0) await cluster.call('environments/staging/events', { events: events.splice(0, 500).flat() });
   await cluster.call('environments/staging/flags/checkout:enable?at=2999-01-05T09:00:00Z', {});
   await page.reload();
   await ui.sees(/could still be .* worse, and a step to 100% allows 12%; about .* more subjects/);

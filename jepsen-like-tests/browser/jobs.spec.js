@@ -42,8 +42,11 @@ test('create flags, target one while it is off, and roll it out', { tag: '@core'
 for (const [wasOn, others] of [[false, 'off'], [true, 'on']]) {
   test(`after a disable, a first rule leaves the others ${others} if the flag was ${wasOn ? 'on before' : 'never on'}`, async ({ page, ui, cluster }) => {
     await cluster.write(put('environment', 'staging', {}), put('flag', 'checkout', BOOLEAN));
-    for (const enabled of [wasOn, false]) await cluster.write(put('policy', 'checkout', { enabled, default: { variant: 'on' } }));
+    for (const verb of wasOn ? ['enable', 'disable'] : ['disable']) await cluster.call(`environments/staging/flags/checkout:${verb}?ack=applied`, {});
     await ui.open('flags/checkout/targeting');
+    await ui.sees(wasOn ? 'Targeting applies once you turn it on' : 'Turning it on now gives them all true');
+    await expect(ui.field('Serve')).toHaveValue(others);
+    if (!wasOn) await ui.inspect('early-disable');
     await ui.click('Add rule');
     await ui.fill('Attribute', 'plan');
     await ui.fill('Values', 'staff');

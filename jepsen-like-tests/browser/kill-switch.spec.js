@@ -81,7 +81,7 @@ test('turning off many flags makes their records in one version', async ({ page,
   await ui.click('Select all 4');
   await ui.choose('Action', 'Turn off');
   await ui.click('Review');
-  await ui.sees('Turn off 3 flags in staging?');
+  await ui.sees('Turn off 4 flags in staging?');
   await ui.sees('no targeting in staging: unused');
   await ui.fill('Reason', 'INC-8');
   await page.getByRole('dialog').getByLabel('Hold').check();
@@ -92,6 +92,23 @@ test('turning off many flags makes their records in one version', async ({ page,
   expect(others).toEqual([first, first, undefined]);
   await ui.open('history');
   await expect(page.locator('main summary').first()).toContainText(/(checkout|pay) in staging: turn off \(and 2 other objects\)/);
+});
+
+test('turning off many flags stops the scheduled launch of one without a policy', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'launch', BOOLEAN), put('flag', 'unused', BOOLEAN));
+  const { pending } = await cluster.call('environments/staging/flags/launch:enable?at=2999-01-05T09:00:00Z', {});
+  await ui.open('flags');
+  await ui.click('Select all 3');
+  await ui.choose('Action', 'Turn off');
+  await ui.click('Review');
+  await ui.sees(/no targeting in staging: unused$/);
+  await expect(page.getByRole('dialog')).toContainText(pending);
+  await ui.inspect('bulk-turn-off-launch');
+  await ui.confirm('Turn off');
+  expect(await pendingChanges(cluster)).toMatchObject([{ key: pending, value: { state: 'suspended' } }]);
+  expect(await recordOf(cluster, 'launch')).toContain('disabled');
+  expect(await recordOf(cluster, 'unused')).toBeUndefined();
 });
 
 test('an undo lifts no kill switch that came during its review', async ({ page, ui, cluster }) => {

@@ -2,7 +2,7 @@
 
 import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
-import { test } from './fixtures.js';
+import { newPage, test, user } from './fixtures.js';
 
 const KEYS = Array.from({ length: 40 }, (_, n) => `u${n}`);
 const rule = (attribute, values, variant = 'on') => ({ when: [{ attribute, op: 'in', values }], serve: { variant } });
@@ -16,11 +16,12 @@ async function startRollout(cluster, steps, more = { metric: 'errors' }) {
   return (await cluster.call('environments/staging/flags/checkout:rollout', { steps, every_seconds: 3600, ...more })).pending;
 }
 
-async function addRule(page, ui, position, attribute, values, variant) {
+async function addRule(page, ui, attribute, values, variant) {
   await ui.click('Add rule');
-  await ruleBox(page, position).getByLabel('Attribute').fill(attribute);
-  await ruleBox(page, position).getByLabel('Values').fill(values);
-  await ruleBox(page, position).getByLabel('Serve').selectOption(variant);
+  const box = page.locator('.rule').filter({ has: page.getByLabel('Attribute') }).last();
+  await box.getByLabel('Attribute').fill(attribute);
+  await box.getByLabel('Values').fill(values);
+  await box.getByLabel('Serve').selectOption(variant);
 }
 
 test('the list and the flag page follow rollouts, schedules, approvals and experiments', async ({ page, ui, cluster }) => {
@@ -118,8 +119,12 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
   await expect(ruleBox(page, 1)).toContainText('all subjects → 40% true');
   await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
   await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
-  await addRule(page, ui, 1, 'country', 'DE', 'off');
-  await ui.save();
+  await addRule(page, ui, 'country', 'DE', 'off');
+  await ui.inspect('rule-during-rollout');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog ins')).toHaveText([/"DE"/]);
+  await ui.inspect('rule-during-rollout-review');
+  await ui.confirm();
   expect(await variantsOf(cluster, { country: 'DE' })).toEqual(new Set(['off']));
   expect(await variantsOf(cluster, { country: 'FR' })).toEqual(new Set(['off', 'on']));
 
@@ -134,31 +139,65 @@ test('a new rule goes before a rule without conditions', async ({ page, ui, clus
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), { when: [], serve: { variant: 'on' } }])));
   await ui.open('flags/checkout/targeting');
-  await addRule(page, ui, 2, 'country', 'DE', 'off');
+  await addRule(page, ui, 'country', 'DE', 'off');
   await ui.save();
   expect(await Promise.all([{ country: 'DE' }, { country: 'DE', plan: 'pro' }, {}].map((one) => cluster.variant('u', one)))).toEqual(['off', 'on', 'on']);
+});
+
+test('the node places a new rule unless the user moves it past a saved one', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  const [pro, ios, everyone] = [rule('plan', ['pro']), rule('os', ['ios']), { when: [], serve: { variant: 'on' } }];
+  await cluster.write(put('policy', 'checkout', policy([pro, ios, everyone])));
+  await ui.open('flags/checkout/targeting');
+  for (const country of ['DE', 'AT', 'CH']) await addRule(page, ui, 'country', country, 'off');
+  for (const position of [2, 6, 4, 3]) await ruleBox(page, position).getByLabel('Move up').click();
+  await ui.save();
+  const [de, at, ch] = ['DE', 'AT', 'CH'].map((country) => rule('country', [country], 'off'));
+  expect((await savedPolicy(cluster)).rules).toEqual([ios, de, pro, ch, at, everyone]);
+});
+
+test('two editors save different rules and customers', async ({ browser, page, ui, cluster }) => {
+  await cluster.furnish();
+  const customers = (...subjects) => ({ targets: [{ variant: 'on', subjects }] });
+  await cluster.write(put('policy', 'checkout', policy([rule('os', ['ios']), rule('plan', ['pro']), rule('country', ['DE'])], customers('acme', 'trial'))));
+  const otherPage = await newPage(browser);
+  const other = user(otherPage, cluster);
+  for (const editor of [ui, other]) await editor.open('flags/checkout/targeting');
+  await ruleBox(page, 2).getByLabel('Values').fill('pro, team');
+  await ruleBox(page, 1).getByLabel('Remove rule').click();
+  await addRule(page, ui, 'role', 'staff', 'on');
+  await ui.fill('Subject keys', 'acme');
+  await other.fill('Values', 'DE, AT');
+  await addRule(otherPage, other, 'tier', 'gold', 'on');
+  await other.fill('Subject keys', 'acme\ntrial\nzeta');
+  await ui.save();
+  await other.sees('The saved version has changed');
+  await other.save();
+  const rules = [rule('plan', ['pro', 'team']), rule('country', ['DE', 'AT']), rule('role', ['staff']), rule('tier', ['gold'])];
+  expect(await savedPolicy(cluster)).toEqual(policy(rules, customers('acme', 'zeta')));
+  await otherPage.context().close();
 });
 
 test('a draft outlives the start, a step and the end of a rollout', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await ui.open('flags/checkout/targeting');
-  await addRule(page, ui, 1, 'country', 'DE', 'off');
+  await addRule(page, ui, 'country', 'DE', 'off');
   const pending = await startRollout(cluster, [10, 60, 100], { every_seconds: 20 });
   await expect(ruleBox(page, 2)).toContainText('10% true');
   await ui.save();
-  await addRule(page, ui, 2, 'country', 'AT', 'off');
-  await expect(ruleBox(page, 3)).toContainText('60% true');
+  await addRule(page, ui, 'country', 'AT', 'off');
+  await expect(ruleBox(page, 2)).toContainText('60% true');
   await cluster.call(`pending-changes/${pending}:pause`, {});
   await ui.save();
   expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({ variant: 'on', weight: 6000 });
-  await addRule(page, ui, 3, 'country', 'CH', 'off');
+  await addRule(page, ui, 'country', 'CH', 'off');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
-  await expect(ruleBox(page, 4)).toContainText('has ended');
+  await expect(ruleBox(page, 3)).toContainText('has ended');
   await ui.save();
   expect((await savedPolicy(cluster)).rules.map(({ when }) => when[0].values)).toEqual([['DE'], ['AT'], ['CH']]);
 });
 
-test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) => {
+test('a moved rule merges with the start of a rollout', async ({ ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])));
   await ui.open('flags/checkout/targeting');
@@ -166,10 +205,23 @@ test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) =>
   await startRollout(cluster, [5, 100]);
   const [pro, germans, managed] = (await savedPolicy(cluster)).rules;
   await ui.sees('Managed by');
+  await ui.save();
+  expect(await savedPolicy(cluster)).toEqual(policy([germans, pro, managed]));
+});
+
+test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('policy', 'checkout', policy([rule('country', ['DE'], 'off')])));
+  await ui.open('flags/checkout/targeting');
+  await ui.fill('Values', 'AT');
+  await cluster.write(put('policy', 'checkout', policy([rule('country', ['CH'], 'off')])));
+  await startRollout(cluster, [5, 100]);
+  const [, managed] = (await savedPolicy(cluster)).rules;
+  await ui.sees('Managed by');
   await ui.click('Review and save');
   await ui.click('Review overwriting their change');
   await ui.confirm();
-  expect(await savedPolicy(cluster)).toEqual(policy([germans, pro, managed]));
+  expect(await savedPolicy(cluster)).toEqual(policy([rule('country', ['AT'], 'off'), managed]));
 });
 
 test('a staff-only draft stays staff-only when the switch is pressed first', async ({ page, ui, cluster }) => {
@@ -177,7 +229,7 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await cluster.write(put('flag', 'search', BOOLEAN));
   await ui.open('flags/search/targeting');
   await ui.sees('Turning it on now gives them all true. If you save targeting first, its default is false');
-  await addRule(page, ui, 1, 'role', 'staff', 'on');
+  await addRule(page, ui, 'role', 'staff', 'on');
   await page.getByRole('switch').click();
   await expect(page.getByRole('dialog')).toContainText('100% go from the default in the code to true');
   await expect(page.getByRole('dialog')).toContainText('You have unsaved changes to search');
@@ -231,7 +283,7 @@ for (const [title, defer] of [
     const warning = 'the subjects that it matches leave the experiment';
     const dialog = page.getByRole('dialog');
     await ui.open('flags/checkout/targeting');
-    await addRule(page, ui, 1, 'country', 'DE', 'off');
+    await addRule(page, ui, 'country', 'DE', 'off');
     await ui.click('Review and save');
     await ui.fill('Reason', 'legal');
     await expect(dialog).toContainText(warning);
