@@ -243,3 +243,42 @@ async fn requests_serve_the_same_subjects_once_approved() {
     await_changes(&released, "requested", has_taken_effect).await;
     assert_serves(&released, "approved").await;
 }
+
+#[tokio::test]
+async fn a_first_target_and_its_undo_keep_only_a_default_that_was_chosen() {
+    let released = open().await;
+    for (flag, default) in [
+        ("early-disable", "off"),
+        ("early-disable-held", "off"),
+        ("cancelled-first", "off"),
+        ("enabled-then-disabled", "on"),
+        ("chosen-never-enabled", "on"),
+    ] {
+        let path = format!("/v1/environments/compat/policies/{flag}");
+        released.run(&format!("flag target {flag} acme --serve on -e compat"));
+        let targeted = released.get(&path).await;
+        released.run(&format!("flag enable {flag} -e compat"));
+        released.run(&format!("undo {}", targeted["version"]));
+        for policy in [targeted, released.get(&path).await] {
+            assert_eq!(policy["value"]["default"]["variant"], default, "{flag}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn stopping_the_guard_of_a_kept_rollout_moves_nobody() {
+    let released = open().await;
+    for flag in [
+        "kept-guarded",
+        "kept-guarded-rule",
+        "kept-guarded-continued",
+    ] {
+        let policy = released
+            .get(&format!("/v1/environments/compat/policies/{flag}"))
+            .await;
+        let mut rules = policy["value"]["rules"].as_array().unwrap().iter();
+        let guard = rules.find_map(|rule| rule.pointer("/serve/rollout/experiment/key")?.as_str());
+        released.run(&format!("experiment stop {} -e compat", guard.unwrap()));
+    }
+    assert_serves(&released, "stored").await;
+}

@@ -454,9 +454,13 @@ impl<'a> Edit<'a> {
                 true => self.end(),
                 false => self.end().min(*index),
             };
-            match at == self.policy.rules.len() && rule.matches_everyone() {
-                true => self.policy.default = rule.serve,
-                false => self.policy.rules.insert(at, rule),
+            match self.policy.rules.get_mut(at) {
+                None if rule.matches_everyone() => self.policy.default = rule.serve,
+                // A second rule for the same audience would hide this one, and every later edit of it.
+                Some(own) if own.when == rule.when && own.experiment().is_none() => {
+                    own.serve = rule.serve
+                }
+                _ => self.policy.rules.insert(at, rule),
             }
         }
         Ok(())

@@ -70,11 +70,23 @@ pub(crate) fn was(
             _ => Ok(false),
         };
     }
-    // The record is gone, or is of release 0.5.0. One that an undo brought back has an earlier time than its write.
+    // The record is gone, or is of release 0.5.0.
     let Some(disable) = change_at(&object.sibling(Kind::KillSwitch), version)? else {
         return Ok(false);
     };
-    let record = disable.value.and_then(|text| KillSwitch::parse(&text).ok());
-    let is_creation = change_at(object, version)?.is_some_and(|change| change.previous.is_none());
-    Ok(is_creation && record.is_some_and(|record| record.at_ms == disable.time_ms))
+    let Some(record) = disable.value.and_then(|text| KillSwitch::parse(&text).ok()) else {
+        return Ok(false);
+    };
+    if record.placeholder.is_some() {
+        return Ok(record.placeholder == Some(version.get()));
+    }
+    if change_at(object, version)?.is_none_or(|change| change.previous.is_some()) {
+        return Ok(false);
+    }
+    // The undo of a deletion also creates a policy with a record, but that record is older than the deletion.
+    let deletion = history(
+        object,
+        Version::new(version.get() - 1).unwrap_or(Version::ZERO),
+    )?;
+    Ok(deletion.is_none_or(|deletion| deletion.time_ms < record.at_ms))
 }

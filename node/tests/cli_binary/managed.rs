@@ -115,7 +115,7 @@ fn every_raw_write_warns_about_a_managed_rule() {
         .exits(0)
         .complains("managed-rule-copied");
 
-    let altered = copy.replace("8000", "9000");
+    let altered = copy.replace("4000", "5000");
     let later = format!("policy put f -e a --value {altered} --request-approval -o json");
     let pending = node.run(&later).exits(0).json();
     assert_eq!(pending["warnings"][0]["code"], "managed-rule-changed");
@@ -127,7 +127,7 @@ fn every_raw_write_warns_about_a_managed_rule() {
 
     let file = directory.path().join("environments/a/policies/f.json");
     let text = std::fs::read_to_string(&file).unwrap();
-    std::fs::write(&file, text.replace("8000", "9000")).unwrap();
+    std::fs::write(&file, text.replace("4000", "5000")).unwrap();
     node.run(&format!("diff -f {files}"))
         .prints("managed-rule-changed");
     node.run(&format!("policy put f -e a --value {altered}"))
@@ -324,7 +324,7 @@ fn a_kept_split_keeps_the_share_that_an_edit_does_not_name() {
     node.run("flag rollout f -e a also=5 --dry-run")
         .prints("status: 40% → 45%");
     node.run("flag rollout f -e a on=100 --rule default")
-        .prints("status: 40% → 60%");
+        .prints("status: 40% → Everyone");
 }
 
 #[test]
@@ -454,8 +454,33 @@ fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
 
 #[test]
 fn a_restore_skips_a_policy_that_would_get_an_unguarded_rule() {
-    let cancel = ["rollout cancel f -e a"];
-    restore_warns(&rolling(), &cancel, "skipped the policy f in a");
+    let advance = ["rollout advance f -e a"];
+    restore_warns(&rolling(), &advance, "skipped the policy f in a");
+}
+
+#[test]
+fn a_restore_brings_back_a_policy_without_its_cancelled_rollout() {
+    let node = rolling();
+    let later = [
+        "rollout cancel f -e a",
+        "flag rollout f -e a on=100",
+        "flag enable f -e a",
+    ];
+    restore_warns(&node, &later, "is restored without rollout");
+    assert_eq!(served(&node, "-e a"), 0);
+    node.run("experiment list -e a").prints("ended");
+}
+
+#[test]
+fn going_back_to_an_early_disable_leaves_no_launch_behind() {
+    let node = node();
+    let version = node.run("flag disable f -e a -o json").json()["version"].take();
+    for undo in ["policy undo f -e a --to", "undo -e a --yes --since"] {
+        node.run("flag rollout f -e a on=100").exits(0);
+        node.run("flag enable f -e a").exits(0);
+        node.run(&format!("{undo} {version}")).exits(0);
+        assert_eq!(policy(&node, "a")["default"]["variant"], "off", "{undo}");
+    }
 }
 
 #[test]
@@ -475,7 +500,7 @@ fn a_restore_warns_that_it_ends_an_experiment() {
 #[test]
 fn the_flag_list_does_not_show_a_lapsed_rollout_as_in_progress() {
     let node = rolling();
-    let altered = policy(&node, "a").to_string().replace("8000", "9000");
+    let altered = policy(&node, "a").to_string().replace("4000", "5000");
     node.run(&format!("policy put f -e a --value {altered}"))
         .exits(0);
     node.run("flag list -e a")

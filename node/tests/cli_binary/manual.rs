@@ -543,15 +543,15 @@ fn approvals() {
 }
 
 /// Imports new subjects for the running rollout. Of each variant, so many out of ten succeed.
-fn traffic(node: &Single, subjects: std::ops::Range<u32>, successes: [u32; 2]) {
+fn traffic(node: &Single, subjects: [std::ops::Range<u32>; 2], successes: [u32; 2]) {
     let status = node
         .run("rollout status new-search -e production -o json")
         .exits(0)
         .json();
     let experiment = format!("rollout-{}", status["value"]["timeline"][0]["version"]);
     let mut lines = String::new();
-    for n in subjects {
-        for (variant, successes) in ["off", "on"].into_iter().zip(successes) {
+    for ((variant, successes), subjects) in ["off", "on"].into_iter().zip(successes).zip(subjects) {
+        for n in subjects {
             let id = format!("{variant}-{n}");
             let seen = json!({"id": id, "subject_key": id, "flag": "new-search", "variant": variant, "experiment": experiment});
             lines += &format!("{seen}\n");
@@ -578,10 +578,10 @@ fn traffic(node: &Single, subjects: std::ops::Range<u32>, successes: [u32; 2]) {
 #[test]
 fn rollouts() {
     replay("rollouts.md", |node, number| match number {
-        1 => traffic(node, 0..200, [5, 5]),
+        1 => traffic(node, [0..3_040, 0..160], [5, 5]),
         2 => {
             // Under 1,000 events are one request, so the guard sees all of them or none.
-            traffic(node, 200..440, [8, 0]);
+            traffic(node, [3_040..3_500, 160..400], [5, 0]);
             wait_for(node, "the rollback", |change| change["receipt"].is_object());
         }
         _ => {}

@@ -223,14 +223,14 @@ fn edits_keep_the_field() {
     for (line, pointer) in [
         ("env edit e --name E", "/draft/value"),
         ("flag edit f --add-tag web", "/draft/value"),
-        ("flag rollout f -e e on=5", "/draft/value"),
+        ("flag rollout f -e e on=5", "/0/value"),
         (
             "flag target f bo -e e --serve on",
-            "/draft/value/rules/0/when/0",
+            "/0/value/rules/0/when/0",
         ),
         (
             "rule edit f 1 -e e --serve on=20",
-            "/draft/value/rules/0/serve/rollout",
+            "/0/value/rules/0/serve/rollout",
         ),
         ("metric edit unused --above 0", ""),
         ("webhook rotate-secret hook", ""),

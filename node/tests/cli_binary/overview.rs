@@ -94,7 +94,8 @@ fn flags_are_found_by_a_value_or_a_difference() {
 #[test]
 fn a_duplicate_is_disabled_and_has_its_own_salts() {
     let node = node();
-    node.run("flag rollout shop on=50 --rule 1 -e a").exits(0);
+    node.run("flag rollout shop on=50 --rule 1 --bucket-by org -e a")
+        .exits(0);
     node.run("flag duplicate shop copy")
         .prints("50% true / 50% false");
     let [old, new] = ["shop", "copy"]

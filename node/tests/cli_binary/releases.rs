@@ -294,7 +294,7 @@ fn a_write_names_the_pending_changes_that_it_affects() {
         ("flag disable g -e e", "is suspended"),
         (
             "flag target f u1 -e e --serve off",
-            "can no longer be applied",
+            "lapses: another change wrote the same part",
         ),
         (
             "flag disable f -e e --request-approval --at 2999-01-06T09:00Z",

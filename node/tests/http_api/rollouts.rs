@@ -166,7 +166,7 @@ async fn one_huge_refund_does_not_blind_a_capped_metric() {
 async fn evidence_adds_up_over_the_steps_and_each_needs_its_own() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
-    let mut rollout = Rollout::start(&admin, json!({"kind": "conversion"}), &[10, 75, 100]).await;
+    let mut rollout = Rollout::start(&admin, json!({"kind": "conversion"}), &[50, 75, 100]).await;
     rollout.send(&admin, pairs(200, 2, 2)).await;
     let text = rollout.guard().await["text"].to_string();
     assert!(
@@ -241,7 +241,7 @@ async fn errors_that_a_guard_ignores_are_not_taken_for_no_errors() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;
     let metric = json!({"kind": "conversion", "direction": "decrease"});
-    let request = json!({"steps": [5, 100], "every_seconds": 3_600, "guards": [{"metric": "m", "tolerate_absolute": 0.5}]});
+    let request = json!({"steps": [50, 100], "every_seconds": 3_600, "guards": [{"metric": "m", "tolerate_absolute": 0.5}]});
     let mut rollout = Rollout::request(&admin, metric, request).await;
     rollout.send(&admin, pairs(200, 0, 0)).await;
     assert_eq!(rollout.guard().await["verdict"], "safe");
@@ -311,7 +311,8 @@ async fn evictions_from_before_a_rollout_do_not_hold_it() {
     }
     assert_ne!(status().await["evicted"], 0);
     let mut rollout = Rollout::start(&admin, json!({"kind": "conversion"}), &[5, 10, 100]).await;
-    rollout.send(&admin, pairs(200, 2, 2)).await;
+    let others = pairs(1_800, 2, 2).map(|(_, value)| ("off", value));
+    rollout.send(&admin, pairs(200, 2, 2).chain(others)).await;
     rollout.until(is_held_at(2)).await;
     node.shutdown().await;
 }

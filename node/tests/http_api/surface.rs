@@ -109,6 +109,10 @@ async fn every_route_answers_as_documented() {
     crate::releases::exercise(&api).await;
     crate::kill_switch::exercise(&api).await;
     crate::alerts::exercise(&api).await;
+    let edits = json!({"edits": [{"op": "remove_targets", "subjects": ["nobody"]}]});
+    api.post("/v1/environments/prod/flags/a:edit", edits)
+        .await
+        .ok();
     let exposures = "/v1/environments/prod/exposures";
     api.post(exposures, json!({"events": []})).await.ok();
     for path in [exposures.to_owned(), format!("{exposures}/counts")] {

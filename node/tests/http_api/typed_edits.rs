@@ -298,3 +298,57 @@ async fn a_bulk_disable_stops_a_scheduled_launch_and_names_what_it_skips() {
         .await
         .problem(404, "not-found");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_rule_moves_nobody_to_the_default_in_the_code() {
+    let (_node, api) = new_flag().await;
+    let variants = json!({"code": null, "a": 1, "b": 2, "c": 3});
+    api.replace(
+        "/v1/flags/f",
+        json!({"type": "number", "variants": variants, "off_variant": "code"}),
+    )
+    .await;
+    edit(
+        &api,
+        "",
+        json!({"op": "set_percentages", "percentages": {"a": 50, "b": 50}}),
+    )
+    .await
+    .ok();
+    edit(
+        &api,
+        "",
+        json!({"op": "add_rule", "when": germany(), "percentages": {"c": 10}}),
+    )
+    .await
+    .ok();
+    let expected = crate::support::rollout(&[("a", 45), ("c", 10), ("b", 45)]);
+    assert_eq!(stored(&api).await["rules"][0]["serve"], expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shipping_to_an_audience_changes_its_own_rule() {
+    let (_node, api) = new_flag().await;
+    api.create("/v1/metrics/m", json!({"kind": "conversion"}))
+        .await;
+    edit(
+        &api,
+        "",
+        json!({"op": "add_rule", "id": "de", "when": germany(), "variant": "off"}),
+    )
+    .await
+    .ok();
+    let mut expected = stored(&api).await;
+    expected["rules"][0]["serve"] = json!({"variant": "on"});
+    let start = json!({"flag": "f", "control": "off", "metrics": ["m"], "when": germany()});
+    api.post("/v1/environments/prod/experiments/x:start", start)
+        .await
+        .ok();
+    api.post(
+        "/v1/environments/prod/experiments/x:ship",
+        json!({"variant": "on"}),
+    )
+    .await
+    .ok();
+    assert_eq!(stored(&api).await, expected);
+}

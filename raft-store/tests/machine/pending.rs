@@ -387,8 +387,8 @@ fn revoking_any_sign_in_of_the_author_suspends() {
 }
 
 #[test]
-fn a_guarded_rollout_keeps_one_phase_and_other_edits_and_rolls_back() {
-    let mut cluster = cluster("{}");
+fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and_rolls_back() {
+    let mut cluster = cluster_at(13, "{}");
     let guarded = json!({"steps": [1, 25, 50, 100], "every_seconds": 60, "metric": "errors"});
     assert!(matches!(
         cluster.refused(ramp(guarded.clone())),
@@ -400,6 +400,7 @@ fn a_guarded_rollout_keeps_one_phase_and_other_edits_and_rolls_back() {
     )]);
     let key = cluster.created(ramp(guarded.clone()));
     assert!(cluster.refused(ramp(guarded)).as_blocked().is_some());
+    cluster.apply(Command::Raise(FEATURE_LEVEL));
     for slots in [200, 5_000, 10_000] {
         cluster.step(&key);
         let mut edited = cluster.policy_now();

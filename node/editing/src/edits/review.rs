@@ -28,6 +28,7 @@ use crate::stored::{self, document};
 use crate::warnings::Naming;
 
 const DRAFTS_MAX: usize = 500;
+const CHANGED_MEANWHILE: &str = "was changed by someone else during this edit";
 
 /// Reviews the edits of one caller at one version.
 pub struct Editor {
@@ -195,7 +196,7 @@ impl Editor {
     fn merged(&self, object: &ObjectId, base: &Value, value: &Value) -> Result<Value, EditError> {
         let why = match base {
             Value::Null => "already exists",
-            _ => "was changed by someone else during this edit",
+            _ => CHANGED_MEANWHILE,
         };
         // The result goes back to the caller, so it may have no secret that the caller did not send.
         let [mut base, mut current] = [base.clone(), stored::value(&self.view, object)];

@@ -218,7 +218,22 @@ impl Targeting {
             Choice::Variant(text) => Ok(Serve::Variant(meant(&self.flag, &text).into())),
             Choice::Split(split) => {
                 let rest = percentages::rest_variant(&self.policy.default, &self.flag);
-                split.apply(&Serve::Variant(rest.into()), &self.flag, self.unused_salt())
+                let mut start = Serve::Variant(rest.into());
+                // Nobody is moved to the caller's default, so the variants of the default split take up the difference.
+                if let Some(default) = self.policy.default.rollout()
+                    && self.flag.is_caller_default(rest)
+                    && default.ranges().iter().all(|(name, _)| *name != rest)
+                {
+                    let mut shares = build!(Rollout {
+                        weights: default.weights.clone()
+                    });
+                    shares.bucketing.salt = self.unused_salt();
+                    let shares = Serve::from(shares);
+                    if split.apply(&shares, &self.flag, None).is_ok() {
+                        start = shares;
+                    }
+                }
+                split.apply(&start, &self.flag, self.unused_salt())
             }
         }
     }

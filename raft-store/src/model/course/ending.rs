@@ -132,9 +132,12 @@ fn serves_more(policy: &Policy, before: &Policy, off: &str) -> bool {
             targets.flat_map(|target| target.subjects.iter().map(|key| (key, &target.variant))),
         )
     });
-    let mut rules = policy
-        .rules
-        .iter()
-        .filter(|one| !before.rules.contains(one));
+    let is_old = |rule: &Rule| {
+        before
+            .rules
+            .iter()
+            .any(|old| old.when == rule.when && old.serve.percentages() == rule.serve.percentages())
+    };
+    let mut rules = policy.rules.iter().filter(|rule| !is_old(rule));
     rules.any(|rule| rule.serve.variants().any(|name| name != off)) || !now.is_subset(&then)
 }

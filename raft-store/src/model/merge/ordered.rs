@@ -41,7 +41,11 @@ impl<'a> Item<'a> {
 
     /// Whether a rule that comes after it would miss subjects.
     fn stays_last(&self) -> bool {
-        self.is_managed() || self.rule.as_ref().is_some_and(|rule| rule.when.is_empty())
+        self.is_managed() || self.is_general()
+    }
+
+    fn is_general(&self) -> bool {
+        self.rule.as_ref().is_some_and(|rule| rule.when.is_empty())
     }
 
     fn has_same_id(&self, other: &Self) -> bool {
@@ -125,7 +129,10 @@ fn align<'a>(base: &[Item<'a>], values: &'a [Value]) -> Vec<Item<'a>> {
     // An item that stands where another is missing takes that place in the order.
     let mut next = 0;
     for item in &mut side {
-        if item.origin.is_none() && missing.contains(&next) {
+        if item.origin.is_none()
+            && missing.contains(&next)
+            && base[next].is_general() == item.is_general()
+        {
             item.origin = Some(next);
         }
         next = item.origin.map_or(next, |origin| origin + 1);
@@ -202,6 +209,7 @@ pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Opti
 fn with_added<'s, 'a>(first: &'s [Item<'a>], second: &'s [Item<'a>]) -> Option<Vec<&'s Item<'a>>> {
     let places = Vec::from_iter(second.iter().map(|item| position(first, item.origin?)));
     let mut merged = Vec::from_iter(first);
+    let mut place = first.len();
     // From the last, so that the places stay valid.
     for (at, item) in second
         .iter()
@@ -222,10 +230,14 @@ fn with_added<'s, 'a>(first: &'s [Item<'a>], second: &'s [Item<'a>]) -> Option<V
             .unwrap_or(first.len());
         // The range is reversed if a move has left it no place. Otherwise it has what arrived earlier.
         let earlier = first.get(from..to)?;
-        merged.insert(
-            from + earlier.iter().take_while(|one| !one.stays_last()).count(),
-            item,
+        let hides_others = item.rule.as_ref().is_some_and(Rule::matches_everyone);
+        place = place.min(
+            from + earlier
+                .iter()
+                .take_while(|one| hides_others || !one.stays_last())
+                .count(),
         );
+        merged.insert(place, item);
     }
     Some(merged)
 }

@@ -56,9 +56,10 @@ fn the_last_step_of_a_guarded_rollout_is_watched_and_can_be_taken_back() {
         let mut cluster = cluster("{}");
         let key = cluster.start(guarded(&[5, last]));
         cluster.step(&key);
-        let watched = cluster.policy_now();
+        let watched = cluster.served();
         assert_eq!(cluster.step(&key), Applied);
-        assert_eq!(cluster.policy_now(), watched);
+        assert_eq!(cluster.served(), watched);
+        assert_eq!(cluster.policy_now()["rules"], json!([]));
     }
 }
 
@@ -108,10 +109,10 @@ fn a_suspended_rollout_lapses_when_it_is_replaced_and_takes_nothing_back() {
 }
 
 #[test]
-fn a_flag_that_was_enabled_or_targeted_since_stays_enabled() {
-    for is_targeted in [false, true] {
+fn a_flag_that_was_enabled_or_targeted_since_stays_enabled_unless_its_default_would_launch() {
+    for (is_targeted, default) in [(false, "off"), (true, "off"), (false, "on"), (true, "on")] {
         let mut cluster = cluster("{}");
-        cluster.set(DISABLED);
+        cluster.set(&json!({"enabled": false, "default": {"variant": default}}).to_string());
         let key = cluster.start(plain(&[10, 100]));
         if is_targeted {
             let mut edited = cluster.policy_now();
@@ -122,8 +123,12 @@ fn a_flag_that_was_enabled_or_targeted_since_stays_enabled() {
             cluster.written(vec![switch("f", true)]);
         }
         cluster.act(&key, PendingAction::Cancel);
-        assert_eq!(cluster.policy_now()["enabled"], true);
-        assert_eq!(cluster.served().len(), usize::from(is_targeted));
+        assert_eq!(cluster.policy_now()["enabled"], default == "off");
+        assert_eq!(cluster.policy_now()["default"]["variant"], default);
+        assert_eq!(
+            cluster.served().len(),
+            usize::from(is_targeted && default == "off")
+        );
     }
 }
 
@@ -139,14 +144,19 @@ fn an_abort_restores_the_earlier_default() {
         cluster.act(&key, PendingAction::Cancel);
         assert_eq!(cluster.served().len(), 0);
         cluster.written(vec![switch("f", true)]);
-        assert_eq!(cluster.served().len(), 1_000);
+        assert_eq!(cluster.served().len(), if has_policy { 1_000 } else { 0 });
     }
 }
 
 #[test]
-fn enabling_a_flag_after_its_rollback_does_not_serve_the_variant() {
-    for has_policy in [true, false] {
-        let mut cluster = cluster("{}");
+fn enabling_a_flag_after_its_rollback_serves_only_a_default_that_is_known_to_be_chosen() {
+    for (level, has_policy, served) in [
+        (13, true, 0),
+        (13, false, 0),
+        (14, true, 1_000),
+        (14, false, 0),
+    ] {
+        let mut cluster = cluster_at(level, "{}");
         cluster.set(DISABLED);
         if !has_policy {
             cluster.written(vec![delete(policy("f"))]);
@@ -154,7 +164,7 @@ fn enabling_a_flag_after_its_rollback_does_not_serve_the_variant() {
         let key = cluster.start(guarded(&[10, 100]));
         cluster.act(&key, roll_back());
         cluster.written(vec![switch("f", true)]);
-        assert_eq!(cluster.served().len(), 0);
+        assert_eq!(cluster.served().len(), served);
     }
 }
 

@@ -166,6 +166,9 @@ impl Findings {
                 "{why}\n  {variants} variants: {:?}, {text}",
                 journey.commands
             );
+            if self.violations < 100 {
+                println!("{story}");
+            }
             let found = (journey.commands.len(), story);
             let known = self.examples.entry(format!("{} {kind}", &why[..2]));
             let known = known.or_insert(found.clone());

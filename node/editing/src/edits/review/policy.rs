@@ -179,10 +179,40 @@ impl Editor {
         } else if base.is_null() && !written.is_null() {
             base = initial_policy(&flag).to_json();
         }
+        self.check_borrowed_default(&object, &current, [&base, &value])?;
         let value = self.merged(&object, &base, &value)?;
         notes.extend(self.check_policy(&object, &written, &value)?);
         let values = vec![(object, value)];
         Ok(Edited { values, notes })
+    }
+
+    /// A rollout has the control as its default, which can hide that the default was edited after a draft began.
+    fn check_borrowed_default(
+        &self,
+        object: &ObjectId,
+        current: &Policy,
+        sides: [&Value; 2],
+    ) -> Result<(), EditError> {
+        let [Ok(base), Ok(draft)] = sides.map(Policy::from_json) else {
+            return Ok(());
+        };
+        let newer = current
+            .rules
+            .iter()
+            .filter(|rule| base.rules.iter().all(|old| old.id != rule.id));
+        let mut returned = current.clone();
+        for rollout in newer.filter_map(|rule| rollouts::of_rule(&self.view, object, rule)) {
+            rollout.return_split(&mut returned, &self.flag_of(object)?, true);
+        }
+        match base.default == draft.default
+            || [base.default, draft.default].contains(&returned.default)
+        {
+            true => Ok(()),
+            false => Err(EditError::Conflict(
+                object.clone(),
+                super::CHANGED_MEANWHILE,
+            )),
+        }
     }
 
     /// Gives a draft the switch, the rollout and the experiments of the current policy.

@@ -167,11 +167,13 @@ impl Editor {
         if let Some(owner) = managed::rollout(&self.view, object)
             && let Some(after) = merge_edit(&self.view, object, [&written, &before, current])
         {
+            let has_rule = |policy: &Policy| policy.rules.iter().any(|rule| owner.owns(rule));
             let is_altered = match [current, &after].map(Policy::from_json) {
-                [Ok(current), Ok(after)] => {
+                [Ok(current), Ok(after)] if has_rule(&current) => {
                     managed::altered(&owner, &current, &after).is_some()
-                        || current.default != after.default
                 }
+                // At 100%, it has no rule.
+                [Ok(current), Ok(after)] => has_rule(&after) || current.default != after.default,
                 _ => true,
             };
             refuse(

@@ -44,6 +44,14 @@ pub(super) struct Cluster {
     waiting: [Option<WaitingEdit>; 2],
 }
 
+/// Rollouts and experiments are named after a version, which makes no other difference.
+fn digest_without_versions(text: &str) -> u64 {
+    let parts = text
+        .split(['-', 'x'])
+        .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()));
+    xxh3_64(String::from_iter(parts).as_bytes())
+}
+
 fn second_author() -> Author {
     Author {
         id: "name/second".into(),
@@ -145,12 +153,11 @@ impl Cluster {
 
     /// Tells apart the states that have the same standing requests.
     pub(super) fn policy_digest(&self) -> u64 {
-        xxh3_64(
+        digest_without_versions(
             self.world
                 .machine
                 .text(&policy_id(ENVIRONMENTS[0]))
-                .unwrap_or_default()
-                .as_bytes(),
+                .unwrap_or_default(),
         )
     }
 
@@ -170,7 +177,7 @@ impl Cluster {
                 pending,
             )
         });
-        xxh3_64(format!("{:?}", Vec::from_iter(states)).as_bytes())
+        digest_without_versions(&format!("{:?}", Vec::from_iter(states)))
     }
 
     /// `None` if the node refuses it. The record gives the position of a rule.

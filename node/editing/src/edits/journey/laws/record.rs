@@ -375,11 +375,18 @@ impl Record {
 
     /// Of all that a core command can depend on.
     pub(super) fn digest(&self) -> u64 {
-        let mut recent = self.environment().clone();
-        recent
-            .history
-            .drain(..recent.history.len().saturating_sub(2));
-        xxh3_64(format!("{recent:?} {:?}", self.rollouts).as_bytes())
+        let EnvironmentRecord {
+            now,
+            history,
+            waiting,
+            has_stored_salts,
+            ..
+        } = self.environment();
+        let entries = history.iter().rev().take(2).chain(waiting);
+        let entries = Vec::from_iter(
+            entries.map(|one| (one.command, &one.before, &one.after, one.is_undisturbed())),
+        );
+        xxh3_64(format!("{now:?} {entries:?} {has_stored_salts} {:?}", self.rollouts).as_bytes())
     }
 
     pub(super) fn makes_sense(&self, command: Command) -> bool {

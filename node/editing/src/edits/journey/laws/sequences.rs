@@ -4,7 +4,7 @@ use super::Audience::{Germany, Pro};
 use super::Command::*;
 use super::Variant::{Alt, On};
 use super::Wish::*;
-use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT};
+use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT, Stop};
 use crate::edits::journey::world::World;
 
 const UNGUARDED: Plan = Plan {
@@ -233,4 +233,51 @@ fn a_kept_layer_is_the_users_own_percentage() {
     ] {
         continue_with(kept.clone(), commands);
     }
+}
+
+#[test]
+fn the_undo_of_a_period_brings_back_a_chosen_default_over_a_placeholder() {
+    check(2, &[Enable, Delete, Disable, UndoSince(2), Duplicate]);
+}
+
+#[test]
+fn the_last_step_of_a_running_rollout_cannot_be_undone() {
+    let commands = [
+        Edit(AddRule(Germany, On, 20)),
+        Enable,
+        StartRollout(RULE_ROLLOUT),
+        Advance,
+        Advance,
+    ];
+    assert!(matches!(
+        continue_with(Journey::new(2), &commands).after(Undo(1)),
+        Err(Stop::Skipped)
+    ));
+}
+
+#[test]
+fn a_draft_conflicts_with_a_default_that_a_rollout_has_borrowed() {
+    let commands = [
+        Later(Delay::Draft, Percent(None, On, 100)),
+        Edit(Percent(None, On, 20)),
+        StartRollout(ROLLOUT),
+    ];
+    assert!(matches!(
+        continue_with(Journey::new(2), &commands).after(Land),
+        Err(Stop::Skipped)
+    ));
+}
+
+#[test]
+fn rules_keep_their_order_of_arrival_across_the_end_of_a_rollout() {
+    check(
+        2,
+        &[
+            StartRollout(ROLLOUT),
+            Later(Delay::Schedule, AddRule(Pro, On, 100)),
+            Edit(AddRule(Germany, On, 0)),
+            Keep,
+            Land,
+        ],
+    );
 }

@@ -14,6 +14,7 @@ use serde_json::Value;
 
 use super::{Editor, UndoScope, not_revived};
 use crate::earlier::Earlier;
+use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
@@ -72,7 +73,14 @@ impl Editor {
                     &mut undo.edited.notes,
                 )?;
             }
-            self.undo_object(object, value, &mut undo);
+            // A placeholder looks like a policy whose default was chosen, and is none.
+            let current = match self.is_placeholder(object)? {
+                true => initial_policy(&self.flag_of(object)?).to_json(),
+                false => stored::value(&self.view, object),
+            };
+            if value != current {
+                self.undo_object(object, value, &current, &mut undo);
+            }
         }
         let mut preview = self.review_valid(&mut undo)?;
         // The advice to stage a new value does not fit the return of an old one.
@@ -137,13 +145,17 @@ impl Editor {
         undo.edit.project.is_none() || self.project_since(undo.earlier, object) == undo.edit.project
     }
 
-    fn undo_object(&self, object: &ObjectId, value: Value, undo: &mut PeriodUndo<'_>) {
+    fn undo_object(
+        &self,
+        object: &ObjectId,
+        value: Value,
+        current: &Value,
+        undo: &mut PeriodUndo<'_>,
+    ) {
         let text = undo.earlier.changed[object]
             .as_ref()
             .map(|(_, text)| &**text);
-        if value == stored::value(&self.view, object)
-            || !self.was_served(undo.earlier, object, text)
-        {
+        if !self.was_served(undo.earlier, object, text) {
             return;
         }
         if !self.is_selected(undo, object) {
@@ -157,7 +169,7 @@ impl Editor {
             Kind::Flag if undo.edit.all == Some(true) => self.undo_flag(object, &value, undo),
             Kind::Flag => undo.leave(object, "all environments share its definition"),
             Kind::Environment => undo.leave(object, "its settings have their own undo"),
-            Kind::Policy => self.undo_policy(object, value, undo),
+            Kind::Policy => self.undo_policy(object, value, Policy::from_json(current).ok(), undo),
             _ => undo.edited.values.push((object.clone(), value)),
         }
     }
@@ -166,7 +178,7 @@ impl Editor {
     fn review_valid(&self, undo: &mut PeriodUndo<'_>) -> Result<api::Preview, EditError> {
         let earlier = undo.earlier;
         let Edited { values, notes } = &mut undo.edited;
-        values.retain(|(object, value)| *value != stored::value(&self.view, object));
+        *values = self.changing(std::mem::take(values))?;
         notes.extend(self.lapsed_since(earlier, values));
         values
             .iter()
@@ -312,9 +324,15 @@ impl Editor {
         undo.edited.values.push((object.clone(), value));
     }
 
-    fn undo_policy(&self, object: &ObjectId, then: Value, undo: &mut PeriodUndo<'_>) {
+    fn undo_policy(
+        &self,
+        object: &ObjectId,
+        then: Value,
+        current: Option<Policy>,
+        undo: &mut PeriodUndo<'_>,
+    ) {
         let view = &self.view;
-        let current: Option<Policy> = stored::document(view, object);
+
         let rules = current.as_ref().map_or(&[][..], |policy| &policy.rules);
         if let Some(owner) = Owners::of(view, object, rules).0.first() {
             return undo.leave_running(object, owner);
