@@ -352,3 +352,22 @@ async fn shipping_to_an_audience_changes_its_own_rule() {
     .ok();
     assert_eq!(stored(&api).await, expected);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_second_scheduled_edit_never_meets_the_default_of_an_early_disable() {
+    let (_node, api) = new_flag().await;
+    switch(&api, "disable").await;
+    let first = edit(&api, MONDAY, target("acme")).await;
+    let second = edit(&api, TUESDAY, target("globex")).await;
+    let [first, second] = [first, second].map(|reply| {
+        format!(
+            "/v1/pending-changes/{}",
+            reply.json["pending"].as_str().unwrap()
+        )
+    });
+    assert_eq!(api.get(&second).await.json["value"]["state"], "active");
+    api.send("POST", &format!("{first}:cancel"), &[], None)
+        .await
+        .ok();
+    assert_eq!(api.get(&second).await.json["value"]["state"], "lapsed");
+}

@@ -81,6 +81,14 @@ impl<'a> Forecast<'a> {
             PendingOp::Enable | PendingOp::Disable => Some(self.switched(current, true)),
             PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
+            // As on a missing policy, an edit that builds on another one cannot run without that.
+            PendingOp::Put
+                if self.is_placeholder(current)
+                    && !write.before.is_null()
+                    && write.before != *current =>
+            {
+                None
+            }
             PendingOp::Put => merge_edit(
                 self.machine,
                 self.object,
@@ -113,6 +121,20 @@ impl<'a> Forecast<'a> {
         }
     }
 
+    /// Whether a value is the stored one, and its kill switch says that nobody chose it.
+    fn is_placeholder(self, current: &Value) -> bool {
+        let (Kind::Policy, Some(found)) =
+            (self.object.stored_kind(), self.machine.object(self.object))
+        else {
+            return false;
+        };
+        let marked = self
+            .machine
+            .kill_switch(self.object)
+            .and_then(|record| record.placeholder);
+        marked == Some(found.version.get()) && *current == self.stored()
+    }
+
     /// Whether a write that was made against no policy meets one that a disable has created. If somebody chooses the
     /// same value, the write gets a base at once.
     pub(super) fn is_placeholder_for(self, write: &PendingWrite, current: &Value) -> bool {
@@ -122,8 +144,37 @@ impl<'a> Forecast<'a> {
                 == Policy::from_json(&self.switched(&Value::Null, false)).ok()
     }
 
+    /// The base that a write against no policy needs when another one stores `new`. `None` if it can stay without one.
+    pub(super) fn base_after(
+        self,
+        write: &PendingWrite,
+        new: &Value,
+        is_switch: bool,
+    ) -> Option<Value> {
+        let stored = self.stored();
+        let is_first_switch =
+            is_switch && (stored.is_null() || self.is_placeholder_for(write, &stored));
+        let base = match (is_first_switch, self.is_placeholder_for(write, new)) {
+            // Somebody chose what looks like a placeholder.
+            (false, true) => self.first_base(write, new)?,
+            // A launch chooses the default only until the percentage that somebody has asked for is due.
+            (true, false) => {
+                let flag = flag_of(self.machine, self.object).ok()?;
+                match Policy::from_json(&write.value).ok()?.default.variant() {
+                    Some(name) if name == flag.off_variant || name == flag.on_variant() => {
+                        self.first_base(write, new)?
+                    }
+                    _ => self.switched(new, false),
+                }
+            }
+            _ => return None,
+        };
+        // A put of its own base would count as a disable.
+        (Policy::from_json(&base).ok() != Policy::from_json(&write.value).ok()).then_some(base)
+    }
+
     /// The base of a first policy, now that somebody else has made one.
-    pub(super) fn first_base(self, write: &PendingWrite, current: &Value) -> Option<Value> {
+    fn first_base(self, write: &PendingWrite, current: &Value) -> Option<Value> {
         let flag = flag_of(self.machine, self.object).ok()?;
         let initial = Policy::serving(&flag.off_variant, false);
         // An edit changes a part of the initial policy, and never enables it. Anything else also states the default.

@@ -55,10 +55,8 @@ pub(super) fn update(
     }
     let values = decided.values();
     for (object, value) in &values {
-        let is_first_switch =
-            decided.switched.contains(object) && draft.machine.object(object).is_none();
-        if object.stored_kind() == Kind::Policy && !is_first_switch {
-            others.note_chosen_default(object, *value);
+        if object.stored_kind() == Kind::Policy {
+            others.note_chosen_default(object, *value, decided.switched.contains(object));
         }
         others.lapse_conflicting(object, *value);
         if object.stored_kind() == Kind::Flag {
@@ -147,21 +145,19 @@ impl<'a> Others<'a> {
         }
     }
 
-    /// Keeps the changes that were made against no policy from taking this value for a placeholder.
-    fn note_chosen_default(&mut self, object: &ObjectId, value: Option<&str>) {
+    /// Gives a base to the changes that were made against no policy, once it has a default that was launched or chosen.
+    fn note_chosen_default(&mut self, object: &ObjectId, value: Option<&str>, is_switch: bool) {
         let machine = &self.draft.machine;
         let forecast = Forecast { machine, object };
         let now = LazyCell::new(|| parsed(value));
         self.each_on(object, |other| {
             let has_started = other.change.step > 0;
-            for write in other
-                .change
-                .writes
-                .iter_mut()
-                .filter(|write| write.is_of(object))
-            {
-                if !has_started && write.is_bound() && forecast.is_placeholder_for(write, &now) {
-                    write.before = forecast.first_base(write, &now).unwrap_or_default();
+            for write in &mut other.change.writes {
+                if !has_started && write.is_of(object) && write.is_bound() && write.before.is_null()
+                {
+                    write.before = forecast
+                        .base_after(write, &now, is_switch)
+                        .unwrap_or_default();
                 }
             }
         });

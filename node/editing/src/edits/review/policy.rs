@@ -178,6 +178,9 @@ impl Editor {
             base = written.clone();
         } else if base.is_null() && !written.is_null() {
             base = initial_policy(&flag).to_json();
+        } else if is_placeholder && base != written {
+            // The policy of this draft was deleted.
+            return Err(EditError::Conflict(object, super::CHANGED_MEANWHILE));
         }
         self.check_borrowed_default(&object, &current, [&base, &value])?;
         let value = self.merged(&object, &base, &value)?;

@@ -466,6 +466,10 @@ impl Record {
             Command::Land => {
                 let Entry { before, after, .. } = self.environment().waiting.as_ref().unwrap();
                 if before.asked.default != after.asked.default {
+                    // The author began with the default that is served now, although a rollout brought it about.
+                    if now.served().default == before.asked.default {
+                        now.asked.default = before.asked.default;
+                    }
                     now.rollout.take_if(|rollout| rollout.plan.rule.is_none());
                 }
                 let place = now.new_rule_position();
@@ -474,6 +478,20 @@ impl Record {
             Command::Enable => {
                 if stage != Stage::Configured && self.variants == 2 {
                     now.asked.default = only(Variant::On);
+                    // A percentage that waits follows the launch.
+                    if let Some(Entry {
+                        command, before, ..
+                    }) = &mut self.environments[self.here].waiting
+                        && matches!(
+                            command,
+                            Command::Later(
+                                Delay::Schedule | Delay::Approval,
+                                Wish::Percent(None, _, ..100)
+                            )
+                        )
+                    {
+                        before.asked.default = now.asked.default;
+                    }
                 }
                 now.asked.is_on = true;
             }

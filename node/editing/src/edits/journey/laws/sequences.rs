@@ -281,3 +281,15 @@ fn rules_keep_their_order_of_arrival_across_the_end_of_a_rollout() {
         ],
     );
 }
+
+#[test]
+fn a_scheduled_first_percentage_follows_a_launch() {
+    let later = [
+        Later(Delay::Schedule, Percent(None, On, 20)),
+        Enable,
+        Edit(Target(0, Some(On))),
+        Land,
+    ];
+    check(2, &later);
+    check(2, &[&[Disable][..], &later].concat());
+}
