@@ -82,13 +82,7 @@ impl<'a> Forecast<'a> {
             PendingOp::Members => members::fits(write, current).then(|| current.clone()),
             PendingOp::Delete => (write.before == *current).then_some(Value::Null),
             // As on a missing policy, an edit that builds on another one cannot run without that.
-            PendingOp::Put
-                if self.is_placeholder(current)
-                    && !write.before.is_null()
-                    && write.before != *current =>
-            {
-                None
-            }
+            PendingOp::Put if self.lacks_base(write, current) => None,
             PendingOp::Put => merge_edit(
                 self.machine,
                 self.object,
@@ -121,8 +115,8 @@ impl<'a> Forecast<'a> {
         }
     }
 
-    /// Whether a value is the stored one, and its kill switch says that nobody chose it.
-    fn is_placeholder(self, current: &Value) -> bool {
+    /// Whether a put was made against some targeting, and meets the placeholder that is stored.
+    fn lacks_base(self, write: &PendingWrite, current: &Value) -> bool {
         let (Kind::Policy, Some(found)) =
             (self.object.stored_kind(), self.machine.object(self.object))
         else {
@@ -132,7 +126,11 @@ impl<'a> Forecast<'a> {
             .machine
             .kill_switch(self.object)
             .and_then(|record| record.placeholder);
-        marked == Some(found.version.get()) && *current == self.stored()
+        marked == Some(found.version.get())
+            && *current == self.stored()
+            && Policy::from_json(&write.before).is_ok_and(|base| {
+                base != Policy::serving(base.default.variant().unwrap_or_default(), base.enabled)
+            })
     }
 
     /// Whether a write that was made against no policy meets one that a disable has created. If somebody chooses the
