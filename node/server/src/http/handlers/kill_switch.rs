@@ -147,11 +147,12 @@ fn unstopped(call: &Call, view: &Machine, skipped: &[ObjectId]) -> Vec<Warning> 
     let visible = pending
         .filter(|(key, change)| !change.only_disables() && call.caller.may_see_pending(view, key)); // I12
     let warnings = visible.map(|(key, change)| {
-Code::PendingChange.warning(format!(
-            "{key} ({}) is not stopped, because its flag has no policy and creating one needs an approval; cancel it",
+        Code::PendingChange.warning(format!(
+            "{key} ({}) is not stopped, because its flag has no policy \
+             and creating one needs an approval; cancel it",
             change.summary()
         ))
-});
+    });
     warnings.collect()
 }
 

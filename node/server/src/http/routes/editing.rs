@@ -25,7 +25,14 @@ const TRAFFIC_PERIOD: &[Param] = &[Param {
     about: "How far to look back. Default: 3h.",
 }];
 
-pub(super) const ROUTES: &[Route] = &[switch(ops::EditFlag::SPEC, "Edit the rules, percentages, targets or prerequisites of a flag. It never turns the flag on.", |call| Box::pin(edit::post(call))).body_max(16 * MIB).etag(false),
+pub(super) const ROUTES: &[Route] = &[
+    switch(
+        ops::EditFlag::SPEC,
+        "Edit the rules, percentages, targets or prerequisites of a flag.",
+        |call| Box::pin(edit::post(call)),
+    )
+    .body_max(16 * MIB)
+    .etag(false),
     Route {
         permission: Permission::WriteEach,
         tag: "changes",
