@@ -22,6 +22,7 @@ pub(crate) struct Course<'a> {
     pub(crate) before: Option<Policy>,
     /// See [`PendingChange::grows_in_place`](super::values::PendingChange::grows_in_place).
     pub(crate) grows_in_place: bool,
+    pub(crate) has_own_salt: bool,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
@@ -353,7 +354,7 @@ impl Course<'_> {
     fn split(&self, step: usize) -> Rollout {
         let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
         let earlier = match self.continued() {
-            None if self.grows_in_place => self.inherited(),
+            None if self.grows_in_place && !self.has_own_salt => self.inherited(),
             continued => continued.cloned(),
         };
         let is_new = earlier.is_none();

@@ -65,6 +65,7 @@ impl<'a> Binding<'a> {
             writes: vec![write.clone()],
             rollout: change.rollout.clone(),
             grows_in_place: change.grows_in_place,
+            has_own_salt: change.has_own_salt,
             at_ms: change.at_ms,
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),

@@ -199,6 +199,7 @@ impl<'a> Forecast<'a> {
                 name: course.name.clone(),
                 before: policy.clone(),
                 grows_in_place: change.grows_in_place,
+                has_own_salt: change.has_own_salt,
                 hosts: &[],
                 canary_experiment: None,
             };

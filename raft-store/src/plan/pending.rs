@@ -7,6 +7,7 @@ mod canary;
 mod creation;
 pub(super) mod members;
 mod moving;
+mod salts;
 mod shortcuts;
 mod steps;
 

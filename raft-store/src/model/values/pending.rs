@@ -48,6 +48,10 @@ pub struct PendingChange {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub grows_in_place: bool,
+    /// Whether such a rollout does not share the buckets of another split, because that would skew its percentages.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub has_own_salt: bool,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -378,6 +382,7 @@ impl PendingChange {
             ramp: self.rollout.as_ref()?,
             name: self.rule_name(),
             grows_in_place: self.grows_in_place,
+            has_own_salt: self.has_own_salt,
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }

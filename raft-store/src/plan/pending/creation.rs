@@ -6,7 +6,7 @@ use pennon_evaluator::Fault;
 use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
-use super::{Decision, Transition, invalid, members};
+use super::{Decision, Transition, invalid, members, salts};
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
 use crate::model::level::{GUARDS, ROLLOUTS_IN_PLACE};
@@ -49,6 +49,8 @@ impl Transition<'_> {
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
             self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
+            self.change.has_own_salt = self.change.grows_in_place
+                && salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true);
         }
         self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {

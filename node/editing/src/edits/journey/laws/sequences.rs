@@ -1,11 +1,14 @@
 //! Sequences that are too long for the short search, or that need an earlier feature level.
 
+use pennon_raft_store::command::ObjectId;
+use serde_json::json;
+
 use super::Audience::{Germany, Pro};
 use super::Command::*;
 use super::Variant::{Alt, On};
 use super::Wish::*;
 use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT, Stop};
-use crate::edits::journey::world::World;
+use crate::edits::journey::world::{FLAG, World, policy_id, put};
 
 const UNGUARDED: Plan = Plan {
     is_guarded: false,
@@ -292,4 +295,24 @@ fn a_scheduled_first_percentage_follows_a_launch() {
     ];
     check(2, &later);
     check(2, &[&[Disable][..], &later].concat());
+}
+
+#[test]
+fn a_rollout_does_not_inherit_the_salt_of_a_segment_that_precedes_it() {
+    let mut world = World::new();
+    let half = json!({"rules": [{"when": [], "rollout": {"share": 50, "of": 100}}]});
+    let weights = json!([{"variant": "on", "weight": 50}, {"variant": "off", "weight": 50}]);
+    let policy = json!({"enabled": true, "default": {"variant": "off"}, "rules": [
+        {"when": [{"attribute": "plan", "op": "exists"}], "serve": {"rollout": {"weights": weights}}},
+        {"when": [{"op": "in_segment", "values": [FLAG]}], "serve": {"variant": "off"}},
+    ]});
+    let segment = ObjectId::segment("staging".parse().unwrap(), FLAG);
+    world
+        .commit(vec![put(segment, half), put(policy_id("staging"), policy)])
+        .unwrap();
+    let ramp = json!({"steps": [40, 100], "every_seconds": 60});
+    world.start_rollout(&policy_id("staging"), &ramp).unwrap();
+    // 40% of the half outside the segment.
+    let served = world.getting("staging", "on").len();
+    assert!((150..250).contains(&served), "{served}");
 }
