@@ -84,9 +84,10 @@ test('counts for 30 flags arrive without disturbing the user', async ({ page, ui
   await openEnable(page, ui);
   await expect(panel(page)).toContainText('Unknown: no reads so far');
   await ui.fill('Reason', 'launch');
-  const before = [await buttonBox(page), await ui.field('Reason').boundingBox()];
+  await expect(page.locator('.live-lines')).toBeHidden();
   await readUntil(page, cluster, '<i>shop</i>', 'step-9', '100% go from false to true');
   await expect(page.locator('.live-flag').first()).toContainText('<i>shop</i>');
+  const before = [await buttonBox(page), await ui.field('Reason').boundingBox()];
   await page.locator('.live-lines').evaluate((lines) => lines.scrollTo(0, 40));
   await readUntil(page, cluster, 'web', null, 'Bulk reads');
   await expect(page.locator('.live-lines')).toHaveJSProperty('scrollTop', 40);

@@ -31,6 +31,10 @@ api_types! {
         flag: String,
         /// Whether a gate judges it. It does not if the changed flag is off afterwards.
         gated: bool,
+        /// Of a gated flag: the share of subjects who move whatever their attributes. It needs no reads.
+        general_percent?: f64,
+        /// Of a flag that is new here: the variant without the feature, which probably equals the callers' default.
+        initial_variant?: String,
         /// The services that have read it within a day, or during the review.
         services: Vec<LiveService>,
         /// If no service is known to read it: `new`, `unused`, `prerequisite` or `unknown`.

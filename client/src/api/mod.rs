@@ -26,6 +26,7 @@ mod fields;
 mod history;
 mod import;
 mod live;
+mod movers;
 mod objects;
 #[macro_use]
 mod operation;
@@ -42,6 +43,7 @@ mod values;
 
 pub use self::{
     alerts::*, cluster::*, delivery::*, descriptions::*, edits::*, evaluation::*, events::*,
-    experiments::*, exposures::*, history::*, import::*, live::*, objects::*, operation::*,
-    outlines::*, preview::*, problems::*, releases::*, requests::*, usage::*, values::*,
+    experiments::*, exposures::*, history::*, import::*, live::*, movers::*, objects::*,
+    operation::*, outlines::*, preview::*, problems::*, releases::*, requests::*, usage::*,
+    values::*,
 };

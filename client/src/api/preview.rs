@@ -167,6 +167,8 @@ api_types! {
         effects: Vec<FlagEffect>,
         /// The number of affected flags.
         effects_total: usize,
+        /// Who gains and who loses.
+        movers?: super::Movers,
         /// With `live=true`, which leaves the rest empty, except for warnings of lifted kill switches.
         live?: super::LiveReview,
     }

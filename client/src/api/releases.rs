@@ -26,9 +26,11 @@ api_types! {
         /// Of a paused or suspended change: how what it would do differs from what it showed. Resuming accepts that.
         #[serde(default)]
         differences: Vec<super::ObjectDiff>,
-        /// Who gets another result when it starts. Empty for a change of more than 50 objects.
+        /// The first 20 flags that its start affects.
         #[serde(default)]
         effects: Vec<super::FlagEffect>,
+        /// Who gains and who loses when it starts.
+        movers?: super::Movers,
         /// In a few words.
         summary: String,
         /// One per write.

@@ -38,6 +38,21 @@ impl Trace for AllFaults {
     }
 }
 
+impl Snapshot {
+    /// The same with other states, each named once. Its version and digest stay, so it must never be served.
+    #[doc(hidden)]
+    pub fn with_states(
+        &self,
+        upserts: &[EncodedState],
+        removals: &[StateKey],
+    ) -> Result<Self, DecodeError> {
+        let table = self.table.change(upserts, removals);
+        let mut changed = self.clone();
+        changed.table = table.map_err(|(_, error)| error)?.into();
+        Ok(changed)
+    }
+}
+
 impl ProposedSnapshots {
     pub fn new(
         before: &Snapshot,
@@ -56,9 +71,7 @@ impl ProposedSnapshots {
             let what = "a proposal changes a state twice";
             return Err(DecodeError::Invalid { what });
         }
-        let table = before.table.change(&upserts, removals);
-        let mut after = before.clone();
-        after.table = table.map_err(|(_, error)| error)?.into();
+        let after = before.with_states(&upserts, removals)?;
         Ok(Self {
             before: before.clone(),
             after,

@@ -66,22 +66,57 @@ pub struct ListEdit<'a> {
     pub len: usize,
 }
 
+/// The rest of an encoded list of subject keys.
+#[derive(Clone, Default)]
+struct EncodedKeys<'a> {
+    left: usize,
+    rest: &'a [u8],
+}
+
+impl<'a> Iterator for EncodedKeys<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        self.left = self.left.checked_sub(1)?;
+        let len = take_len(&mut self.rest)?;
+        self.rest.split_off(..len)
+    }
+}
+
 impl EncodedState {
+    /// The included and the excluded keys of a segment, each sorted. `None` for a flag.
+    #[doc(hidden)]
+    pub fn members(&self) -> Option<[impl Iterator<Item = &[u8]> + Default; 2]> {
+        let (_, mut rest) = self.split_at_lists()?;
+        let included = EncodedKeys {
+            left: take_len(&mut rest)?,
+            rest,
+        };
+        let mut excluded = included.clone();
+        excluded.by_ref().for_each(drop);
+        excluded.left = take_len(&mut excluded.rest)?;
+        Some([included, excluded])
+    }
+
+    /// A segment's format, tag and key, and what follows the versions of its policy and its state.
+    fn split_at_lists(&self) -> Option<(&[u8], &[u8])> {
+        if self.kind() != StateKind::Segment {
+            return None;
+        }
+        let (head, rest) = self.bytes().split_at_checked(13 + self.key().len())?;
+        Some((head, rest.get(16..)?))
+    }
+
     /// The segment that compiling the edited source at `version` would give, and what changed. `None` for a flag.
     pub fn with_members<'a>(
         &self,
         edit: &'a MemberEdit,
         version: Version,
     ) -> Option<(Bytes, [ListEdit<'a>; 2])> {
-        if self.kind() != StateKind::Segment {
-            return None;
-        }
+        let (head, mut rest) = self.split_at_lists()?;
         let mut ids: Vec<&str> = edit.ids.iter().map(String::as_str).collect();
         ids.sort_unstable();
         ids.dedup();
-        // Format, tag and key; then the versions of the policy and of the state.
-        let (head, rest) = self.bytes().split_at_checked(13 + self.key().len())?;
-        let mut rest = rest.get(16..)?;
         let mut out = Vec::with_capacity(
             self.bytes().len() + ids.iter().map(|id| 8 + id.len()).sum::<usize>(),
         );

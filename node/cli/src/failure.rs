@@ -202,6 +202,14 @@ impl Failure {
         self
     }
 
+    /// Says something else first, and keeps its own message as a detail.
+    #[must_use]
+    pub(crate) fn beginning(mut self, message: String) -> Failure {
+        self.hints
+            .insert(0, std::mem::replace(&mut self.message, message));
+        self
+    }
+
     /// Returns the problem document: the node's own when it sent one.
     pub(crate) fn problem(&self) -> Value {
         match &self.problem {

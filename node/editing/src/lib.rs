@@ -23,6 +23,7 @@ pub mod lint;
 pub mod live;
 pub mod managed;
 pub mod manifest;
+pub mod movers;
 pub mod openfeature;
 pub mod placeholder;
 pub mod present;

@@ -1,8 +1,10 @@
 //! What a live review asks of applications, and who may ask it.
 
+mod evidence;
 pub mod gate;
 mod needs;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Flag, is_enabled};
@@ -15,9 +17,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::caller::Caller;
+use crate::edits::review::Editor;
+use crate::movers::{self, Versions, WORK_MAX};
 use crate::present::{diff, words};
-use crate::stored;
+use crate::stored::{self, reachable, uses};
 
 pub const DURATION_MAX: std::time::Duration = std::time::Duration::from_secs(15 * 60);
 const FLAGS_MAX: usize = 100;
@@ -121,6 +124,11 @@ pub enum Unavailable {
 pub struct FlagPlan {
     pub key: String,
     pub is_new: bool,
+    /// Whether callers get the default in their code afterwards.
+    pub is_retired: bool,
+    /// As in `api::LiveFlag`.
+    pub general_percent: Option<f64>,
+    pub initial_variant: Option<String>,
     /// Before and after, how its variants read, where that is not their name.
     pub labels: [BTreeMap<&'static str, &'static str>; 2],
     /// False if it is affected only through a flag that is off afterwards.
@@ -148,7 +156,7 @@ pub fn fingerprint(plans: &[LivePlan]) -> String {
 pub(crate) struct PlannedChange<'a> {
     pub(crate) before: &'a Machine,
     pub(crate) after: &'a Machine,
-    pub(crate) caller: &'a Caller,
+    pub(crate) editor: &'a Editor,
     /// Whether it is a pending change, of which approvers can know.
     pub(crate) is_stored: bool,
 }
@@ -262,9 +270,19 @@ impl PlannedChange<'_> {
                 .into_iter()
                 .filter(|flag| !proposal.flags.contains(flag)),
         );
+        let percents = self.general_percents(environment, &gated);
+        // If the list is cut, a gate must still see the largest move.
+        if flags.len() > FLAGS_MAX {
+            flags.sort_by_key(|key| {
+                Reverse(percents.get(key).map(|percent| (percent * 1e3) as u64))
+            });
+        }
         flags.sort_by_key(|key| !gated.contains(key));
         let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
             is_new: !is_served(&key.as_str()),
+            is_retired: served_flag(self.after, environment, &key).is_none(),
+            general_percent: percents.get(&key).copied(),
+            initial_variant: self.initial_variant(environment, &key),
             is_gated: gated.contains(&key),
             labels: [self.before, self.after].map(|view| {
                 let flag = stored::document(view, &ObjectId::flag(key.as_str()));
@@ -297,6 +315,46 @@ impl PlannedChange<'_> {
         }
     }
 
+    fn general_percents(
+        &self,
+        environment: &EnvironmentKey,
+        flags: &BTreeSet<String>,
+    ) -> BTreeMap<String, f64> {
+        let Editor {
+            caller,
+            loaded,
+            now_ms,
+            ..
+        } = self.editor;
+        let visible = flags
+            .iter()
+            .filter(|flag| caller.may_see(&ObjectId::policy(environment.clone(), flag.as_str()))); // I12
+        let keys = Vec::from_iter(visible.flat_map(|flag| StateKey::new(StateKind::Flag, flag)));
+        let versions = Versions::load(
+            [self.before, self.after],
+            environment,
+            keys.clone(),
+            loaded(environment),
+            *now_ms,
+        );
+        let percents = keys.iter().filter_map(|key| {
+            let percent =
+                movers::general_percent(versions.as_ref()?, key, WORK_MAX / keys.len() as u64);
+            Some((key.key().to_owned(), percent))
+        });
+        percents.collect()
+    }
+
+    fn initial_variant(&self, environment: &EnvironmentKey, key: &str) -> Option<String> {
+        let [None, Some(flag)] =
+            [self.before, self.after].map(|view| served_flag(view, environment, key))
+        else {
+            return None;
+        };
+        let control = flag.control_variant();
+        (flag.variants[control] != true).then(|| control.into())
+    }
+
     /// Counts can answer a question about one subject, so asking needs the rights of serving the change. (I12)
     fn check(&self, proposal: &Proposal) -> Result<(), Unavailable> {
         if self.before.level() < LIVE_REVIEWS {
@@ -326,7 +384,7 @@ impl PlannedChange<'_> {
 
     /// For the project that each changed object has, and for the one that it would have.
     fn has_role(&self, proposal: &Proposal, role: TokenRole) -> bool {
-        let Some(token) = self.caller.token() else {
+        let Some(token) = self.editor.caller.token() else {
             return true;
         };
         let environment = &proposal.environment;
@@ -352,15 +410,10 @@ impl PlannedChange<'_> {
     /// Whether a flag is off afterwards and keeps its off value, or is added as a feature that is off.
     fn ends_off(&self, environment: &EnvironmentKey, key: &StateKey) -> bool {
         let policy = ObjectId::policy(environment.clone(), key.key());
-        let definition = policy.sibling(Kind::Flag);
         let views = [self.before, self.after];
         let [old, new] = views.map(|view| {
-            stored::document::<Flag>(view, &definition)
-                .map(|flag| flag.under(stored::document(view, &policy).as_ref()))
-        });
-        let [old, new] = [old, new].map(|flag| {
-            flag.filter(|flag| !flag.archived)
-                .and_then(|flag| flag.variants.get(&flag.off_variant).cloned())
+            let flag = served_flag(view, environment, key.key())?;
+            flag.variants.get(&flag.off_variant).cloned()
         });
         match views.map(|view| is_enabled(&view.object(&policy)?.value)) {
             _ if key.kind() != StateKind::Flag => false,
@@ -369,6 +422,13 @@ impl PlannedChange<'_> {
             _ => false,
         }
     }
+}
+
+/// The definition of a flag as it applies in an environment, unless it is archived or has no policy there.
+fn served_flag(view: &Machine, environment: &EnvironmentKey, key: &str) -> Option<Flag> {
+    let policy = stored::document(view, &ObjectId::policy(environment.clone(), key))?;
+    let flag: Flag = stored::document(view, &ObjectId::flag(key))?;
+    (!flag.archived).then(|| flag.under(Some(&policy)))
 }
 
 fn is_turned_off(view: &Machine, environment: &EnvironmentKey) -> bool {
@@ -383,24 +443,6 @@ fn objects_of(environment: &EnvironmentKey, key: &StateKey) -> Vec<ObjectId> {
         ],
         _ => vec![ObjectId::segment(environment.clone(), key.key())],
     }
-}
-
-fn uses(view: &Machine, environment: &EnvironmentKey, key: &StateKey) -> Vec<StateKey> {
-    let state = view.compiled(environment).and_then(|here| here.state(key));
-    state.map_or_else(Vec::new, |state| state.uses.to_vec())
-}
-
-fn reachable(
-    mut queue: Vec<StateKey>,
-    next: impl Fn(&StateKey) -> Vec<StateKey>,
-) -> BTreeSet<StateKey> {
-    let mut found = BTreeSet::new();
-    while let Some(key) = queue.pop() {
-        if found.insert(key.clone()) {
-            queue.extend(next(&key));
-        }
-    }
-    found
 }
 
 fn hash_states(view: &Machine, environment: &EnvironmentKey, keys: &BTreeSet<StateKey>) -> u64 {

@@ -148,3 +148,23 @@ pub fn has_same_values(old: &str, new: &str) -> bool {
     };
     parts(old).is_some_and(|old| Some(old) == parts(new))
 }
+
+/// The states that a compiled one names.
+pub(crate) fn uses(view: &Machine, environment: &EnvironmentKey, key: &StateKey) -> Vec<StateKey> {
+    let state = view.compiled(environment).and_then(|here| here.state(key));
+    state.map_or_else(Vec::new, |state| state.uses.to_vec())
+}
+
+/// These keys, and all that `next` leads to.
+pub(crate) fn reachable(
+    mut queue: Vec<StateKey>,
+    next: impl Fn(&StateKey) -> Vec<StateKey>,
+) -> BTreeSet<StateKey> {
+    let mut found = BTreeSet::new();
+    while let Some(key) = queue.pop() {
+        if found.insert(key.clone()) {
+            queue.extend(next(&key));
+        }
+    }
+    found
+}

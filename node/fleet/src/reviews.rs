@@ -107,7 +107,9 @@ fn without_counts(plan: &LivePlan, state: &str, reason: Option<String>) -> api::
     let flags = plan.flags.iter().map(|flag| {
         build!(api::LiveFlag {
             flag: flag.key.clone(),
-            gated: flag.is_gated
+            gated: flag.is_gated,
+            general_percent: flag.general_percent,
+            initial_variant: flag.initial_variant.clone()
         })
     });
     build!(api::LiveEnvironment {

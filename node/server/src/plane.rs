@@ -116,11 +116,13 @@ impl DataPlane {
         view: &View,
         environment: &EnvironmentKey,
     ) -> Option<Arc<Snapshot>> {
-        let loaded = self.loaded.try_lock().ok()?;
-        loaded
-            .get(environment)
+        self.cached_snapshot(environment)
             .filter(|snapshot| snapshot.version() >= view.version())
-            .cloned()
+    }
+
+    /// Whichever version is loaded.
+    pub(crate) fn cached_snapshot(&self, environment: &EnvironmentKey) -> Option<Arc<Snapshot>> {
+        self.loaded.try_lock().ok()?.get(environment).cloned()
     }
 
     /// Runs work that takes long enough to hold up other requests. Fails if it panics.

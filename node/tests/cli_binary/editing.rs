@@ -52,7 +52,7 @@ fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
     assert_eq!(served(), "off");
     node.run("flag rollout f -e a on=10")
         .exits(0)
-        .prints("10% move within the default rule");
+        .prints("10%   was: ");
     node.run(&format!("undo {bad}")).exits(0);
     assert_eq!(served(), "on");
     node.run("flag rollout f -e a on=90 --dry-run")

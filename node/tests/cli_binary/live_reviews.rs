@@ -60,10 +60,11 @@ fn an_edit_is_written_only_if_it_moves_few_reads() {
         .prints("saved as version");
 }
 
-#[test]
-fn an_apply_turns_flags_off_before_its_gate() {
-    let node = Single::with_flag();
-    let _traffic = traffic(&node);
+const DISABLE: (&str, &str, &str) = ("g", "/enabled", "false");
+const LARGE_MOVE: (&str, &str, &str) = ("h", "/default/variant", r#""off""#);
+
+/// Exports the new flags `g` and `h`, which are on, and puts JSON at a pointer in their policies.
+fn commit(node: &Single, edits: &[(&str, &str, &str)]) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().to_str().unwrap();
     for line in [
@@ -75,15 +76,96 @@ fn an_apply_turns_flags_off_before_its_gate() {
     ] {
         node.run(line).exits(0);
     }
-    for (flag, pointer, value) in [
-        ("g", "/enabled", Value::from(false)),
-        ("h", "/default/variant", "off".into()),
-    ] {
+    for (flag, pointer, value) in edits {
         let path = format!("{files}/environments/prod/policies/{flag}.json");
         let mut policy: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
-        *policy.pointer_mut(pointer).unwrap() = value;
+        *policy.pointer_mut(pointer).unwrap() = value.parse().unwrap();
         std::fs::write(path, policy.to_string()).unwrap();
     }
+    directory
+}
+
+fn is_on(node: &Single) -> bool {
+    node.run("policy get g -e prod -o json").json()["value"]["enabled"] == true
+}
+
+#[test]
+fn an_atomic_commit_writes_nothing_before_its_gate_or_approval() {
+    let node = Single::with_flag();
+    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
+    let apply = |options| {
+        node.run(&format!(
+            "apply -f {} --yes --keep --atomic {options}",
+            directory.path().display()
+        ))
+    };
+    let waiting = "These disables wait for the rest: policy g in prod";
+    apply("--max-moved 5% --evidence --live 1s")
+        .exits(7)
+        .complains("h in prod: 100% of subjects move whatever")
+        .complains(waiting);
+    apply("--request-approval").exits(0).complains(waiting);
+    assert!(is_on(&node));
+    apply("--max-moved 100% --evidence --live 1s")
+        .exits(0)
+        .complains("h in prod, live for")
+        .complains("s: no reads (");
+    assert!(!is_on(&node));
+}
+
+#[test]
+fn an_atomic_commit_with_a_conflict_writes_nothing() {
+    let node = Single::with_flag();
+    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
+    node.run("flag rollout h on=50 -e prod").exits(0);
+    node.run(&format!(
+        "apply -f {} --yes --keep --atomic",
+        directory.path().display()
+    ))
+    .exits(4)
+    .complains("These disables wait");
+    assert!(is_on(&node));
+}
+
+#[test]
+fn an_atomic_commit_that_only_disables_waits_for_nothing() {
+    let node = Single::with_flag();
+    let directory = commit(&node, &[DISABLE]);
+    let options = "--yes --atomic --request-approval --max-moved 0% --evidence";
+    node.run(&format!(
+        "apply -f {} {options}",
+        directory.path().display()
+    ))
+    .exits(0);
+    assert!(!is_on(&node));
+}
+
+#[test]
+fn a_pull_request_gets_the_review_and_the_verdict_as_markdown() {
+    let node = Single::with_flag();
+    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
+    let run = |line| node.run(&format!("{line} -f {}", directory.path().display()));
+    let row = "| `lose it` | `all` | `default` | `flag off` | `no attributes` |";
+    run("diff --markdown").exits(7).prints(row);
+    run("apply --dry-run --markdown").exits(0).prints(row);
+    run("apply --dry-run --markdown --max-moved 5% --evidence --live 1s")
+        .exits(7)
+        .prints(row)
+        .prints("does not pass --max-moved");
+    assert_eq!(
+        run("diff -o json").json()["movers"]["flags"][0]["groups"][0]["direction"],
+        "loss"
+    );
+    run("apply --yes --markdown").exits(2);
+    assert!(is_on(&node));
+}
+
+#[test]
+fn an_apply_turns_flags_off_before_its_gate() {
+    let node = Single::with_flag();
+    let _traffic = traffic(&node);
+    let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
+    let files = directory.path().display();
     let dry = node
         .run(&format!("apply -f {files} --dry-run --live 1s -o json"))
         .exits(0)
@@ -91,6 +173,8 @@ fn an_apply_turns_flags_off_before_its_gate() {
     assert_eq!(dry["live"]["environments"][0]["flags"][0]["flag"], "h");
     node.run(&format!("apply -f {files} --yes --max-moved 5% --live 1s"))
         .exits(7)
+        .complains("error: the commit is only partly applied. It turned off")
+        .complains("to undo that: pennon undo")
         .complains("h in prod: it is unknown");
     let policy = |flag| {
         node.run(&format!("policy get {flag} -e prod -o json"))

@@ -173,7 +173,7 @@ fn enabling_a_flag_without_targeting_serves_on_as_the_list_says() {
     }
     rule(&node, "-e a --serve on", "plan in staff")
         .exits(0)
-        .complains("the default also serves true");
+        .prints("the default also serves true");
 }
 
 #[test]

@@ -236,3 +236,33 @@ async fn an_outcome_names_its_device_and_no_other_attribute() {
     assert_eq!(events["items"][0]["attributes"], json!({"device": "7"}));
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_reporting_page_takes_part_only_in_the_live_reviews_of_flags_that_it_reads() {
+    let (node, api) = furnished().await;
+    api.upgraded().await;
+    let (admin, browser) = holders(&api).await;
+    let services = async || {
+        let change = json!({"op": "delete", "kind": "policy", "environment": "prod", "key": "a"});
+        admin
+            .post("/v1/changes?live=true", json!([change]))
+            .await
+            .json["live"]["environments"][0]["flags"][0]["services"]
+            .take()
+    };
+    services().await;
+    let bulk = format!("{PROD}/ofrep/v1/evaluate/flags");
+    browser
+        .send("POST", &bulk, &[("pennon-usage", "2")], Some(json!({})))
+        .await
+        .ok();
+    assert_eq!(services().await, json!([]));
+    report(
+        &browser,
+        json!([]),
+        json!([{"flag": "a", "result": "variant", "name": "on", "count": 1}]),
+    )
+    .await;
+    assert_eq!(services().await[0]["reads"], 1);
+    node.shutdown().await;
+}

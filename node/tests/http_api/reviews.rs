@@ -158,3 +158,32 @@ async fn a_variant_in_use_by_a_release_or_an_experiment_stays() {
         node.shutdown().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_review_shows_nothing_of_an_environment_that_the_token_cannot_read() {
+    let (node, api) = furnished().await;
+    let admin = admin(&api).await;
+    admin.create("/v1/environments/elsewhere", json!({})).await;
+    let mut policy = serving("off");
+    policy["targets"] = json!([{"variant": "on", "subjects": ["secret-customer"]}]);
+    admin
+        .create("/v1/environments/elsewhere/policies/a", policy)
+        .await;
+    let changes = json!([{"op": "put", "kind": "flag", "key": "a", "value": flag_with("archived", json!(true))}]);
+    assert!(
+        admin
+            .post("/v1/changes:review", changes.clone())
+            .await
+            .ok()
+            .text
+            .contains("secret-customer")
+    );
+    let writer = issue(&admin, NewToken::writer(["prod"]), json!({})).await;
+    let limited = writer.post("/v1/changes:review", changes).await.ok();
+    assert!(!limited.text.contains("secret-customer"));
+    assert_eq!(
+        limited.json["movers"]["notes"],
+        json!(["not shown, because this token cannot read the environment: 1 flag"])
+    );
+    node.shutdown().await;
+}

@@ -31,6 +31,7 @@ pub fn definitions() -> Map<String, Value> {
         super::events::register,
         super::experiments::register,
         super::live::register,
+        super::movers::register,
         super::preview::register,
         super::edits::register,
         super::import::register,

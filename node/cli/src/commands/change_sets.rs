@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use pennon_client::api::ObjectName;
-use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, ops};
+use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, Preview, ops};
 use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
 use pennon_evaluator::document::{Document, Flag, Policy};
@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::write::WriteArgs;
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::Terminal;
+use crate::output::terminal::{Terminal, add_to_result};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -230,7 +230,7 @@ impl<'a> ChangeSets<'a> {
             return Ok(());
         }
         self.check_deferrable(why)?;
-        let mut warnings = self.review(asking, why).await?;
+        let mut warnings = self.review(asking, why.is_dry_run()).await?;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
         warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
@@ -265,13 +265,38 @@ impl<'a> ChangeSets<'a> {
         Ok(why.clone())
     }
 
-    /// Prints the effects, and returns the warnings. If the node cannot review the writes, a dry run is told so.
-    async fn review(&self, asking: &Asking, why: &WriteArgs) -> Result<Vec<Warning>, Failure> {
+    /// Shows who moves, and returns the warnings.
+    pub(crate) async fn review(
+        &self,
+        asking: &Asking,
+        is_dry_run: bool,
+    ) -> Result<Vec<Warning>, Failure> {
+        let preview = self.preview(asking, is_dry_run).await?;
+        if asking.terminal.is_table() {
+            super::review::print_effects(
+                &Terminal::aside(),
+                preview.movers.as_ref(),
+                &preview.effects,
+            )?;
+        } else if let Some(movers) = &preview.movers {
+            add_to_result("movers", json!(movers));
+        }
+        Ok(preview.warnings)
+    }
+
+    /// If the node cannot review the writes, a dry run is told so.
+    pub(crate) async fn preview(
+        &self,
+        asking: &Asking,
+        is_dry_run: bool,
+    ) -> Result<Preview, Failure> {
+        if self.writes.is_empty() {
+            return Ok(Preview::default());
+        }
         let unreviewed = |cause: &str| {
             let text = format!("the changes were not validated: {cause}");
-            Ok(Vec::from_iter(
-                why.is_dry_run().then(|| Code::Validation.warning(text)),
-            ))
+            let warnings = Vec::from_iter(is_dry_run.then(|| Code::Validation.warning(text)));
+            Ok(build!(Preview { warnings }))
         };
         // The request would take a gigabyte to build, only to be refused.
         if self.writes.iter().map(Write::values).sum::<usize>() > REVIEW_VALUES_MAX {
@@ -280,12 +305,7 @@ impl<'a> ChangeSets<'a> {
         let all = Vec::from_iter(0..self.writes.len());
         let review = ops::ReviewChanges::new(&self.body(&all));
         match asking.question(review).await {
-            Ok(preview) => {
-                if asking.terminal.is_table() {
-                    super::review::print_effects(&Terminal::aside(), &preview.effects)?;
-                }
-                Ok(preview.into_inner().warnings)
-            }
+            Ok(preview) => Ok(preview.into_inner()),
             Err(failure)
                 if failure.exit() == Exit::Denied
                     || failure.is(Code::TooLarge)

@@ -1,17 +1,18 @@
 //! Waits for a live review and shows it. With `--max-moved`, it decides whether the write goes on.
 
+use std::collections::BTreeSet;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{DryRun, LiveReview, WriteOperation, ops};
+use pennon_client::api::{DryRun, LiveFlag, LiveReview, WriteOperation, ops};
 use pennon_editing::live::DURATION_MAX;
-use pennon_editing::live::gate::Gate;
+use pennon_editing::live::gate::{Gate, Objection};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
-use crate::output::terminal::{SHOWN_MAX, Terminal, add_to_result, is_interactive, shown};
+use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
 use crate::remote::connection::Asking;
 use serde_json::json;
 
@@ -36,9 +37,18 @@ pub struct LiveArgs {
     #[command(flatten)]
     wait: LiveWaitArgs,
 
-    /// Exit with 7, without writing, unless the live review moves at most this share of each service's reads. Waits up to --live, or 60s
+    /// Refuse the change, with exit code 7, if it moves more than this share of a service's reads. Waits up to --live, or 60s
     #[arg(long, value_name = "PERCENT", value_parser = share, help_heading = "Review")]
     max_moved: Option<f64>,
+
+    /// Let --max-moved stop a change only on evidence, so that a quiet service stops nothing. It then also stops a larger move of all subjects, and a rule whose attribute no read has
+    #[arg(
+        long,
+        requires = "max_moved",
+        conflicts_with = "min_reads",
+        help_heading = "Review"
+    )]
+    evidence: bool,
 
     /// Reads that --max-moved needs of each service [default: 300]
     #[arg(
@@ -92,6 +102,13 @@ impl LiveArgs {
 
     pub(crate) fn is_given(&self) -> bool {
         self.is_gate() || self.wait.live.is_some()
+    }
+
+    fn objections(&self, gate: Gate<'_>, review: &LiveReview) -> Vec<Objection> {
+        match self.evidence {
+            true => gate.evidence(review),
+            false => gate.objections(review),
+        }
     }
 
     /// For a write that cannot be reviewed. A gate then fails.
@@ -166,7 +183,7 @@ impl LiveArgs {
                         .terminal
                         .note(format!("counting reads for up to {} s", wait.as_secs()));
                 }
-                watch(poll, wait, gate, &mut latest).await?;
+                watch(poll, wait, gate.map(|gate| (self, gate)), &mut latest).await?;
             }
             None if asks => {
                 // Nobody asked for it, so only a conflict fails the command, and nothing holds up the question.
@@ -188,7 +205,9 @@ impl LiveArgs {
             return Ok(None);
         };
         if asking.terminal.is_table() {
-            print(&Terminal::aside(), &review, self.is_gate())?;
+            for line in lines(&review, self.is_gate()) {
+                asking.terminal.note(shown(&line));
+            }
             if review.environments.is_empty() && self.is_given() {
                 asking
                     .terminal
@@ -196,14 +215,24 @@ impl LiveArgs {
             }
         }
         add_to_result("live", json!(review));
-        let objections = gate.map_or_else(Vec::new, |gate| gate.objections(&review));
+        let objections = gate.map_or_else(Vec::new, |gate| self.objections(gate, &review));
         if objections.is_empty() {
+            let quiet = Vec::from_iter(
+                gate.into_iter()
+                    .flat_map(|gate| gate.quiet_services(&review).0),
+            );
+            if !quiet.is_empty() {
+                asking.terminal.note(shown(&format!(
+                    "note: the gate passes, with few or no reads from {}",
+                    quiet.join(", ")
+                )));
+            }
             return Ok(Some(review));
         }
         let lacks_reads = objections.iter().any(|one| one.lacks_reads);
         let mut hints = Vec::from_iter(objections.into_iter().take(SHOWN_MAX).map(|one| one.text));
         if lacks_reads {
-            hints.push("To leave a service out, add --ignore-service NAME.".into());
+            hints.push("With --evidence, a quiet service stops nothing.".into());
         }
         Err(hints.into_iter().fold(refused(), Failure::hint))
     }
@@ -217,7 +246,7 @@ fn refused() -> Failure {
 async fn watch(
     poll: impl AsyncFn() -> Result<LiveReview, Failure>,
     wait: Duration,
-    gate: Option<Gate<'_>>,
+    gate: Option<(&LiveArgs, Gate<'_>)>,
     latest: &mut Option<LiveReview>,
 ) -> Result<(), Failure> {
     let deadline = Instant::now() + wait;
@@ -228,9 +257,15 @@ async fn watch(
             .environments
             .iter()
             .filter(|one| one.state != "unavailable");
-        let is_done = match gate.map(|gate| gate.objections(review)) {
+        let is_done = match gate {
             None => running.next().is_none(),
-            Some(objections) => {
+            Some((options, gate)) => {
+                let objections = options.objections(gate, review);
+                let (_, expects_reads) = gate.quiet_services(review);
+                let is_decided = match objections.is_empty() {
+                    true => !expects_reads,
+                    false => objections.iter().any(|one| one.is_final),
+                };
                 let mut gated = running.filter(|one| one.flags.iter().any(|flag| flag.gated));
                 // A pass looks for longer, so that it does not fall between two bursts of a job.
                 let least = if objections.is_empty() {
@@ -238,8 +273,7 @@ async fn watch(
                 } else {
                     GATE_WAIT_MIN
                 };
-                gated.all(|one| one.seconds >= least.as_secs())
-                    && objections.iter().all(|one| one.is_final)
+                gated.all(|one| one.seconds >= least.as_secs()) && is_decided
             }
         };
         if is_done || began >= deadline {
@@ -249,48 +283,76 @@ async fn watch(
     }
 }
 
-fn print(terminal: &Terminal, review: &LiveReview, is_gate: bool) -> Result<(), Failure> {
+pub(super) fn lines(review: &LiveReview, is_gate: bool) -> Vec<String> {
+    let mut lines = Vec::new();
     for environment in &review.environments {
         let name = &environment.environment;
-        if let Some(reason) = environment
-            .reason
-            .as_ref()
-            .filter(|_| environment.state != "ended")
+        let seconds = environment.seconds;
+        if let Some(reason) = &environment.reason
+            && environment.state != "ended"
         {
-            terminal.line(shown(&format!("no live review in {name}: {reason}")))?;
+            lines.push(format!("no live review in {name}: {reason}"));
             continue;
         }
+        let mut unread = Vec::new();
         for flag in &environment.flags {
             if is_gate && !flag.gated {
-                terminal.line(shown(&format!(
+                lines.push(format!(
                     "{} in {name}: not gated, because the changed flag is off afterwards",
                     flag.flag
-                )))?;
-                continue;
-            }
-            terminal.line(shown(&format!(
-                "{} in {name}, live for {} s:",
-                flag.flag, environment.seconds
-            )))?;
-            if let Some(summary) = &flag.summary {
-                terminal.line(format!("  {}", shown(summary)))?;
-            }
-            let labels = flag
-                .services
-                .iter()
-                .map(|line| shown(&line.service) + if line.bulk { " (bulk)" } else { "" });
-            let width = labels
-                .clone()
-                .map(|label| label.chars().count())
-                .max()
-                .unwrap_or(0);
-            for (label, line) in labels.zip(&flag.services) {
-                terminal.line(format!("  {label:width$}  {}", shown(&line.summary)))?;
+                ));
+            } else if flag.services.iter().all(|line| line.reads == 0) {
+                unread.push(flag);
+            } else {
+                lines.push(format!("{} in {name}, live for {seconds} s:", flag.flag));
+                lines.extend(service_lines(flag));
             }
         }
-        for member in &environment.missing_members {
-            terminal.line(shown(&format!("The counts of node {member} are missing.")))?;
+        if !unread.is_empty() {
+            let flags = Vec::from_iter(unread.iter().map(|flag| flag.flag.clone()));
+            lines.push(format!(
+                "{} in {name}, live for {seconds} s: no reads ({})",
+                some_of(&flags, 3),
+                why_unread(&unread)
+            ));
         }
+        let missing = environment.missing_members.iter();
+        lines.extend(missing.map(|member| format!("The counts of node {member} are missing.")));
     }
-    Ok(())
+    lines
+}
+
+fn service_lines(flag: &LiveFlag) -> Vec<String> {
+    let labels = flag
+        .services
+        .iter()
+        .map(|line| shown(&line.service) + if line.bulk { " (bulk)" } else { "" });
+    let width = labels
+        .clone()
+        .map(|label| label.chars().count())
+        .max()
+        .unwrap_or(0);
+    let mut lines = Vec::from_iter(flag.summary.iter().map(|summary| format!("  {summary}")));
+    lines.extend(
+        labels
+            .zip(&flag.services)
+            .map(|(label, line)| format!("  {label:width$}  {}", line.summary)),
+    );
+    lines
+}
+
+fn why_unread(flags: &[&LiveFlag]) -> String {
+    let services =
+        flags
+            .iter()
+            .flat_map(|flag| &flag.services)
+            .map(|line| match line.not_covered {
+                true => format!("{} is {}", line.service, line.summary),
+                false => format!("{} is quiet", line.service),
+            });
+    let mut reasons = BTreeSet::from_iter(services);
+    if reasons.is_empty() {
+        reasons.extend(flags.iter().filter_map(|flag| flag.summary.clone()));
+    }
+    cut(&Vec::from_iter(reasons).join("; "), 300)
 }

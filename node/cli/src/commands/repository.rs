@@ -23,14 +23,16 @@ mod yaml;
 use std::path::PathBuf;
 
 use clap::Args;
+use pennon_client::api::Preview;
+use pennon_evaluator::Code;
 
 use self::export::export_to;
 use self::plan::Plan;
 use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::counted;
-use crate::output::warnings::Configuration;
+use crate::output::terminal::{counted, result_field};
+use crate::output::warnings::{self, Configuration};
 use crate::remote::connection::Asking;
 
 /// Histories that are asked for at a time.
@@ -59,13 +61,17 @@ Exit code 7 if there are differences.")]
 pub struct CompareCommand {
     #[command(flatten)]
     scope: ScopeArgs,
+
+    /// Print the review as Markdown, for a comment on a pull request
+    #[arg(long)]
+    markdown: bool,
 }
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
   pennon apply -f flags                          preview, confirm and apply
-  pennon apply -f flags --yes --keep --strict    in CI: merge with manual changes, and fail on a conflict
+  pennon apply -f flags --yes --keep --atomic    in CI: merge with manual changes, and fail on a conflict
 
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
@@ -89,6 +95,14 @@ pub struct ApplyCommand {
     /// Do not cancel the pending changes of earlier applies, unless this run writes their objects
     #[arg(long)]
     keep_pending: bool,
+
+    /// Write all of the commit or nothing. Otherwise, flags that it turns off are written even if the rest fails --max-moved or waits for approval
+    #[arg(long)]
+    atomic: bool,
+
+    /// With --dry-run, print the review as Markdown, for a comment on a pull request
+    #[arg(long, requires = "dry_run")]
+    markdown: bool,
 
     /// Skip the confirmation prompt
     #[arg(short, long)]
@@ -134,8 +148,17 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 
 /// `pennon diff`.
 pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
+    check_format(&asking, command.markdown)?;
     let plan = Plan::make(&asking, &command.scope, false).await?;
-    plan.show(&asking)?;
+    if command.markdown {
+        print_markdown(&asking, &plan, None).await?;
+    } else if asking.terminal.is_table() {
+        plan.show(&asking)?;
+        show_movers(&asking, &plan).await;
+    } else {
+        show_movers(&asking, &plan).await;
+        plan.show(&asking)?;
+    }
     plan.change_sets().announce(&asking);
     match plan.is_empty() {
         true => Ok(()),
@@ -143,8 +166,51 @@ pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Fail
     }
 }
 
+/// The exit code of `diff` says only whether there are differences, so this never fails.
+async fn show_movers(asking: &Asking, plan: &Plan) {
+    match plan.change_sets().review(asking, true).await {
+        Ok(found) => warnings::report(
+            &asking.terminal,
+            found.iter().filter(|one| one.is(Code::Validation)),
+        ),
+        Err(failure) => asking
+            .terminal
+            .note(plan.explained(failure).text_as("no review")),
+    }
+}
+
+fn check_format(asking: &Asking, is_markdown: bool) -> Result<(), Failure> {
+    match is_markdown && !asking.terminal.is_table() {
+        true => Err(Failure::usage(
+            "--markdown cannot be combined with JSON or YAML output",
+        )),
+        false => Ok(()),
+    }
+}
+
+async fn print_markdown(
+    asking: &Asking,
+    plan: &Plan,
+    failure: Option<&Failure>,
+) -> Result<(), Failure> {
+    let (mut review, refusal) = match plan.change_sets().preview(asking, true).await {
+        Ok(review) => (review, None),
+        Err(refusal) => (Preview::default(), Some(plan.explained(refusal))),
+    };
+    // The job that merges has its own token and options.
+    review
+        .warnings
+        .retain(|one| !one.is(Code::Forbidden) && !one.is(Code::ApprovalRequired));
+    asking.terminal.line(plan.markdown(
+        &review,
+        result_field("live").as_ref(),
+        failure.or(refusal.as_ref()),
+    ))
+}
+
 /// `pennon apply`.
 pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
+    check_format(&asking, command.markdown)?;
     let mut plan = Plan::make(&asking, &command.scope, true).await?;
     if command.keep {
         plan.keep();
@@ -152,7 +218,7 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
     plan.keeps_pending = command.keep_pending;
     // Also what is not asked about is in the log of whoever did it.
     let is_table = asking.terminal.is_table();
-    if is_table {
+    if is_table && !command.markdown {
         plan.show(&asking)?;
     }
     let writes_nothing = plan.is_empty() || command.why.is_dry_run();
@@ -162,8 +228,11 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         .with_base(plan.base.filter(|_| !command.force));
     let written = match plan.conflict().filter(|_| !command.force) {
         Some(conflict) => Err(conflict),
-        None => apply::write(&asking, &mut plan, &why, &command.live, command.yes).await,
+        None => apply::write(&asking, &mut plan, &why, &command).await,
     };
+    if command.markdown {
+        print_markdown(&asking, &plan, written.as_ref().err()).await?;
+    }
     // In JSON the plan comes last, because it lists the cancellations.
     if !is_table && writes_nothing {
         plan.show(&asking)?;

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use pennon_client::api::{DryRun, FlagEffect, Preview, WriteOperation};
+use pennon_client::api::{DryRun, FlagEffect, Movers, Preview, WriteOperation};
+use pennon_editing::present::movers::lines;
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 
 use super::write::WriteArgs;
 use crate::failure::Failure;
 use crate::output::differ::print_diff;
-use crate::output::terminal::{Terminal, agree, ask_reason, is_interactive, object_name, shown};
+use crate::output::terminal::{
+    Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
+};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 
@@ -126,17 +129,42 @@ pub(super) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failur
     for diff in &preview.diffs {
         print_diff(terminal, &object_name(&diff.object), &diff.lines)?;
     }
-    print_effects(terminal, &preview.effects)?;
-    if let more @ 1.. = preview.effects_total.saturating_sub(preview.effects.len()) {
+    print_effects(terminal, preview.movers.as_ref(), &preview.effects)?;
+    if let (None, more @ 1..) = (
+        &preview.movers,
+        preview.effects_total.saturating_sub(preview.effects.len()),
+    ) {
         terminal.line(format!("{more} more flags are affected"))?;
     }
     warnings::report(terminal, &preview.warnings);
     Ok(())
 }
 
-pub(super) fn print_effects(terminal: &Terminal, effects: &[FlagEffect]) -> Result<(), Failure> {
+pub(super) fn print_effects(
+    terminal: &Terminal,
+    movers: Option<&Movers>,
+    effects: &[FlagEffect],
+) -> Result<(), Failure> {
+    let print = |text: &str| terminal.line(terminal.wrap(&shown(text)));
+    if let Some(movers) = movers {
+        for flag in &movers.flags {
+            terminal.line(terminal.paint(shown(&flag.title), Paint::Bold))?;
+            lines(flag, terminal.width())
+                .iter()
+                .try_for_each(|line| print(&format!("  {line}")))?;
+        }
+        movers.notes.iter().try_for_each(|note| print(note))?;
+    }
     for effect in effects {
-        terminal.line(terminal.wrap(&shown(&effect.lines.join("\n  "))))?;
+        // A node of 0.5.0 has only these lines.
+        if movers.is_none() {
+            print(&effect.lines.join("\n  "))?;
+        } else if effects.len() > 1 && !effect.subjects.is_empty() {
+            print(&format!(
+                "test subjects of {} in {}",
+                effect.flag, effect.environment
+            ))?;
+        }
         for one in &effect.subjects {
             let [before, after] = [&one.before, &one.after]
                 .map(|variant| variant.as_deref().unwrap_or("default in code"));

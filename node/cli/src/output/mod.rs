@@ -1,6 +1,7 @@
 //! Formats and prints results.
 
 pub(crate) mod differ;
+pub(crate) mod markdown;
 pub mod replacement;
 pub(crate) mod results;
 pub mod terminal;

@@ -132,6 +132,10 @@ pub(crate) fn add_to_result(name: &'static str, value: Value) {
     result_fields().insert(name, value);
 }
 
+pub(crate) fn result_field<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
+    T::deserialize(result_fields().get(name)?).ok()
+}
+
 /// Where a command writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Terminal {
@@ -292,9 +296,14 @@ impl Terminal {
         }
     }
 
+    /// A pipe has no limit.
+    pub(crate) fn width(&self) -> usize {
+        self.width.unwrap_or(usize::MAX)
+    }
+
     /// Breaks the lines that are wider than the terminal, at spaces.
     pub(crate) fn wrap(&self, text: &str) -> String {
-        wrapped(text, self.width.unwrap_or(usize::MAX))
+        wrapped(text, self.width())
     }
 
     /// Colours a text if colours are wanted.

@@ -2,19 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pennon_client::api::{AudienceEffect, FlagEffect, SubjectEffect};
-use pennon_evaluator::document::{Flag, Policy, is_enabled};
-use pennon_evaluator::{EnvironmentKey, Snapshot, StateKey, StateKind, Subject};
+use pennon_client::api::{AudienceEffect, FlagEffect, FlagMovers, Movers, Preview, SubjectEffect};
+use pennon_evaluator::document::{Flag, Policy};
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
 
 use super::percentages::moved_percent;
 use super::review::Editor;
-use crate::present::status;
+use crate::movers::{self, Versions};
 use crate::present::words::{self, condition, rounded};
-use crate::stored::document;
+use crate::present::{self, status};
+use crate::stored::{document, flag_of};
 
-const FLAGS_MAX: usize = 20;
+const EFFECTS_MAX: usize = 20;
+const EXAMINED_MAX: usize = 1_000;
+const SHOWN_MAX: usize = 100;
+/// Further flags without a mover share one line.
+const UNCHANGED_MAX: usize = 6;
 
 /// The recompiled flags, followed by those that depend on a change.
 pub(crate) fn affected<'a>(
@@ -36,97 +41,199 @@ pub(crate) fn affected<'a>(
     all
 }
 
-/// The effects on the first flags. `views` are the states before and after.
-pub(crate) fn effects(
-    views: [&Machine; 2],
-    flags: &[(&EnvironmentKey, &StateKey)],
-    editor: &Editor,
-) -> Vec<FlagEffect> {
-    let mut loaded = BTreeMap::new();
-    let effects = flags.iter().take(FLAGS_MAX).map(|&(environment, key)| {
-        let snapshots = &*loaded.entry(environment).or_insert_with(|| {
-            views.map(|view| Snapshot::load(&view.config_snapshot(environment)?).ok())
-        });
-        let results = |subject: Subject| {
-            let subject = subject.at(editor.now_ms);
-            snapshots.each_ref().map(|snapshot| {
-                let found = snapshot.as_ref()?.evaluate(key.key(), &subject);
-                Some((found.variant?, found.value?.as_json()))
+impl Editor {
+    /// Adds the effects of a change at a time. `views` are the states before and after, and `notes` gives more for a policy.
+    pub(crate) fn compare(
+        &self,
+        preview: &mut Preview,
+        views: [&Machine; 2],
+        mut flags: Vec<(&EnvironmentKey, &StateKey)>,
+        at_ms: u64,
+        notes: impl Fn(&ObjectId) -> Vec<String>,
+    ) {
+        let policy = |environment: &EnvironmentKey, key: &StateKey| {
+            ObjectId::policy(environment.clone(), key.key())
+        };
+        preview.effects_total = flags.len();
+        flags.retain(|(environment, key)| self.caller.may_see(&policy(environment, key))); // I12
+        let visible = flags.len();
+        flags.truncate(EXAMINED_MAX);
+
+        let mut loaded = BTreeMap::new();
+        let mut movers = Movers::default();
+        let mut examined = 0;
+        let mut abridged = 0;
+        preview.effects.clear();
+        for (at, &(environment, key)) in flags.iter().enumerate() {
+            let versions = loaded.entry(environment).or_insert_with(|| {
+                let keys = flags
+                    .iter()
+                    .filter(|one| one.0 == environment)
+                    .map(|one| one.1.clone());
+                Versions::load(
+                    views,
+                    environment,
+                    keys.collect(),
+                    (self.loaded)(environment),
+                    at_ms,
+                )
+            });
+            // Such flags count as not examined.
+            let Some(versions) = versions else { continue };
+            let policy = policy(environment, key);
+            let mut entries = Vec::new();
+            if let left @ 1.. = self.work_left.get() {
+                let found = movers::examine(
+                    versions,
+                    key,
+                    self.is_untargeted(views[0], &policy),
+                    left / (flags.len() - at) as u64,
+                );
+                self.work_left.set(left.saturating_sub(found.work));
+                examined += 1;
+                abridged += usize::from(found.is_abridged);
+                entries = found.entries;
+                entries[0].notes.extend(
+                    status_change(views, &policy)
+                        .into_iter()
+                        .chain(notes(&policy)),
+                );
+            }
+            if at < EFFECTS_MAX {
+                preview
+                    .effects
+                    .push(self.effect(versions, key.key(), &mut entries));
+            }
+            movers.flags.extend(entries);
+        }
+        let mut note = |count: usize, text: &str| {
+            movers
+                .notes
+                .extend((count > 0).then(|| format!("{text}: {}", words::counted(count, "flag"))));
+        };
+        note(
+            preview.effects_total - visible,
+            "not shown, because this token cannot read the environment",
+        );
+        note(
+            visible - examined,
+            "not examined, because the change is too large",
+        );
+        note(
+            abridged,
+            "examined with fewer test subjects, because the change is large",
+        );
+        arrange(&mut movers);
+        preview.movers = Some(movers);
+    }
+
+    /// Whether a view has no policy, or the placeholder that is stored now.
+    fn is_untargeted(&self, view: &Machine, policy: &ObjectId) -> bool {
+        let [then, now] =
+            [view, &self.view].map(|view| view.object(policy).map(|found| found.version));
+        // If the history cannot be read, the policy is compared as it is stored.
+        then.is_none() || then == now && self.is_placeholder(policy).unwrap_or(false)
+    }
+
+    /// The figures for subjects without attributes, and the results of the caller's test subjects.
+    fn effect(
+        &self,
+        versions: &Versions<'_>,
+        flag: &str,
+        entries: &mut [FlagMovers],
+    ) -> FlagEffect {
+        let results = |subject: &Subject| {
+            versions.snapshots.each_ref().map(|snapshot| {
+                let decision = snapshot.decide_unreported(flag, subject, &|| Some(self.now_ms));
+                Some((
+                    snapshot.variant_of(decision)?,
+                    snapshot.value_of(decision)?.as_json(),
+                ))
             })
         };
-        let mut moves = BTreeMap::<_, u32>::new();
-        for n in 0..editor.sample_size {
-            // The default in the code is unknown, so it differs from every variant.
-            let [before, after] = results(Subject::new(format!("sample-{n}")));
-            if before != after {
-                *moves
-                    .entry([before, after].map(|result| Some(result?.0)))
-                    .or_default() += 1;
-            }
-        }
-        let percent = |count: u32| f64::from(count) * 100.0 / f64::from(editor.sample_size);
-        let subjects = editor.subjects.iter().map(|subject| {
+        let sample = (0..self.sample_size).map(|n| results(&Subject::new(format!("sample-{n}"))));
+        let moved = sample.filter(|[before, after]| before != after).count();
+        let mut effect = build!(FlagEffect {
+            environment: versions.environment.to_string(),
+            flag: flag.into(),
+            moved_percent: moved as f64 * 100.0 / f64::from(self.sample_size),
+            audiences: audiences(versions.views, versions.environment, flag)
+        });
+        for subject in &self.subjects {
+            let results = results(subject);
             let [before, after] =
-                results(subject.clone()).map(|result| result.map(|(variant, _)| variant.into()));
-            build!(SubjectEffect {
+                results.map(|result| result.map(|(variant, _)| variant.to_owned()));
+            if before == after
+                && results[0] != results[1]
+                && let Some((variant, entry)) = after.as_ref().zip(entries.first_mut())
+            {
+                entry.notes.push(format!(
+                    "{} keeps {variant}, whose value changes",
+                    words::name(subject.key())
+                ));
+            }
+            effect.subjects.push(build!(SubjectEffect {
                 subject_key: subject.key().into(),
                 before,
                 after
-            })
-        });
-        let mut effect = build!(FlagEffect {
-            environment: environment.to_string(),
-            flag: key.key().into(),
-            moved_percent: percent(moves.values().sum()),
-            audiences: audiences(views, environment, key.key()),
-            subjects: subjects.collect()
-        });
-        let policy = ObjectId::policy(environment.clone(), key.key());
-        let is_on = |view: &Machine| {
-            view.object(&policy)
-                .and_then(|found| is_enabled(&found.value))
-                == Some(true)
-        };
-        let flags = views.map(|view| crate::stored::document(view, &ObjectId::flag(key.key())));
-        let moves = moves.into_iter().map(|(variants, count)| {
-            let labels = [0, 1]
-                .map(|side| variants[side].map(|name| words::label(flags[side].as_ref(), name)));
-            (labels, percent(count))
-        });
-        effect.lines = words::effect(&effect, moves.collect(), !views.into_iter().any(is_on));
-        let statuses = [0, 1].map(|side| {
-            let targeting = document(views[side], &policy);
-            Some(
-                status::of(
-                    views[side],
-                    &policy,
-                    flags[side].as_ref()?,
-                    targeting.as_ref(),
-                )
-                .text,
-            )
-        });
-        if let [Some(before), Some(after)] = statuses
-            && before != after
-        {
+            }));
+        }
+        for entry in entries {
+            effect.lines.push(entry.title.clone());
             effect
                 .lines
-                .insert(1, format!("status: {before} → {after}"));
-        }
-        for subject in &editor.subjects {
-            if let [Some((variant, old)), Some((same, new))] = results(subject.clone())
-                && variant == same
-                && old != new
-            {
-                let key = words::name(subject.key());
-                effect
-                    .lines
-                    .push(format!("{key} keeps {variant}, whose value changes"));
-            }
+                .extend(present::movers::lines(entry, usize::MAX));
         }
         effect
+    }
+}
+
+/// Puts losses first, and sums up a long list.
+pub(crate) fn arrange(movers: &mut Movers) {
+    movers.flags.sort_by_key(|flag| {
+        let has = |direction: &str| flag.groups.iter().any(|group| group.direction == direction);
+        let is_only_added = !has("gain") && flag.groups.iter().all(|group| group.before.is_none());
+        (
+            flag.groups.is_empty(),
+            flag.if_enabled,
+            !has("loss"),
+            is_only_added,
+        )
     });
-    effects.collect()
+    let moving = movers.flags.partition_point(|flag| !flag.groups.is_empty());
+    let lists = [
+        (moving + UNCHANGED_MAX, "no change found"),
+        (SHOWN_MAX, "not shown, because the list is too long"),
+    ];
+    for (len_max, text) in lists {
+        let rest = movers.flags.split_off(len_max.min(movers.flags.len()));
+        if !rest.is_empty() {
+            let names = words::cut(&words::names(rest.iter().map(|one| &one.flag)), 200);
+            movers.notes.insert(
+                0,
+                format!(
+                    "{text}: {} ({names})",
+                    words::counted(rest.len(), "more flag")
+                ),
+            );
+        }
+    }
+}
+
+fn status_change(views: [&Machine; 2], policy: &ObjectId) -> Option<String> {
+    let [before, after] = views.map(|view| {
+        Some(
+            status::of(
+                view,
+                policy,
+                &flag_of(view, policy)?,
+                document(view, policy).as_ref(),
+            )
+            .text,
+        )
+    });
+    let (before, after) = before.zip(after)?;
+    (before != after).then(|| format!("status: {before} → {after}"))
 }
 
 fn audiences(

@@ -8,6 +8,7 @@ mod files;
 mod imported;
 mod incidents;
 mod laws;
+mod movers;
 mod projects;
 mod releases;
 mod world;

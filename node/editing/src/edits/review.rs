@@ -4,13 +4,15 @@ mod policy;
 mod request;
 mod undo;
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
-    EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
+    EnvironmentKey, MemberAction, MemberEdit, Patch, Snapshot, StateKey, StateKind, Subject,
+    Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::level::LARGE_VALUES;
@@ -18,6 +20,7 @@ use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
 use serde_json::{Value, json};
 
+pub use self::request::Extent;
 use super::{EditError, Edited, draft, duplicate, ids, invalid, note, promote, variants};
 use crate::caller::Caller;
 use crate::placeholder::History;
@@ -30,6 +33,9 @@ use crate::warnings::Naming;
 const DRAFTS_MAX: usize = 500;
 const CHANGED_MEANWHILE: &str = "was changed by someone else during this edit";
 
+/// Gives any version of an environment that is loaded already, so that a review can share its states.
+pub type LoadedSnapshots = Box<dyn Fn(&EnvironmentKey) -> Option<Snapshot> + Send>;
+
 /// Reviews the edits of one caller at one version.
 pub struct Editor {
     pub view: View,
@@ -40,6 +46,9 @@ pub struct Editor {
     pub subjects: Vec<Subject>,
     /// The number of generated subjects from which the moved share is estimated.
     pub sample_size: u32,
+    /// What remains of [`WORK_MAX`](crate::movers::WORK_MAX) for this request.
+    pub work_left: Cell<u64>,
+    pub loaded: LoadedSnapshots,
     /// Whether an environment may have clients of state format 1.
     pub has_old_clients: Box<dyn Fn(&EnvironmentKey) -> bool + Send>,
 }

@@ -1,6 +1,6 @@
 //! Decides whether a live review lets a pipeline write.
 
-use pennon_client::api::{LiveReview, LiveService};
+use pennon_client::api::{LiveFlag, LiveReview, LiveService};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Gate<'a> {
@@ -53,11 +53,10 @@ impl Gate<'_> {
                         lacks_reads: false,
                     });
                 }
-                let services = flag
-                    .services
-                    .iter()
-                    .filter(|line| line.gated && !self.ignored.contains(&line.service));
-                all.extend(services.filter_map(|line| self.judge(&place, line)));
+                all.extend(
+                    self.judged(flag)
+                        .filter_map(|line| self.judge(&place, line)),
+                );
             }
         }
         // A review that ends early has had no time for the others.
@@ -65,6 +64,12 @@ impl Gate<'_> {
             all.retain(|one| one.is_final);
         }
         all
+    }
+
+    pub(super) fn judged(self, flag: &LiveFlag) -> impl Iterator<Item = &LiveService> {
+        flag.services
+            .iter()
+            .filter(move |line| line.gated && !self.ignored.contains(&line.service))
     }
 
     fn judge(self, place: &str, line: &LiveService) -> Option<Objection> {

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod explanation;
 pub mod flag;
+pub mod movers;
 pub mod results_csv;
 pub(crate) mod status;
 pub mod title;

@@ -5,7 +5,6 @@
 
 use std::borrow::Cow;
 
-use pennon_client::api::FlagEffect;
 use pennon_evaluator::document::{Bucketing, Clause, Flag, Policy, Rule, Serve, Share};
 use pennon_evaluator::{LAYER_SLOTS, Scheme};
 use pennon_raft_store::values::Ramp;
@@ -101,8 +100,54 @@ pub(crate) fn condition(when: &[Clause]) -> String {
     }
 }
 
+pub(crate) fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// A value as it is typed. Text is quoted if it could be read as something else.
+pub(crate) fn value(value: &Value) -> String {
+    match value {
+        Value::String(text) if text.parse::<Value>().is_err() => name(text).into(),
+        other => other.to_string(),
+    }
+}
+
+/// Whom a rule is for, with long lists cut short.
+pub(crate) fn audience(rule: &Rule, index: usize) -> String {
+    const VALUES_MAX: usize = 6;
+    let clauses = rule.when.iter().map(|clause| {
+        let mut values = Vec::from_iter(
+            clause
+                .values
+                .iter()
+                .take(VALUES_MAX)
+                .map(|one| cut(&value(one), 60)),
+        );
+        if let more @ 1.. = clause.values.len() - values.len() {
+            values.push(format!("{more} more"));
+        }
+        clause_with(clause, values.join(", "))
+    });
+    let clauses = Vec::from_iter(clauses).join(" and ");
+    match rule.experiment() {
+        _ if clauses.is_empty() && Ramp::has_written(rule) => "the rollout".into(),
+        Some(experiment) if clauses.is_empty() => format!("experiment {}", experiment.key),
+        None if clauses.is_empty() => format!("all subjects (rule {})", index + 1),
+        Some(experiment) if !Ramp::has_written(rule) => {
+            format!("{clauses} (experiment {})", experiment.key)
+        }
+        _ => clauses,
+    }
+}
+
 fn clause(clause: &Clause) -> String {
-    let values = Vec::from_iter(clause.values.iter().map(Value::to_string)).join(", ");
+    clause_with(
+        clause,
+        Vec::from_iter(clause.values.iter().map(Value::to_string)).join(", "),
+    )
+}
+
+fn clause_with(clause: &Clause, values: String) -> String {
     let mut words = Vec::from_iter(clause.attribute.as_deref().map(name));
     words.extend(clause.negate.then(|| "not".into()));
     words.push(clause.op.as_str().into());
@@ -214,58 +259,4 @@ fn bucketing(bucketing: &Bucketing) -> String {
             .map(|salt| format!(" (salt {})", name(salt))),
     );
     text
-}
-
-/// The variants before and after, and the percentage of subjects. `None` is the default in the code.
-pub(crate) type Move<'a> = ([Option<&'a str>; 2], f64);
-
-fn move_in_words((variants, percent): &Move<'_>) -> String {
-    let share = match *percent {
-        ..1.0 => "less than 1%".into(),
-        100.0.. => "100%".into(),
-        percent => format!("about {percent:.0}%"),
-    };
-    let [from, to] = variants.map(|variant| variant.map_or("the default in the code".into(), name));
-    match variants[0] == variants[1] {
-        true => format!("{share} get a new value of {to}"),
-        false => format!("{share} go from {from} to {to}"),
-    }
-}
-
-/// Who moves. Sample subjects have no attributes, so a share of zero does not mean that the change is harmless.
-pub(crate) fn effect(
-    effect: &FlagEffect,
-    mut moves: Vec<Move<'_>>,
-    stays_off: bool,
-) -> Vec<String> {
-    const MOVES_MAX: usize = 4;
-    const SAMPLING_ERROR_MAX: f64 = 2.0;
-    // The exact share of the one rule that changes is better than its sample.
-    if let ([(_, sampled)], [only]) = (&mut moves[..], &effect.audiences[..])
-        && (*sampled - only.moved_percent).abs() < SAMPLING_ERROR_MAX
-    {
-        *sampled = only.moved_percent;
-    }
-    moves.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-    let mut parts = Vec::from_iter(moves.iter().take(MOVES_MAX).map(move_in_words));
-    parts.extend((moves.len() > MOVES_MAX).then(|| "and others".into()));
-    let moved = match parts.is_empty() {
-        true if stays_off => "the flag is off, so no result changes until it is enabled".into(),
-        true => "only targeted subjects can get another result".into(),
-        false => format!("of subjects without attributes, {}", parts.join(", ")),
-    };
-    let mut lines = vec![format!(
-        "{} in {}: {moved}",
-        effect.flag, effect.environment
-    )];
-    let when = if stays_off {
-        "once it is enabled, "
-    } else {
-        ""
-    };
-    let audiences = effect.audiences.iter();
-    lines.extend(
-        audiences.map(|one| format!("{when}{}% move within {}", one.moved_percent, one.audience)),
-    );
-    lines
 }

@@ -100,6 +100,10 @@ impl<'a> Evidence<'a> {
             let (usage, summary) = self.unread(plan);
             flag.usage = Some(usage.into());
             flag.summary = Some(summary);
+            // Without a reader, nobody falls back to a default.
+            if plan.is_retired {
+                flag.general_percent = flag.general_percent.and(Some(0.0));
+            }
         }
         for (&(bulk, service), observed) in &lines {
             let mut line = count(plan, observed);

@@ -187,7 +187,7 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         .diffs
         .iter()
         .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
-    crate::commands::review::print_effects(terminal, &review.effects)?;
+    crate::commands::review::print_effects(terminal, review.movers.as_ref(), &review.effects)?;
     if !review.differences.is_empty() {
         terminal.line("\nThis differs from what it showed:")?;
     }

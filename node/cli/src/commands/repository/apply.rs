@@ -1,4 +1,4 @@
-//! Writes a plan: the flags that it turns off at once, the rest now or as a pending change.
+//! Writes a plan: now, or as a pending change. Unless it is atomic, the flags that it turns off never wait.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,110 @@ use serde_json::{Value, json};
 
 use super::cluster::Held;
 use super::plan::{Difference, Plan};
+use super::{ApplyCommand, SETTLE};
 use crate::commands::change_sets::{ChangeSets, Posted, Write};
-use crate::commands::live::LiveArgs;
+
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::terminal::{SHOWN_MAX, agree, is_interactive, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
 
+/// What became of the flags that a plan turns off, before its other writes.
+#[derive(Default)]
+struct Disables {
+    /// Whether they wait for those.
+    are_held_back: bool,
+    /// The sentence that says that they were written, and how to undo that.
+    written: Option<String>,
+}
+
 pub(super) async fn write(
     asking: &Asking,
     plan: &mut Plan,
     why: &WriteArgs,
-    live: &LiveArgs,
-    yes: bool,
+    command: &ApplyCommand,
 ) -> Result<(), Failure> {
+    let switches = switches(plan);
+    let only_disables = plan.not_applied.is_empty()
+        && plan.differences.iter().all(|one| {
+            switches
+                .get(&one.object)
+                .is_some_and(|(_, off)| Some(off) == one.then.as_ref())
+        });
+    let mut disables = Disables {
+        are_held_back: command.atomic && !only_disables,
+        written: None,
+    };
+    let waiting = (disables.are_held_back && !switches.is_empty()).then(|| {
+        format!(
+            "These disables wait for the rest: {}. In an emergency, use pennon flag disable.",
+            names(switches.keys())
+        )
+    });
+    match write_all(asking, plan, why, command, &mut disables).await {
+        Ok(()) => {
+            if let Some(waiting) = waiting
+                && why.request_approval
+            {
+                asking.terminal.note(waiting);
+            }
+            Ok(())
+        }
+        Err(failure) => Err(match (disables.written, waiting) {
+            (Some(written), _) => failure.beginning(written),
+            // After a timeout or a late receipt, they may have been written.
+            (_, Some(waiting))
+                if failure.is(Code::ApprovalRequired)
+                    || matches!(failure.exit(), Exit::CheckFailed | Exit::Conflict) =>
+            {
+                failure.hint(waiting)
+            }
+            _ => failure,
+        }),
+    }
+}
+
+fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
+    if !sets.is_atomic() {
+        return Err(Failure::usage(
+            "--atomic allows only one change set; split the commit",
+        ));
+    }
+    if plan.not_applied.is_empty() {
+        return Ok(());
+    }
+    let failure = Failure::new(
+        Exit::Conflict,
+        "nothing was applied, because some edits cannot be",
+    );
+    Err(plan
+        .not_applied
+        .iter()
+        .take(SHOWN_MAX)
+        .fold(failure, Failure::hint)
+        .hint(SETTLE))
+}
+
+async fn write_all(
+    asking: &Asking,
+    plan: &mut Plan,
+    why: &WriteArgs,
+    command: &ApplyCommand,
+    disables: &mut Disables,
+) -> Result<(), Failure> {
+    let &ApplyCommand {
+        ref live,
+        yes,
+        atomic,
+        ..
+    } = command;
     let sets = plan.change_sets();
+    if atomic {
+        check_atomic(plan, &sets)?;
+    }
     sets.announce(asking);
     let checked = sets.check(asking, why, yes).await;
     checked.map_err(|failure| plan.explained(failure))?;
@@ -59,7 +145,7 @@ pub(super) async fn write(
         } else {
             "approval"
         };
-        posted = switch_off(asking, plan, why, awaited).await?;
+        posted = switch_off(asking, plan, why, awaited, disables).await?;
     }
     let why = &match live.is_gate() {
         true => plan
@@ -76,8 +162,11 @@ pub(super) async fn write(
     if existing.is_some() {
         posted = existing;
     } else if !plan.is_empty() {
-        posted = Some(post(asking, plan, why).await?);
+        posted = Some(post(asking, plan, why, disables).await?);
     }
+    // Nothing waits any longer, whatever fails from here on.
+    disables.written = None;
+
     if !why.is_deferred() {
         replace_requests(asking, plan, why).await?;
     }
@@ -88,7 +177,12 @@ pub(super) async fn write(
     }
 }
 
-async fn post(asking: &Asking, plan: &mut Plan, why: &WriteArgs) -> Result<Posted, Failure> {
+async fn post(
+    asking: &Asking,
+    plan: &mut Plan,
+    why: &WriteArgs,
+    disables: &mut Disables,
+) -> Result<Posted, Failure> {
     let failure = match plan.change_sets().post(asking, why, false).await {
         Ok(posted) => {
             if posted.pending.is_none() {
@@ -102,7 +196,9 @@ async fn post(asking: &Asking, plan: &mut Plan, why: &WriteArgs) -> Result<Poste
         Err(failure) => plan.explained(failure),
     };
     if failure.is(Code::ApprovalRequired)
-        && switch_off(asking, plan, why, "approval").await?.is_some()
+        && switch_off(asking, plan, why, "approval", disables)
+            .await?
+            .is_some()
     {
         return Err(failure.reworded(
             "only the flags that the files turn off were changed; the rest needs approval".into(),
@@ -111,13 +207,15 @@ async fn post(asking: &Asking, plan: &mut Plan, why: &WriteArgs) -> Result<Poste
     Err(failure)
 }
 
-/// Commits the edits from on to off, which need no approval, and names what still waits.
-async fn switch_off(
-    asking: &Asking,
-    plan: &mut Plan,
-    why: &WriteArgs,
-    awaited: &str,
-) -> Result<Option<Posted>, Failure> {
+fn names<'o>(objects: impl Iterator<Item = &'o ObjectId>) -> String {
+    shown(&some_of(
+        &Vec::from_iter(objects.map(ToString::to_string)),
+        SHOWN_MAX,
+    ))
+}
+
+/// The policies that a plan turns off, each with its version and with only that edit.
+fn switches(plan: &Plan) -> BTreeMap<ObjectId, (u64, Compact)> {
     let switches = plan.differences.iter().filter_map(|one| {
         let (now, then) = (one.now.as_ref()?, one.then.as_ref()?);
         let turns_off = one.object.stored_kind() == Kind::Policy
@@ -129,8 +227,19 @@ async fn switch_off(
             (now.version, Compact::from(off.filter(|_| turns_off)?)),
         ))
     });
-    let switches = BTreeMap::from_iter(switches);
-    if switches.is_empty() {
+    switches.collect()
+}
+
+/// Commits the edits from on to off, which need no approval, and names what still waits.
+async fn switch_off(
+    asking: &Asking,
+    plan: &mut Plan,
+    why: &WriteArgs,
+    awaited: &str,
+    disables: &mut Disables,
+) -> Result<Option<Posted>, Failure> {
+    let switches = switches(plan);
+    if switches.is_empty() || disables.are_held_back {
         return Ok(None);
     }
     let writes = || {
@@ -166,21 +275,17 @@ async fn switch_off(
     }
     plan.differences.retain(Difference::is_some);
     if !plan.is_empty() {
-        let names = |objects: Vec<&ObjectId>| {
-            shown(&some_of(
-                &Vec::from_iter(objects.iter().map(ToString::to_string)),
-                SHOWN_MAX,
-            ))
-        };
         let terminal = &asking.terminal;
-        terminal.note(format!(
-            "turned off at version {}: {}",
-            posted.written.version,
-            names(switches.keys().collect())
-        ));
+        let version = posted.written.version;
+        let written = format!(
+            "turned off at version {version}: {}; to undo that: pennon undo {version}",
+            names(switches.keys())
+        );
+        terminal.note(&written);
+        disables.written = Some(format!("the commit is only partly applied. It {written}"));
         terminal.note(format!(
             "waits for {awaited}: {}",
-            names(plan.differences.iter().map(|one| &one.object).collect())
+            names(plan.differences.iter().map(|one| &one.object))
         ));
         warnings::report_general(terminal, &posted.written.warnings);
     }

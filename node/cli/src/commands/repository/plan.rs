@@ -3,6 +3,7 @@
 //! What must hold: a manual change or a kill switch is overwritten only when that is asked for, and an edit in the files
 //! is either applied or named.
 
+mod markdown;
 mod show;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -11,7 +11,8 @@ import { button } from '../ui/controls.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
 import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
 import { openGuards, rolloutView } from '../ui/ramp.js';
-import { act, diffView, effectView } from '../ui/review.js';
+import { moversView } from '../ui/movers.js';
+import { act, diffView } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
 /** @import { FlagConfig, PendingChange } from '../openapi.js' */
@@ -45,11 +46,11 @@ export async function releasesPage(page) {
 
 /** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key @param {(flagCount: number) => unknown} [liveReview] */
 async function reviewOf(key, liveReview) {
-  const { warnings, diffs, differences = [], effects = [] } = await api.read(api.path('pending-changes', key, 'review'));
+  const { warnings, diffs, differences = [], effects = [], movers } = await api.read(api.path('pending-changes', key, 'review'));
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map(diffView)),
   ];
-  return [changed, warningList(warnings), effects.length > 0 && [liveReview?.(effects.length), h('ul', null, effects.map(effectView))], diffs.map(diffView)];
+  return [changed, warningList(warnings), effects.length > 0 && [moversView(movers, effects), liveReview?.(effects.length)], diffs.map(diffView)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */

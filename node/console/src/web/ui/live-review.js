@@ -83,10 +83,21 @@ function environmentView(review, configs) {
   ];
 }
 
+/** @param {LiveFlag[]} flags */
+function unread(flags) {
+  const names = new Set(flags.flatMap((one) => one.services).map(({ service, not_covered: isUncovered }) => `${service}${isUncovered ? ' (not covered)' : ''}`));
+  if (names.size > 0) return `Unknown: no reads so far from ${[...names].join(', ')}`;
+  return `Unknown: no reads so far${flags.every(({ usage }) => usage === 'unused') ? ', and none within a day' : ''}`;
+}
+
+/** Whether there is more to show than one line. @param {LiveEnvironment} environment */
+const hasNews = ({ reason, flags, missing_members: missing }) => Boolean(reason) || missing.length > 0
+  || flags.some(({ services }) => services.some(({ reads }) => reads > 0));
+
 /** Screen readers announce this, so it has no figure that changes every second. @param {LiveFlag[]} flags */
 function verdict(flags) {
   const services = flags.flatMap((one) => one.services);
-  if (!services.some(({ reads }) => reads > 0)) return flags.length > 0 ? 'Unknown: no reads so far' : '';
+  if (!services.some(({ reads }) => reads > 0)) return flags.length > 0 ? unread(flags) : '';
   const moved = flags.filter((one) => one.services.some(moves)).length;
   const isPartial = services.some(({ reads }) => reads === 0) || flags.some(({ usage }) => usage === 'unknown');
   const where = flags.length > 1 ? ` in ${moved} of ${counted(flags.length, 'flag')}` : '';
@@ -106,7 +117,7 @@ function patchChildren(shown, wanted) {
 }
 
 /**
- * Polls until the page is left, `closed` aborts, or no more counts can come. In a dialog, `flagCount` fixes its height in advance.
+ * Polls until the page is left, `closed` aborts, or no more counts can come. In a dialog, `flagCount` fixes the height that it has once there are reads.
  * @type {(page: Page, closed: AbortSignal, flagCount: number, request: (signal: AbortSignal) => Promise<LiveReview | undefined>) => HTMLElement}
  */
 export const liveReview = (page, closed, flagCount, request) => {
@@ -116,7 +127,7 @@ export const liveReview = (page, closed, flagCount, request) => {
   const elapsed = h('small');
   const lines = h('div', { class: 'live-lines', role: 'group', tabindex: 0, 'aria-label': 'Reads by flag and service' });
   const element = h(
-    'section', { class: `live-review${flagCount > 1 ? ' tall' : ''}`, 'aria-label': 'Live review' },
+    'section', { class: `live-review unread${flagCount > 1 ? ' tall' : ''}`, 'aria-label': 'Live review' },
     h('header', null, h('h3', null, 'Live review'), status, elapsed), lines,
   );
   const say = (/** @type {string} */ text) => patchChildren(status, h('span', null, text));
@@ -139,6 +150,7 @@ export const liveReview = (page, closed, flagCount, request) => {
     if (environments.every(({ state }) => state === 'unavailable')) return collapse(views);
     if (environments.every(({ state }) => ['ended', 'unavailable'].includes(state))) finished.abort();
     patchChildren(lines, h('div', null, views));
+    if (environments.some(hasNews)) element.classList.remove('unread');
     fill(elapsed, `${Math.max(...environments.map(({ seconds }) => seconds))} s`);
     return say(verdict(environments.filter(hasCounts).flatMap(({ flags }) => flags)));
   });

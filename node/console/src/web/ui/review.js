@@ -8,8 +8,9 @@ import { short } from '../json.js';
 import { form } from './controls.js';
 import { row, table } from './layout.js';
 import { liveReview } from './live-review.js';
+import { moversView } from './movers.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
-/** @import { Change, FlagEffect, ObjectDiff, Preview } from '../openapi.js' */
+/** @import { Change, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
@@ -31,9 +32,6 @@ export const diffView = ({ object, lines }) => [
 
 /** The lines of a flag's definition need no context, and would bury the change. @param {ObjectDiff} diff */
 const compact = (diff) => (diff.object.kind === 'flag' ? { ...diff, lines: diff.lines.filter((line) => line[0] !== ' ') } : diff);
-
-/** @param {FlagEffect} effect */
-export const effectView = ({ lines: [first, ...details] }) => h('li', null, first, details.map((text) => h('div', null, text)));
 
 /** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
 const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
@@ -60,14 +58,14 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
-function presented({ warnings, diffs, effects, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
+function presented({ warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [
     // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
-    total > 0 && [h('h3', null, `Effect on ${flags}`), live, h('ul', null, effects.map(effectView))],
+    total > 0 && [h('h3', null, `Effect on ${flags}`), moversView(movers, effects), live],
     diffs.map(compact).map(diffView),
     tester,
   ];

@@ -455,7 +455,11 @@ impl World {
         self.commit(vec![put(object, translated.policy.to_json())])
     }
 
-    fn writes_of(&self, translation: &Translation, to: &EnvironmentKey) -> Vec<RequestedWrite> {
+    pub(super) fn writes_of(
+        &self,
+        translation: &Translation,
+        to: &EnvironmentKey,
+    ) -> Vec<RequestedWrite> {
         let mut writes = Vec::new();
         for (key, one) in &translation.segments {
             let segment = one.as_ref().unwrap().segment.to_json();
@@ -497,6 +501,8 @@ impl World {
                 Vec::new()
             },
             sample_size: 1,
+            work_left: 0.into(),
+            loaded: Box::new(|_| None),
             has_old_clients: Box::new(|_| false),
         }
     }

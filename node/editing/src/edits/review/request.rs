@@ -17,9 +17,16 @@ use crate::edits::{EditError, effects};
 use crate::live::{LivePlan, PlannedChange};
 use crate::present::diff;
 use crate::releases::review::Review;
-use crate::warnings::consequences::REVIEWED_WRITES_MAX;
+
 use crate::warnings::{self, ChangeSet, Naming};
 use crate::{bookkeeping, stored};
+
+/// How much a summary has.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Extent {
+    Warnings,
+    Effects,
+}
 
 /// The state after a change set, and what the planner made of it.
 pub(super) struct DryRun {
@@ -72,40 +79,46 @@ impl Editor {
         Ok(preview)
     }
 
-    /// Who gets another result when a pending change starts. Empty if it cannot be planned now.
-    pub fn pending_effects(&self, review: &Review<'_>) -> Vec<api::FlagEffect> {
-        if review.change.writes.len() > REVIEWED_WRITES_MAX {
-            return Vec::new();
-        }
-        let [(before, _), (after, compiled)] = self.plan_steps(review);
-        let mut effects = effects::effects(
-            [&before, &after],
-            &effects::affected(&after, compiled.iter()),
-            self,
-        );
-        // A rollout moves subjects between its rule and the default, so the share within either misleads.
-        for effect in effects
-            .iter_mut()
-            .filter(|_| review.change.rollout.is_some())
-        {
-            effect.audiences.clear();
-            effect.lines.truncate(1);
-        }
-        let own = Vec::from_iter(review.change.objects());
-        for effect in &mut effects {
-            let inputs = effect.environment.parse().ok();
-            let inputs = inputs.map(|key| crate::stored::inputs(review.view, &key, &effect.flag));
-            let mut inputs = inputs.into_iter().flatten();
+    /// Adds who gets another result when a pending change starts, if it can be planned now.
+    pub fn add_pending_effects(&self, preview: &mut api::Preview, review: &Review<'_>) {
+        let change = review.change;
+        let own = BTreeSet::from_iter(change.objects());
+        let notes = |policy: &ObjectId| {
+            let mut inputs = policy
+                .environment()
+                .into_iter()
+                .flat_map(|key| stored::inputs(review.view, key, policy.key()));
             let moving = inputs.find(|object| {
                 !own.contains(object) && review.view.pending_on(object).next().is_some()
             });
-            effect.lines.extend(
-                moving.map(|object| {
+            let mut notes =
+                Vec::from_iter(moving.map(|object| {
                     format!("these figures ignore the pending changes of the {object}")
-                }),
+                }));
+            notes.extend(
+                change
+                    .rollout
+                    .as_ref()
+                    .map(|_| "this is only the first step of the rollout".into()),
             );
+            notes
+        };
+        let [(before, _), (after, compiled)] = self.plan_steps(review);
+        let at_ms = self.now_ms.max(change.at_ms.unwrap_or(0));
+        self.compare(
+            preview,
+            [&before, &after],
+            effects::affected(&after, compiled.iter()),
+            at_ms,
+            notes,
+        );
+        // A rollout moves subjects between its rule and the default, so the share within either misleads.
+        if change.rollout.is_some() {
+            preview
+                .effects
+                .iter_mut()
+                .for_each(|effect| effect.audiences.clear());
         }
-        effects
     }
 
     /// The states at the turn of a pending change and after it, each with what was compiled for it.
@@ -162,7 +175,7 @@ impl Editor {
         let change = PlannedChange {
             before: &self.view,
             after: &after,
-            caller: &self.caller,
+            editor: self,
             is_stored: false,
         };
         preview.warnings.retain(|one| one.is(Code::TurnsOn));
@@ -175,21 +188,19 @@ impl Editor {
         let change = PlannedChange {
             before: &self.view,
             after: &after,
-            caller: &self.caller,
+            editor: self,
             is_stored: true,
         };
         change.plans([earlier, own].concat())
     }
 
-    /// Without diffs, for a caller that shows its own, and with effects only if there are few writes. The request may be too large for one change set.
-    pub fn summary(&self, request: Request) -> Result<api::Preview, EditError> {
+    /// Without diffs, for a caller that shows its own. The request may be too large for one change set.
+    pub fn summary(&self, request: Request, extent: Extent) -> Result<api::Preview, EditError> {
         let is_restore = request.onto.is_some();
         let mut preview = api::Preview::default();
         let draft = Draft::on(&self.view).unbounded();
-        let is_short = request.writes.len() <= REVIEWED_WRITES_MAX;
-        if let Some(run) = self
-            .run_on(draft, request, Naming::Index, &mut preview)?
-            .filter(|_| is_short)
+        if let Some(run) = self.run_on(draft, request, Naming::Index, &mut preview)?
+            && extent == Extent::Effects
         {
             self.add_effects(&mut preview, &run);
         }
@@ -350,8 +361,7 @@ impl Editor {
             }
         });
         let flags = effects::affected(after, changed);
-        preview.effects = effects::effects([before, after], &flags, self);
-        preview.effects_total = flags.len();
+        self.compare(preview, [before, after], flags, self.now_ms, |_| Vec::new());
     }
 
     /// Adds the new state of a pending change and, while it is open, what it will do.
@@ -384,8 +394,7 @@ impl Editor {
                 now_ms: self.now_ms,
             };
             preview.diffs.extend(review.diffs());
-            preview.effects = self.pending_effects(&review);
-            preview.effects_total = preview.effects.len();
+            self.add_pending_effects(preview, &review);
             preview.warnings.extend(review.warnings());
             let environments = change.environments.iter();
             preview.protected.extend(

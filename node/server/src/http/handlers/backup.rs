@@ -160,13 +160,17 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
                 let mut request = Request::new(writes, write::origin(&call)?);
                 request.onto = Some(found);
                 // The list of differences is of use even if the restore would be refused.
-                warnings.extend(match preview::summary(&call, view.clone(), request).await {
-                    Ok(preview) => preview.warnings,
-                    Err(problem) => vec![Code::Validation.warning(format!(
-                        "the restore would be refused: {}",
-                        problem.detail()
-                    ))],
-                });
+                warnings.extend(
+                    match preview::summary(&call, view.clone(), request, preview::Extent::Warnings)
+                        .await
+                    {
+                        Ok(preview) => preview.warnings,
+                        Err(problem) => vec![Code::Validation.warning(format!(
+                            "the restore would be refused: {}",
+                            problem.detail()
+                        ))],
+                    },
+                );
             }
             let notes = (None, warnings, resumed);
             return Ok(answer(&view, onto, decided, &wanted, &differing, notes));

@@ -94,7 +94,14 @@ pub(crate) async fn check(call: Call) -> Result<Answer, Problem> {
     let request = Request::new(writes, write::origin(&call)?);
     preview::check_projects(&call, read.view.clone(), &request)?;
     // This route leaves a refusal for the values to the write.
-    let warnings = match preview::summary(&call, read.view.clone(), request.clone()).await {
+    let warnings = match preview::summary(
+        &call,
+        read.view.clone(),
+        request.clone(),
+        preview::Extent::Warnings,
+    )
+    .await
+    {
         Ok(preview) => preview.warnings,
         Err(_) => {
             let objects = request.writes.iter().map(|write| &write.object);
@@ -121,7 +128,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     write::check_shapes(&call, &writes, true).await?;
     let read = read::global(&call, Consistency::Linearizable).await?;
     let request = Request::new(writes, write::origin(&call)?);
-    let preview = preview::summary(&call, read.view, request).await?;
+    let preview = preview::summary(&call, read.view, request, preview::Extent::Effects).await?;
     Ok(Answer::json(read.decided, json::text(&preview)))
 }
 

@@ -382,13 +382,13 @@ pub(super) async fn decided<T: Send + 'static>(
             },
             freshness,
         };
-        if let Some(service) = service {
+        if let Some(service) = service
+            && !reports_reads
+        {
             let is_read = |key: &str| flag.as_ref().is_none_or(|flag| flag == key);
             asked.observe(&plane, &service, flag.is_none(), is_read);
-            if !reports_reads {
-                let reads = asked.reads(&caller, flag);
-                plane.usage.count(&read.key, &service, None, reads);
-            }
+            let reads = asked.reads(&caller, flag);
+            plane.usage.count(&read.key, &service, None, reads);
         }
         Ok::<_, String>((decide(asked), snapshot.version()))
     };

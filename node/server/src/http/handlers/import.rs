@@ -176,7 +176,7 @@ async fn review(call: &Call, plan: &Plan) -> Result<Vec<Warning>, Problem> {
     let request = Request::new(last.into_values().collect(), write::origin(call)?);
     preview::check_projects(call, view.clone(), &request)?;
     // A refusal for its values is left to the write, which locates it.
-    let reviewed = preview::summary(call, view, request).await;
+    let reviewed = preview::summary(call, view, request, preview::Extent::Warnings).await;
     let warnings = reviewed.into_iter().flat_map(|preview| preview.warnings);
     let codes = [
         Code::Forbidden,

@@ -497,11 +497,14 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             change: &change,
             now_ms,
         };
+        let mut preview = api::Preview::default();
+        editor.add_pending_effects(&mut preview, &review);
         json::text(&build!(api::PendingReview {
             summary: pennon_editing::present::title::of_pending(&view, &change),
             diffs: review.diffs(),
             differences: review.differences(),
-            effects: editor.pending_effects(&review),
+            effects: preview.effects,
+            movers: preview.movers,
             warnings: [review.warnings(), deleted, readers].concat()
         }))
     });

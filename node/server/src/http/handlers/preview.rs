@@ -1,14 +1,16 @@
 //! Previews of edits, and flags in words. Both only read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use http::StatusCode;
 use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_editing::edits::EditError;
 use pennon_editing::edits::review::Editor;
+pub(super) use pennon_editing::edits::review::Extent;
 use pennon_editing::warnings::Naming;
-use pennon_editing::{placeholder, present};
+use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_fleet::usage::retirement::Retirements;
@@ -160,6 +162,7 @@ fn retired_by(view: &View, preview: &api::Preview) -> Retirements {
 
 pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
     let node = call.core()?.clone();
+    let plane = node.plane.clone();
     Ok(Editor {
         now_ms: node.sharing.time_ms(),
         history: node.history_reader(),
@@ -168,6 +171,8 @@ pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<
         caller: call.caller.clone(),
         subjects,
         sample_size: SAMPLE_SIZE,
+        work_left: movers::WORK_MAX.into(),
+        loaded: Box::new(move |key| plane.cached_snapshot(key).map(Arc::unwrap_or_clone)),
     })
 }
 
@@ -224,12 +229,13 @@ pub(super) async fn summary(
     call: &Call,
     view: View,
     request: Request,
+    extent: Extent,
 ) -> Result<api::Preview, Problem> {
     let retired = Retirements::of_request(&view, &request);
     let editor = editor(call, view, Vec::new())?;
     let reviewed = call.core()?.compute(move || {
         editor
-            .summary(request)
+            .summary(request, extent)
             .map_err(|why| request_problem(&editor, &why, true))
     });
     let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;

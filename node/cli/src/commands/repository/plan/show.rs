@@ -30,7 +30,7 @@ pub(super) fn in_words(kept: &Kept) -> String {
 }
 
 impl Plan {
-    fn warnings(&self, one: &Difference) -> Vec<Warning> {
+    pub(super) fn warnings(&self, one: &Difference) -> Vec<Warning> {
         let previous = one.now.as_ref().map(|held| &*held.value);
         let rollout = self.rollouts.get(&one.object).cloned();
         self.after.warnings(&one.object, previous, rollout)
@@ -97,6 +97,10 @@ impl Plan {
                 ))?;
             }
         }
+        terminal.line(self.totals())
+    }
+
+    pub(super) fn totals(&self) -> String {
         let only_there = match self.only_there {
             0 => String::new(),
             n => format!("; {n} without a file (--prune deletes them)"),
@@ -108,13 +112,13 @@ impl Plan {
             } else {
                 "nothing to apply"
             };
-            return terminal.line(format!("{word}: {same}"));
+            return format!("{word}: {same}");
         }
         let counts = ["create", "change", "delete"].map(|op| {
             let count = self.differences.iter().filter(|one| one.op() == op).count();
             format!("{count} to {op}")
         });
-        terminal.line(format!("{}; {same}", counts.join(", ")))
+        format!("{}; {same}", counts.join(", "))
     }
 
     fn json(&self, one: &Difference) -> Compact {

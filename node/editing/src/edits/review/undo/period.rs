@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::{Editor, UndoScope, not_revived};
 use crate::earlier::Earlier;
 use crate::edits::targeting::initial_policy;
-use crate::edits::{EditError, Edited, invalid, note};
+use crate::edits::{EditError, Edited, effects, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
@@ -96,12 +96,18 @@ impl Editor {
             preview.cancels.get_or_insert_default().push(key);
             preview.effects_total += review.effects.len();
             preview.effects.splice(0..0, review.effects);
+            if let Some(cancelled) = review.movers {
+                let movers = preview.movers.get_or_insert_default();
+                movers.flags.splice(0..0, cancelled.flags);
+                movers.notes.extend(cancelled.notes);
+            }
             preview.diffs.splice(0..0, review.diffs);
             preview.warnings.splice(0..0, review.warnings);
             if stored::value(&self.view, &settings)["protected"] == true {
                 preview.protected = vec![edit.environment.clone()];
             }
         }
+        preview.movers.iter_mut().for_each(effects::arrange);
         preview.remaining = Some(undo.remaining).filter(|all| !all.is_empty());
         Ok(preview)
     }

@@ -1,0 +1,53 @@
+//! Who gains and who loses by a change.
+
+use serde_json::Value;
+
+api_types! {
+    /// The subjects whose result a change alters. They are found with test subjects, so a group can be missing.
+    struct Movers {
+        /// Those with losses come first.
+        flags: Vec<FlagMovers>,
+        /// What was left out.
+        notes: Vec<String>,
+    }
+
+    /// The movers of one flag.
+    struct FlagMovers {
+        /// The environment.
+        environment: String,
+        /// The flag.
+        flag: String,
+        /// Whether the flag or a prerequisite is off, and this compares it as if it were on.
+        if_enabled: bool,
+        /// The same in words.
+        title: String,
+        /// Losses come first. Empty if no change was found.
+        groups: Vec<MovedGroup>,
+        /// Further sentences.
+        notes: Vec<String>,
+    }
+
+    /// The subjects who go from one rule and variant to another.
+    struct MovedGroup {
+        /// `loss`, `gain` or `other`. The feature is `true`, or for other types any variant but the off variant.
+        direction: String,
+        /// The variant now. Null is the caller's default.
+        before: Option<String>,
+        /// The variant after the change.
+        after: Option<String>,
+        /// The same in words.
+        change: String,
+        /// Of the subjects with the example's attributes, the share that moves in this way. Omitted for an edited list of keys.
+        percent?: f64,
+        /// That share in words, or the number of keys.
+        share: String,
+        /// What decides for them before the change.
+        was: String,
+        /// What decides for them after it.
+        now: String,
+        /// One of them, as an evaluation request.
+        subject: Value,
+        /// The same in words.
+        example: String,
+    }
+}

@@ -1,0 +1,176 @@
+//! Who gains and who loses by a change, without traffic.
+//!
+//! Test subjects are built from the values in both versions, and run through the real evaluator. So every example is
+//! true, but finding none proves nothing. Only reviews call this, never the leader's planner.
+
+mod candidates;
+mod comparison;
+mod example;
+mod input;
+mod rows;
+mod search;
+mod versions;
+
+use pennon_client::api::FlagMovers;
+use pennon_evaluator::{NOW, SUBJECT_KEY, Snapshot, StateKey};
+
+use self::comparison::{Comparison, TestSubject};
+use self::rows::Direction;
+pub(crate) use self::versions::Versions;
+use crate::present::words;
+
+/// The work for one request, in units of one clause for one subject. It is no time, so that reviews are repeatable.
+pub const WORK_MAX: u64 = 40_000_000;
+/// Even the smallest share of that evaluates so many subjects.
+const EVALUATIONS_MIN: u64 = 100;
+
+/// What was found for one flag.
+pub(crate) struct Examined {
+    /// As it is, and as if it were on. If no change was found, there is one without groups.
+    pub(crate) entries: Vec<FlagMovers>,
+    pub(crate) work: u64,
+    /// Whether it got fewer test subjects than it needs.
+    pub(crate) is_abridged: bool,
+}
+
+/// `is_new` says that the flag had no targeting before, so that nobody would have got it.
+pub(crate) fn examine(
+    versions: &Versions<'_>,
+    key: &StateKey,
+    is_new: bool,
+    work_max: u64,
+) -> Examined {
+    let mut examined = Examined {
+        entries: Vec::new(),
+        work: 0,
+        is_abridged: false,
+    };
+    let disabled = versions.disabled(key);
+    let work_max = if disabled.is_empty() {
+        work_max
+    } else {
+        work_max / 2
+    };
+    let actual = examined.compare(versions, key, versions.snapshots.each_ref(), work_max);
+    let names = Vec::from_iter(
+        disabled
+            .iter()
+            .map(|one| if one == key { "it" } else { one.key() }),
+    );
+    let condition = format!(
+        "once {} {} enabled",
+        names.join(" and "),
+        if names.len() > 1 { "are" } else { "is" }
+    );
+    if !disabled.is_empty()
+        && let [Some(before), Some(after)] = [0, 1].map(|side| versions.enabled(side, &disabled))
+    {
+        let before = if is_new && disabled.contains(key) {
+            &versions.snapshots[1]
+        } else {
+            &before
+        };
+        let mut later = examined.compare(versions, key, [before, &after], work_max);
+        later.title += &format!(", {condition}");
+        later.if_enabled = true;
+        examined
+            .entries
+            .extend((!later.groups.is_empty()).then_some(later));
+    }
+    if !actual.groups.is_empty() {
+        examined.entries.insert(0, actual);
+    } else if examined.entries.is_empty() {
+        let mut unchanged = actual;
+        unchanged.title += ": no change found";
+        if !disabled.is_empty() {
+            unchanged.title += &format!(", even {condition}");
+        }
+        unchanged.notes.extend(needless_targeting(versions, key));
+        examined.entries.push(unchanged);
+    }
+    examined
+}
+
+impl Examined {
+    fn compare(
+        &mut self,
+        versions: &Versions<'_>,
+        key: &StateKey,
+        snapshots: [&Snapshot; 2],
+        work_max: u64,
+    ) -> FlagMovers {
+        let comparison = Comparison::new(versions, key, snapshots);
+        let evaluations_max = (work_max / comparison.work_per_subject()).max(EVALUATIONS_MIN);
+        let found = search::movers(&comparison, evaluations_max);
+        let count = found.len();
+        let groups = rows::of(&comparison, found, evaluations_max);
+        self.work += comparison.evaluations.get() * comparison.work_per_subject();
+        self.is_abridged |= evaluations_max / 2 < search::subjects_wanted(&comparison);
+        let hidden = count - groups.len();
+        build!(FlagMovers {
+            environment: versions.environment.to_string(),
+            flag: key.key().into(),
+            title: format!("{} in {}", key.key(), versions.environment),
+            groups,
+            notes: Vec::from_iter(
+                (hidden > 0).then(|| format!("and {}", words::counted(hidden, "more group")))
+            )
+        })
+    }
+}
+
+/// Why new rules or targets can change nothing.
+fn needless_targeting(versions: &Versions<'_>, key: &StateKey) -> Option<String> {
+    let comparison = Comparison::new(versions, key, versions.snapshots.each_ref());
+    let flag = comparison.flags[1].as_ref()?;
+    let mut policy = comparison.policy(1)?.clone();
+    policy.enabled = true;
+    let variant = words::name(words::label(Some(flag), policy.single_variant(flag)?));
+    let is_targeted = !policy.rules.is_empty() || !policy.targets.is_empty();
+    is_targeted.then(|| {
+        format!("the default also serves {variant}, so all subjects get it while the flag is on")
+    })
+}
+
+/// The percentage of subjects who move without needing, or needing to lack, any attribute. If it has to be sampled,
+/// this is its lower bound.
+pub(crate) fn general_percent(versions: &Versions<'_>, key: &StateKey, work_max: u64) -> f64 {
+    const COMPLETE_SUBJECTS: usize = 3;
+    let comparison = Comparison::new(versions, key, versions.snapshots.each_ref());
+    let sample_size =
+        (work_max / comparison.work_per_subject() / 4).clamp(EVALUATIONS_MIN, 10_000) as u32;
+    let is_new = comparison.policy(0).is_none();
+    let moved = |subject: &TestSubject<'_>| {
+        let mut shares = comparison.shares(subject, sample_size);
+        // Code that waits for a new flag does without the feature.
+        shares.groups.retain(|group, _| {
+            comparison.moves(group)
+                && !(is_new && rows::direction(&comparison, group) == Direction::Neutral)
+        });
+        let share = shares.groups.values().sum::<f64>().min(1.0);
+        let error = if shares.is_sampled {
+            (share * (1.0 - share) / f64::from(sample_size)).sqrt()
+        } else {
+            0.0
+        };
+        share - 2.0 * error
+    };
+    let plain = comparison.plain_subject(u32::MAX);
+    let complete = (0..COMPLETE_SUBJECTS).map(|n| {
+        let mut subject = plain.clone();
+        for choice in comparison
+            .choices
+            .iter()
+            .filter(|choice| ![SUBJECT_KEY, NOW].contains(&choice.attribute.as_str()))
+        {
+            if let Some(value) = choice.values().cycle().nth(n) {
+                subject.attributes.entry(&choice.attribute).or_insert(value);
+            }
+        }
+        moved(&subject)
+    });
+    match moved(&plain) {
+        ..=0.0 => 0.0,
+        share => words::rounded(100.0 * share.min(complete.fold(0.0, f64::max))),
+    }
+}

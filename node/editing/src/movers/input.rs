@@ -1,0 +1,280 @@
+//! What both versions of a policy or segment test, as recipes for subjects that are likely to match.
+
+use std::collections::BTreeSet;
+
+use pennon_evaluator::document::{Bucketing, Clause, Policy, Rule, SegmentRule};
+use pennon_evaluator::{Op, SUBJECT_KEY, StateKey, StateKind, TARGETING_KEY};
+use pennon_raft_store::command::ObjectId;
+use serde_json::json;
+use similar::{Algorithm, DiffTag, capture_diff_slices};
+
+use super::candidates::{self, Candidate, VALUES_MAX};
+use super::versions::Versions;
+use crate::stored;
+
+/// The values to try for one attribute.
+#[derive(Clone)]
+pub(super) struct Choice {
+    pub(super) attribute: String,
+    pub(super) candidates: Vec<Candidate>,
+    pub(super) other: Option<Candidate>,
+    pub(super) is_negated: bool,
+}
+
+/// How to build a subject for one rule or list.
+#[derive(Clone, Default)]
+pub(super) struct Recipe {
+    pub(super) choices: Vec<Choice>,
+    /// For each clause on segments, those that it names.
+    pub(super) segments: Vec<Vec<StateKey>>,
+}
+
+#[derive(Default)]
+pub(super) struct Input {
+    /// Before and after, if it is a flag.
+    pub(super) policies: [Option<Policy>; 2],
+    pub(super) recipes: Vec<Recipe>,
+    /// Those for what changes, here or in a segment.
+    pub(super) aimed: Vec<Recipe>,
+    pub(super) prerequisites: BTreeSet<StateKey>,
+    /// The first subject keys that enter or leave a list.
+    pub(super) changed_keys: Vec<Candidate>,
+    /// A value for each attribute that is bucketed, except the key.
+    pub(super) bucketed: Vec<(String, Candidate)>,
+    pub(super) has_split: bool,
+    pub(super) has_layer: bool,
+}
+
+/// A rule's text, by which the versions are aligned, and its clauses.
+type Conditions = (String, Vec<Clause>);
+
+impl Input {
+    pub(super) fn read(versions: &Versions<'_>, key: &StateKey) -> Self {
+        let mut input = Self::default();
+        match key.kind() {
+            StateKind::Flag => input.read_policies(versions, key),
+            _ => input.read_segments(versions, key),
+        }
+        if !input.changed_keys.is_empty() {
+            input
+                .aimed
+                .insert(0, Recipe::of_keys(input.changed_keys.clone()));
+        }
+        input
+    }
+
+    fn read_policies(&mut self, versions: &Versions<'_>, key: &StateKey) {
+        let object = ObjectId::policy(versions.environment.clone(), key.key());
+        let policies = versions
+            .views
+            .map(|view| stored::document::<Policy>(view, &object));
+        for policy in policies.iter().flatten() {
+            self.prerequisites.extend(
+                policy
+                    .prerequisites
+                    .iter()
+                    .map(|one| StateKey::flag(&one.flag)),
+            );
+            for (_, split) in policy.rollouts() {
+                self.add_split(&split.bucketing);
+                self.has_layer |= split
+                    .experiment
+                    .as_ref()
+                    .is_some_and(|one| one.layer.is_some());
+            }
+        }
+        let targets = policies
+            .each_ref()
+            .map(|policy| policy.as_ref().map_or(&[][..], |one| &one.targets));
+        for variant in BTreeSet::from_iter(targets.into_iter().flatten().map(|one| &one.variant)) {
+            self.add_list(targets.map(|side| {
+                let keys = side
+                    .iter()
+                    .filter(|one| one.variant == *variant)
+                    .flat_map(|one| &one.subjects);
+                BTreeSet::from_iter(keys.map(String::as_bytes)).into_iter()
+            }));
+        }
+        let conditions = |rule: &Rule| {
+            let holdout = rule.experiment().and_then(|one| one.holdout.as_ref());
+            let holdout =
+                holdout.map(|key| Clause::new(None, Op::InSegment, vec![key.as_str().into()]));
+            (
+                json!(rule).to_string(),
+                rule.when.iter().cloned().chain(holdout).collect(),
+            )
+        };
+        let rules = policies.each_ref().map(|policy| {
+            policy
+                .iter()
+                .flat_map(|one| &one.rules)
+                .map(conditions)
+                .collect()
+        });
+        self.add_rules(versions, rules);
+        self.policies = policies;
+    }
+
+    fn read_segments(&mut self, versions: &Versions<'_>, key: &StateKey) {
+        let [[included, excluded], [now_included, now_excluded]] =
+            versions.snapshots.each_ref().map(|snapshot| {
+                snapshot
+                    .state(key)
+                    .and_then(|state| state.members())
+                    .unwrap_or_default()
+            });
+        self.add_list([included, now_included]);
+        self.add_list([excluded, now_excluded]);
+        let object = ObjectId::segment(versions.environment.clone(), key.key());
+        let rules = versions.views.map(|view| {
+            let segment = view
+                .object(&object)
+                .and_then(|found| stored::segment_rules(&found.value));
+            segment.map_or(Vec::new(), |segment| segment.rules)
+        });
+        for share in rules.iter().flatten().flat_map(|rule| &rule.rollout) {
+            self.add_split(&share.bucketing);
+        }
+        let conditions = |rule: SegmentRule| (json!(rule).to_string(), rule.when);
+        self.add_rules(
+            versions,
+            rules.map(|side| side.into_iter().map(conditions).collect()),
+        );
+    }
+
+    fn add_split(&mut self, bucketing: &Bucketing) {
+        self.has_split = true;
+        let name = bucketing.attribute();
+        if ![SUBJECT_KEY, TARGETING_KEY].contains(&name)
+            && self.bucketed.iter().all(|(known, _)| known != name)
+        {
+            self.bucketed
+                .push((name.into(), Candidate::numbered(&format!("{name}-"), "")));
+        }
+    }
+
+    /// Adds both versions of a sorted list of subject keys.
+    fn add_list<'k>(&mut self, lists: [impl Iterator<Item = &'k [u8]>; 2]) {
+        let [mut old, mut new] = lists.map(Iterator::peekable);
+        let mut kept = Vec::new();
+        let mut removed = Vec::new();
+        let mut added = Vec::new();
+        while let Some(&key) = old.peek().into_iter().chain(new.peek()).min() {
+            let list = match (old.next_if_eq(&key), new.next_if_eq(&key)) {
+                (Some(_), Some(_)) => &mut kept,
+                (Some(_), None) => &mut removed,
+                _ => &mut added,
+            };
+            if list.len() < VALUES_MAX {
+                list.push(Candidate::Exact(String::from_utf8_lossy(key).into()));
+            }
+        }
+        for keys in [&removed, &added] {
+            self.changed_keys.extend_from_slice(keys);
+        }
+        let lists = [kept, removed, added]
+            .into_iter()
+            .filter(|keys| !keys.is_empty());
+        self.recipes.extend(lists.map(Recipe::of_keys));
+    }
+
+    fn add_rules(&mut self, versions: &Versions<'_>, [old, new]: [Vec<Conditions>; 2]) {
+        let texts = [&old, &new].map(|side| Vec::from_iter(side.iter().map(|(text, _)| text)));
+        for part in capture_diff_slices(Algorithm::Myers, &texts[0], &texts[1]) {
+            let is_changed = part.tag() != DiffTag::Equal;
+            let old = if is_changed {
+                &old[part.old_range()]
+            } else {
+                &[]
+            };
+            let new = &new[part.new_range()];
+            for (_, when) in old.iter().chain(new) {
+                let recipe = Recipe::of_clauses(when, versions.now_ms);
+                if is_changed
+                    || recipe
+                        .segments
+                        .iter()
+                        .flatten()
+                        .any(|key| versions.changed.contains(key))
+                {
+                    self.aimed.push(recipe.clone());
+                }
+                self.recipes.push(recipe);
+            }
+            for ((_, old), (_, new)) in old.iter().zip(new) {
+                let narrowed = narrowed(old, new).chain(narrowed(new, old));
+                self.aimed
+                    .extend(narrowed.map(|when| Recipe::of_clauses(&when, versions.now_ms)));
+            }
+        }
+    }
+}
+
+/// For each edited list in a rule, that rule with only the values that its other version lacks.
+fn narrowed<'c>(when: &'c [Clause], other: &'c [Clause]) -> impl Iterator<Item = Vec<Clause>> {
+    when.iter().enumerate().filter_map(move |(at, clause)| {
+        let same_test = other
+            .iter()
+            .filter(|one| one.attribute == clause.attribute && one.op == clause.op);
+        let known = foldhash::HashSet::from_iter(same_test.flat_map(|one| &one.values));
+        let values = Vec::from_iter(
+            clause
+                .values
+                .iter()
+                .filter(|value| !known.contains(value))
+                .cloned(),
+        );
+        (1..clause.values.len()).contains(&values.len()).then(|| {
+            let mut when = when.to_vec();
+            when[at].values = values;
+            when
+        })
+    })
+}
+
+impl Recipe {
+    fn of_keys(candidates: Vec<Candidate>) -> Self {
+        let choice = Choice {
+            attribute: SUBJECT_KEY.into(),
+            candidates,
+            other: None,
+            is_negated: false,
+        };
+        Self {
+            choices: vec![choice],
+            segments: Vec::new(),
+        }
+    }
+
+    fn of_clauses(when: &[Clause], now_ms: u64) -> Self {
+        let mut recipe = Self::default();
+        for clause in when {
+            match &clause.attribute {
+                Some(name) => recipe.choices.push(Choice {
+                    attribute: if clause.is_on_key() {
+                        SUBJECT_KEY
+                    } else {
+                        name
+                    }
+                    .into(),
+                    candidates: candidates::of_clause(clause, now_ms),
+                    other: candidates::other(clause),
+                    is_negated: clause.negate,
+                }),
+                None => recipe.segments.push(
+                    clause
+                        .segments()
+                        .flat_map(|key| StateKey::new(StateKind::Segment, key))
+                        .collect(),
+                ),
+            }
+        }
+        recipe
+    }
+}
+
+impl Choice {
+    pub(super) fn values(&self) -> impl Iterator<Item = &Candidate> + Clone {
+        self.other.iter().chain(&self.candidates)
+    }
+}

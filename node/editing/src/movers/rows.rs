@@ -1,0 +1,251 @@
+//! Puts the groups that move into words, losses first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_client::api::MovedGroup;
+use pennon_evaluator::SUBJECT_KEY;
+use serde_json::{Map, Value, json};
+
+use super::candidates::VALUES_MAX;
+use super::comparison::{Comparison, Group, Place, Served, TestSubject};
+use super::example::Example;
+use super::search::size;
+use crate::present::words;
+
+/// More are shown only if they go in another direction.
+const ROWS_MAX: usize = 8;
+const DIRECTIONS_MAX: usize = 30;
+const SAMPLE_SIZES: [u64; 2] = [200, 4_000];
+
+/// In the order in which they are shown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Direction {
+    Loss,
+    Switch,
+    Gain,
+    /// Between the default in the code and a variant without the feature, which are usually the same.
+    Neutral,
+}
+
+/// The rows of the most general groups.
+pub(super) fn of<'a>(
+    comparison: &Comparison<'a>,
+    found: BTreeMap<Group<'a>, TestSubject<'a>>,
+    evaluations_max: u64,
+) -> Vec<MovedGroup> {
+    let mut found = Vec::from_iter(found);
+    let order = |(group, subject): &(Group<'a>, TestSubject<'a>)| {
+        (direction(comparison, group), size(subject))
+    };
+    found.sort_by_key(order);
+    let mut seen = BTreeSet::new();
+    let (mut shown, rest): (Vec<_>, Vec<_>) = found
+        .into_iter()
+        .partition(|(group, _)| seen.insert(group.map(|side| side.variant)));
+    shown.truncate(DIRECTIONS_MAX);
+    shown.extend(rest.into_iter().take(ROWS_MAX.saturating_sub(shown.len())));
+    shown.sort_by_key(order);
+
+    let each =
+        evaluations_max.saturating_sub(comparison.evaluations.get()) / shown.len().max(1) as u64;
+    let sample_size = each.clamp(SAMPLE_SIZES[0], SAMPLE_SIZES[1]) as u32;
+    let rows = shown.into_iter().map(|(group, subject)| {
+        row(
+            comparison,
+            &group,
+            &Example::of(comparison, &group, subject, evaluations_max),
+            sample_size,
+        )
+    });
+    rows.collect()
+}
+
+fn boolean(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> Option<bool> {
+    comparison.flags[side]
+        .as_ref()?
+        .variants
+        .get(served.variant?)?
+        .as_bool()
+}
+
+pub(super) fn direction(comparison: &Comparison<'_>, group: &Group<'_>) -> Direction {
+    let has_feature = [0, 1].map(|side| {
+        let is_treated = group[side].variant? != comparison.flags[side].as_ref()?.off_variant;
+        Some(boolean(comparison, side, &group[side]).unwrap_or(is_treated))
+    });
+    match has_feature {
+        [Some(true), None | Some(false)] => Direction::Loss,
+        [None | Some(false), Some(true)] => Direction::Gain,
+        [Some(_), Some(_)] => Direction::Switch,
+        _ => Direction::Neutral,
+    }
+}
+
+fn row<'a>(
+    comparison: &Comparison<'a>,
+    group: &Group<'a>,
+    example: &Example<'a>,
+    sample_size: u32,
+) -> MovedGroup {
+    let direction = direction(comparison, group);
+    let (percent, share) = match listed(comparison, group, &example.subject, sample_size) {
+        Some(count) => (None, count),
+        None => share(comparison, group, &example.subject, sample_size),
+    };
+    let attributes = Map::from_iter(
+        example
+            .subject
+            .values()
+            .map(|(name, value)| (name.into(), value)),
+    );
+    build!(MovedGroup {
+        direction: match direction {
+            Direction::Loss => "loss",
+            Direction::Gain => "gain",
+            Direction::Switch | Direction::Neutral => "other",
+        }
+        .into(),
+        before: group[0].variant.map(Into::into),
+        after: group[1].variant.map(Into::into),
+        change: change(comparison, group),
+        percent,
+        share,
+        was: place(comparison, 0, &group[0]),
+        now: place(comparison, 1, &group[1]),
+        example: example_in_words(comparison, group, example),
+        subject: json!({"subject_key": example.subject.key(), "attributes": attributes})
+    })
+}
+
+fn change(comparison: &Comparison<'_>, group: &Group<'_>) -> String {
+    let [old, new] = [0, 1].map(|side| match group[side].variant {
+        Some(name) => words::name(words::label(comparison.flags[side].as_ref(), name)),
+        None => "default in code".into(),
+    });
+    match [0, 1].map(|side| boolean(comparison, side, &group[side])) {
+        [Some(true), Some(false)] => "lose it".into(),
+        [None | Some(false), Some(true)] => "gain it".into(),
+        _ if old == new => format!("new value of {new}"),
+        _ => format!("{old} → {new}"),
+    }
+}
+
+/// If a subject moves because its key enters or leaves a list, how many such keys there are.
+fn listed<'a>(
+    comparison: &Comparison<'a>,
+    group: &Group<'a>,
+    subject: &TestSubject<'a>,
+    tries_max: u32,
+) -> Option<String> {
+    let own = *subject.attributes.get(SUBJECT_KEY)?;
+    let keys = comparison
+        .inputs
+        .iter()
+        .flat_map(|&input| &input.changed_keys);
+    keys.clone().find(|key| *key == own)?;
+    let is_partial = keys.clone().count() >= VALUES_MAX.min(tries_max as usize);
+    let mut other = subject.clone();
+    let moving = keys
+        .take(tries_max as usize)
+        .chain([own])
+        .filter_map(|key| {
+            other.attributes.insert(SUBJECT_KEY, key);
+            (comparison.evaluate(&other) == *group).then(|| other.key())
+        });
+    let count = words::counted(BTreeSet::from_iter(moving).len(), "subject");
+    Some(if is_partial {
+        format!("at least {count}")
+    } else {
+        count
+    })
+}
+
+fn share<'a>(
+    comparison: &Comparison<'a>,
+    group: &Group<'a>,
+    subject: &TestSubject<'a>,
+    sample_size: u32,
+) -> (Option<f64>, String) {
+    let shares = comparison.shares(subject, sample_size);
+    let in_words = |fraction: f64| match words::rounded(fraction * 100.0) {
+        100.0.. => "all".into(),
+        percent if !shares.is_sampled && percent > 0.0 => format!("{percent}%"),
+        ..1.0 => "under 1%".into(),
+        percent => format!("about {:.0}%", percent.min(99.0)),
+    };
+    let fraction = shares.groups.get(group).copied().unwrap_or(0.0);
+    let had: f64 = shares
+        .groups
+        .iter()
+        .filter(|(other, _)| other[0] == group[0])
+        .map(|(_, share)| share)
+        .sum();
+    let mut text: String = in_words(fraction);
+    if direction(comparison, group) == Direction::Loss && fraction > 0.0 && had < 1.0 - 1e-6 {
+        let whom = if fraction / had > 1.0 - 1e-6 {
+            ""
+        } else {
+            " of those"
+        };
+        text += &format!(" ({}{whom} who have it)", in_words(fraction / had));
+    }
+    (Some(words::rounded(fraction * 100.0)), text)
+}
+
+fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> String {
+    let Some(policy) = comparison.policy(side) else {
+        return if served.place == Place::Off {
+            "flag off"
+        } else {
+            "no policy"
+        }
+        .into();
+    };
+    let text = match served.place {
+        Place::NotFound => "archived".into(),
+        Place::Off => "flag off".into(),
+        Place::Prerequisite => {
+            let flags = Vec::from_iter(policy.prerequisites.iter().map(|one| one.flag.as_str()));
+            format!("prerequisite {} not met", flags.join(" or "))
+        }
+        Place::Target => "individual target".into(),
+        Place::Rule(index) => words::audience(&policy.rules[index], index),
+        Place::Default => "default".into(),
+    };
+    match comparison.split(side, served.place) {
+        Some(split) if served.is_unbucketed => format!(
+            "{text}, without {}",
+            words::name(split.bucketing.attribute())
+        ),
+        _ => text,
+    }
+}
+
+fn example_in_words(
+    comparison: &Comparison<'_>,
+    group: &Group<'_>,
+    Example { subject, lacking }: &Example<'_>,
+) -> String {
+    let is_split = |side: usize| comparison.split(side, group[side].place).is_some();
+    let needs_key = subject.attributes.contains_key(SUBJECT_KEY)
+        || comparison.has_indirect_split()
+        || is_split(0)
+        || is_split(1);
+    let key = needs_key.then(|| ("key", Value::from(subject.key())));
+    let pairs = key
+        .into_iter()
+        .chain(subject.values())
+        .map(|(name, value)| format!("{}={}", words::name(name), words::value(&value)));
+    let mut parts = vec![Vec::from_iter(pairs).join(" ")];
+    parts.extend(
+        lacking
+            .iter()
+            .map(|name| format!("no {}", words::name(name))),
+    );
+    parts.retain(|part| !part.is_empty());
+    if parts.is_empty() {
+        "no attributes".into()
+    } else {
+        parts.join(", ")
+    }
+}

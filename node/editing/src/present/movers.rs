@@ -1,0 +1,37 @@
+//! The groups that a change moves, as lines of text.
+
+use pennon_client::api::FlagMovers;
+
+/// The lines below a flag's title. If a group does not fit into `width_max`, each takes several.
+pub fn lines(flag: &FlagMovers, width_max: usize) -> Vec<String> {
+    let rows = Vec::from_iter(flag.groups.iter().map(|group| {
+        [
+            group.change.clone(),
+            group.share.clone(),
+            format!("was: {}", group.was),
+            format!("now: {}", group.now),
+            format!("e.g. {}", group.example),
+        ]
+    }));
+    let widths: [usize; 5] = std::array::from_fn(|at| {
+        rows.iter()
+            .map(|row| row[at].chars().count() + 3)
+            .max()
+            .unwrap_or(0)
+    });
+    let mut lines = Vec::new();
+    for row in &rows {
+        if widths.iter().sum::<usize>() <= width_max {
+            let cells = row
+                .iter()
+                .zip(widths)
+                .map(|(cell, width)| format!("{cell:width$}"));
+            lines.push(String::from_iter(cells).trim_end().to_owned());
+        } else {
+            lines.push(format!("{}   {}   {}", row[0], row[1], row[4]));
+            lines.extend(row[2..4].iter().map(|cell| format!("  {cell}")));
+        }
+    }
+    lines.extend_from_slice(&flag.notes);
+    lines
+}
