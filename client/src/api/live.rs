@@ -31,8 +31,10 @@ api_types! {
         flag: String,
         /// Whether a gate judges it. It does not if the changed flag is off afterwards.
         gated: bool,
-        /// Of a gated flag: the share of subjects who move whatever their attributes. It needs no reads.
+        /// Of a gated flag: the share of subjects who move without needing any attribute. It needs no reads.
         general_percent?: f64,
+        /// Whether rules on attributes may exempt subjects from that.
+        has_rules?: bool,
         /// Of a flag that is new here: the variant without the feature, which probably equals the callers' default.
         initial_variant?: String,
         /// The services that have read it within a day, or during the review.

@@ -23,6 +23,8 @@ api_types! {
         title: String,
         /// Losses come first. Empty if no change was found.
         groups: Vec<MovedGroup>,
+        /// Other flags in this environment with the same groups, if there are many. A note names them too.
+        same_in?: Vec<String>,
         /// Further sentences.
         notes: Vec<String>,
     }

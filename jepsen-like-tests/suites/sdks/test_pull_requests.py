@@ -43,7 +43,7 @@ HARMLESS = {
     "new-disabled": ("", None, {FLAG: BOOLEAN, POLICY: OFF}),
     "staff-only": ("shop", NOBODY, {POLICY: when("email", "ends_with", "@staff.test")}),
     "small-country": ("shop", NOBODY, {POLICY: SMALL_COUNTRY}),
-    "staging": ("shop", NOBODY, {"environments/staging/policies/{}.json": when("country", "in", "US")}),
+    "staging": ("shop", NOBODY, {"environments/staging/policies/{}.json": ON}),
     "one-to-three": ("search", split(1), {POLICY: split(3)}),
     "three-users": ("shop admin", NOBODY | {"rules": [BETA_RULE]},
                     {"environments/production/segments/beta.json": {"included": ["user-1", "user-2", "user-3"]}}),
@@ -145,8 +145,8 @@ def check(cluster, folder, flag, limit="5%"):
         path.parent.mkdir(exist_ok=True)
         old = json.loads(path.read_text()) if path.exists() else {}
         path.write_text(json.dumps(old | fields))
-    line = f"apply --dry-run --markdown --max-moved {limit} --evidence --live 30s -f"
-    done = cluster.run(line, branch, codes=(0, 7))
+    line = f"apply --dry-run --markdown --max-moved {limit} --evidence --live 30s"
+    done = cluster.run(f"{line} --ignore-env staging -f", branch, codes=(0, 7))
     return done.returncode, done.stdout
 
 

@@ -18,7 +18,7 @@ use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use crate::edits::review::Editor;
-use crate::movers::{self, Versions, WORK_MAX};
+use crate::movers::{self, GeneralShare, Versions, WORK_MAX};
 use crate::present::{diff, words};
 use crate::stored::{self, reachable, uses};
 
@@ -126,8 +126,8 @@ pub struct FlagPlan {
     pub is_new: bool,
     /// Whether callers get the default in their code afterwards.
     pub is_retired: bool,
+    pub general: Option<GeneralShare>,
     /// As in `api::LiveFlag`.
-    pub general_percent: Option<f64>,
     pub initial_variant: Option<String>,
     /// Before and after, how its variants read, where that is not their name.
     pub labels: [BTreeMap<&'static str, &'static str>; 2],
@@ -270,18 +270,18 @@ impl PlannedChange<'_> {
                 .into_iter()
                 .filter(|flag| !proposal.flags.contains(flag)),
         );
-        let percents = self.general_percents(environment, &gated);
+        let shares = self.general_shares(environment, &gated);
         // If the list is cut, a gate must still see the largest move.
         if flags.len() > FLAGS_MAX {
             flags.sort_by_key(|key| {
-                Reverse(percents.get(key).map(|percent| (percent * 1e3) as u64))
+                Reverse(shares.get(key).map(|share| (share.percent * 1e3) as u64))
             });
         }
         flags.sort_by_key(|key| !gated.contains(key));
         let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
             is_new: !is_served(&key.as_str()),
             is_retired: served_flag(self.after, environment, &key).is_none(),
-            general_percent: percents.get(&key).copied(),
+            general: shares.get(&key).copied(),
             initial_variant: self.initial_variant(environment, &key),
             is_gated: gated.contains(&key),
             labels: [self.before, self.after].map(|view| {
@@ -315,11 +315,11 @@ impl PlannedChange<'_> {
         }
     }
 
-    fn general_percents(
+    fn general_shares(
         &self,
         environment: &EnvironmentKey,
         flags: &BTreeSet<String>,
-    ) -> BTreeMap<String, f64> {
+    ) -> BTreeMap<String, GeneralShare> {
         let Editor {
             caller,
             loaded,
@@ -337,12 +337,12 @@ impl PlannedChange<'_> {
             loaded(environment),
             *now_ms,
         );
-        let percents = keys.iter().filter_map(|key| {
-            let percent =
-                movers::general_percent(versions.as_ref()?, key, WORK_MAX / keys.len() as u64);
-            Some((key.key().to_owned(), percent))
+        let shares = keys.iter().filter_map(|key| {
+            let share =
+                movers::general_share(versions.as_ref()?, key, WORK_MAX / keys.len() as u64);
+            Some((key.key().to_owned(), share))
         });
-        percents.collect()
+        shares.collect()
     }
 
     fn initial_variant(&self, environment: &EnvironmentKey, key: &str) -> Option<String> {

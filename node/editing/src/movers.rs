@@ -12,7 +12,7 @@ mod search;
 mod versions;
 
 use pennon_client::api::FlagMovers;
-use pennon_evaluator::{NOW, SUBJECT_KEY, Snapshot, StateKey};
+use pennon_evaluator::{Snapshot, StateKey};
 
 use self::comparison::{Comparison, TestSubject};
 use self::rows::Direction;
@@ -132,9 +132,20 @@ fn needless_targeting(versions: &Versions<'_>, key: &StateKey) -> Option<String>
     })
 }
 
-/// The percentage of subjects who move without needing, or needing to lack, any attribute. If it has to be sampled,
-/// this is its lower bound.
-pub(crate) fn general_percent(versions: &Versions<'_>, key: &StateKey, work_max: u64) -> f64 {
+/// The subjects who move without needing, or needing to lack, any attribute.
+#[derive(Clone, Copy)]
+pub struct GeneralShare {
+    /// If it has to be sampled, this is its lower bound.
+    pub percent: f64,
+    /// Whether rules on attributes may exempt subjects.
+    pub has_rules: bool,
+}
+
+pub(crate) fn general_share(
+    versions: &Versions<'_>,
+    key: &StateKey,
+    work_max: u64,
+) -> GeneralShare {
     const COMPLETE_SUBJECTS: usize = 3;
     let comparison = Comparison::new(versions, key, versions.snapshots.each_ref());
     let sample_size =
@@ -158,19 +169,17 @@ pub(crate) fn general_percent(versions: &Versions<'_>, key: &StateKey, work_max:
     let plain = comparison.plain_subject(u32::MAX);
     let complete = (0..COMPLETE_SUBJECTS).map(|n| {
         let mut subject = plain.clone();
-        for choice in comparison
-            .choices
-            .iter()
-            .filter(|choice| ![SUBJECT_KEY, NOW].contains(&choice.attribute.as_str()))
-        {
+        for choice in comparison.attribute_choices() {
             if let Some(value) = choice.values().cycle().nth(n) {
                 subject.attributes.entry(&choice.attribute).or_insert(value);
             }
         }
         moved(&subject)
     });
-    match moved(&plain) {
+    let percent = match moved(&plain) {
         ..=0.0 => 0.0,
         share => words::rounded(100.0 * share.min(complete.fold(0.0, f64::max))),
-    }
+    };
+    let has_rules = comparison.attribute_choices().next().is_some();
+    GeneralShare { percent, has_rules }
 }

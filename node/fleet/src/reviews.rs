@@ -108,7 +108,8 @@ fn without_counts(plan: &LivePlan, state: &str, reason: Option<String>) -> api::
         build!(api::LiveFlag {
             flag: flag.key.clone(),
             gated: flag.is_gated,
-            general_percent: flag.general_percent,
+            general_percent: flag.general.map(|share| share.percent),
+            has_rules: flag.general.map(|share| share.has_rules),
             initial_variant: flag.initial_variant.clone()
         })
     });

@@ -57,7 +57,7 @@ fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
     assert_eq!(served(), "on");
     node.run("flag rollout f -e a on=90 --dry-run")
         .exits(0)
-        .prints("80% move");
+        .prints("gain it   80%");
     node.run("rule list f -e a").prints("10% true / 90% false");
     for (line, expected) in [
         ("target f u --serve off", "off"),
@@ -345,7 +345,7 @@ fn rule_edit_keeps_the_position_and_the_other_parts() {
     assert_eq!(stored(&node, "policy get f -e a"), expected);
     node.run("rule edit f 1 -e a --serve on=40")
         .exits(0)
-        .prints("10% move");
+        .prints("gain it   10%");
     node.run("rule edit f 1 -e a").exits(2);
     node.run("rule edit f 3 -e a --serve on").exits(3);
     node.run("rule add f -e a --serve on").exits(2);

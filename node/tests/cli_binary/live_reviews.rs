@@ -157,6 +157,9 @@ fn a_pull_request_gets_the_review_and_the_verdict_as_markdown() {
         "loss"
     );
     run("apply --yes --markdown").exits(2);
+    run("apply --dry-run --max-moved 5% --evidence --ignore-env prod").exits(0);
+    std::fs::write(directory.path().join("flags/g.json"), "{").unwrap();
+    run("diff --markdown").exits(2).prints("g.json");
     assert!(is_on(&node));
 }
 

@@ -50,6 +50,15 @@ pub struct LiveArgs {
     )]
     evidence: bool,
 
+    /// An environment that --max-moved does not judge, such as staging; may be repeated
+    #[arg(
+        long,
+        value_name = "ENV",
+        requires = "max_moved",
+        help_heading = "Review"
+    )]
+    ignore_env: Vec<String>,
+
     /// Reads that --max-moved needs of each service [default: 300]
     #[arg(
         long,
@@ -174,6 +183,13 @@ impl LiveArgs {
             reads_min: self.min_reads.unwrap_or(READS_MIN),
             ignored: &self.ignore_service,
         });
+        let poll = async || {
+            let mut review = poll().await?;
+            review
+                .environments
+                .retain(|one| !self.ignore_env.contains(&one.environment));
+            Ok(review)
+        };
         let mut latest = None;
         match self.wait.live.or(gate.map(|_| GATE_WAIT)) {
             Some(Duration::ZERO) if gate.is_none() => {}
@@ -208,7 +224,7 @@ impl LiveArgs {
             for line in lines(&review, self.is_gate()) {
                 asking.terminal.note(shown(&line));
             }
-            if review.environments.is_empty() && self.is_given() {
+            if review.environments.is_empty() && self.is_given() && self.ignore_env.is_empty() {
                 asking
                     .terminal
                     .note("no live review: this gives no flag other rules or values now");

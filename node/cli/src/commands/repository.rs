@@ -31,6 +31,7 @@ use self::plan::Plan;
 use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
+use crate::output::markdown::fenced;
 use crate::output::terminal::{counted, result_field};
 use crate::output::warnings::{self, Configuration};
 use crate::remote::connection::Asking;
@@ -148,8 +149,7 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 
 /// `pennon diff`.
 pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
-    check_format(&asking, command.markdown)?;
-    let plan = Plan::make(&asking, &command.scope, false).await?;
+    let plan = plan(&asking, &command.scope, false, command.markdown).await?;
     if command.markdown {
         print_markdown(&asking, &plan, None).await?;
     } else if asking.terminal.is_table() {
@@ -179,13 +179,25 @@ async fn show_movers(asking: &Asking, plan: &Plan) {
     }
 }
 
-fn check_format(asking: &Asking, is_markdown: bool) -> Result<(), Failure> {
-    match is_markdown && !asking.terminal.is_table() {
-        true => Err(Failure::usage(
+async fn plan(
+    asking: &Asking,
+    scope: &ScopeArgs,
+    will_write: bool,
+    is_markdown: bool,
+) -> Result<Plan, Failure> {
+    if is_markdown && !asking.terminal.is_table() {
+        return Err(Failure::usage(
             "--markdown cannot be combined with JSON or YAML output",
-        )),
-        false => Ok(()),
+        ));
     }
+    let plan = Plan::make(asking, scope, will_write).await;
+    if let (Err(failure), true) = (&plan, is_markdown) {
+        asking.terminal.line(format!(
+            "## Pennon: no review\n\n{}",
+            fenced("text", &failure.text())
+        ))?;
+    }
+    plan
 }
 
 async fn print_markdown(
@@ -197,10 +209,8 @@ async fn print_markdown(
         Ok(review) => (review, None),
         Err(refusal) => (Preview::default(), Some(plan.explained(refusal))),
     };
-    // The job that merges has its own token and options.
-    review
-        .warnings
-        .retain(|one| !one.is(Code::Forbidden) && !one.is(Code::ApprovalRequired));
+    // The job that merges has its own token.
+    review.warnings.retain(|one| !one.is(Code::Forbidden));
     asking.terminal.line(plan.markdown(
         &review,
         result_field("live").as_ref(),
@@ -210,8 +220,7 @@ async fn print_markdown(
 
 /// `pennon apply`.
 pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
-    check_format(&asking, command.markdown)?;
-    let mut plan = Plan::make(&asking, &command.scope, true).await?;
+    let mut plan = plan(&asking, &command.scope, true, command.markdown).await?;
     if command.keep {
         plan.keep();
     }

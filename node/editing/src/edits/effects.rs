@@ -18,6 +18,7 @@ use crate::stored::{document, flag_of};
 const EFFECTS_MAX: usize = 20;
 const EXAMINED_MAX: usize = 1_000;
 const SHOWN_MAX: usize = 100;
+const REPEATS_MAX: usize = 3;
 /// Further flags without a mover share one line.
 const UNCHANGED_MAX: usize = 6;
 
@@ -123,6 +124,7 @@ impl Editor {
             abridged,
             "examined with fewer test subjects, because the change is large",
         );
+        movers.flags = without_repeats(movers.flags);
         arrange(&mut movers);
         preview.movers = Some(movers);
     }
@@ -186,6 +188,40 @@ impl Editor {
         }
         effect
     }
+}
+
+/// A change of a segment can do the same to many flags, which would bury the others.
+fn without_repeats(flags: Vec<FlagMovers>) -> Vec<FlagMovers> {
+    let mut alike = BTreeMap::<_, Vec<_>>::new();
+    for (at, flag) in flags.into_iter().enumerate() {
+        let rows = Vec::from_iter(
+            flag.groups
+                .iter()
+                .map(|one| [&one.change, &one.share, &one.was, &one.now].map(String::clone)),
+        );
+        // The title has the environment, and what must be enabled first.
+        let place = flag.title.strip_prefix(&flag.flag).map(String::from);
+        alike
+            .entry((place, rows, flag.notes.clone()))
+            .or_default()
+            .push((at, flag));
+    }
+    for same in alike
+        .values_mut()
+        .filter(|same| same.len() > REPEATS_MAX && !same[0].1.groups.is_empty())
+    {
+        let others = Vec::from_iter(same.drain(1..).map(|(_, one)| one.flag));
+        let (_, first) = &mut same[0];
+        first.notes.push(format!(
+            "the same in {}: {}",
+            words::counted(others.len(), "more flag"),
+            words::cut(&words::names(&others), 600)
+        ));
+        first.same_in = Some(others);
+    }
+    BTreeMap::from_iter(alike.into_values().flatten())
+        .into_values()
+        .collect()
 }
 
 /// Puts losses first, and sums up a long list.

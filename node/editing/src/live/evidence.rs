@@ -21,7 +21,19 @@ impl Gate<'_> {
                     lacks_reads: false,
                 })
             };
+            let reads: u64 = self.judged(flag).map(|line| line.reads).sum();
+            let moved: f64 = self
+                .judged(flag)
+                .map(|line| moved_percent(flag, line) / 100.0 * line.reads as f64)
+                .sum();
             match flag.general_percent {
+// The rules may match every real subject, which only the reads can show.
+Some(percent) if percent > limit && flag.has_rules == Some(true) => {
+if !exceeds(1.0 - moved / reads.max(1) as f64, reads, 1.0 - limit / 100.0) {
+let text = format!("{percent}% of the subjects outside its rules move");
+object(format!("{text}; the maximum is {limit}%"), self.judged(flag).next().is_none());
+}
+}
                 Some(percent) if percent > limit => {
                     object(format!("{percent}% of subjects move whatever their attributes; the maximum is {limit}%"), true);
                 }
@@ -51,7 +63,7 @@ impl Gate<'_> {
                         .or_default() += attribute.reads;
                 }
             }
-            let reads: u64 = self.judged(flag).map(|line| line.reads).sum();
+
             for ((name, rule), _) in lacking
                 .into_iter()
                 .filter(|(_, count)| *count >= reads.max(self.reads_min))
@@ -222,5 +234,16 @@ mod tests {
         let mut review = review(Some(0.0), vec![service("shop", 500, 500, 0)]);
         review.environments[0].flags[0].initial_variant = Some("on".into());
         assert_eq!(GATE.evidence(&review), []);
+    }
+
+    #[test]
+    fn reads_can_show_that_the_rules_match_every_subject() {
+        for (has_rules, reads, objections) in
+            [(true, 59, 0), (true, 58, 1), (true, 0, 1), (false, 999, 1)]
+        {
+            let mut review = review(Some(100.0), vec![service("shop", reads, 0, 0)]);
+            review.environments[0].flags[0].has_rules = Some(has_rules);
+            assert_eq!(GATE.evidence(&review).len(), objections, "{reads}");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use pennon_evaluator::document::{Flag, Policy, Rollout};
-use pennon_evaluator::{Detail, Reason, SUBJECT_KEY, Snapshot, StateKey, Subject};
+use pennon_evaluator::{Detail, NOW, Reason, SUBJECT_KEY, Snapshot, StateKey, Subject};
 use pennon_raft_store::command::ObjectId;
 use serde_json::Value;
 
@@ -132,6 +132,14 @@ impl<'a> Comparison<'a> {
 
     pub(super) fn policy(&self, side: usize) -> Option<&'a Policy> {
         self.inputs[0].policies[side].as_ref()
+    }
+
+    /// Without those for the key and the time, which every subject has.
+    pub(super) fn attribute_choices(&self) -> impl Iterator<Item = &'a Choice> {
+        self.choices
+            .iter()
+            .copied()
+            .filter(|choice| ![SUBJECT_KEY, NOW].contains(&choice.attribute.as_str()))
     }
 
     pub(super) fn work_per_subject(&self) -> u64 {

@@ -1,7 +1,5 @@
 //! Reduces a subject to what puts it into its group.
 
-use pennon_evaluator::{NOW, SUBJECT_KEY};
-
 use super::candidates::Candidate;
 use super::comparison::{Comparison, Group, TestSubject};
 use super::search::renumber;
@@ -84,12 +82,8 @@ impl<'a> Example<'a> {
 }
 
 fn alternatives<'a>(comparison: &Comparison<'a>) -> impl Iterator<Item = (&'a str, &'a Candidate)> {
-    // Every subject has a key and a time.
-    let choices = comparison
-        .choices
-        .iter()
-        .filter(|choice| ![SUBJECT_KEY, NOW].contains(&choice.attribute.as_str()));
-    choices.take(CHOICES_MAX).flat_map(|&choice| {
+    let choices = comparison.attribute_choices();
+    choices.take(CHOICES_MAX).flat_map(|choice| {
         choice
             .values()
             .take(VALUES_MAX)

@@ -125,7 +125,19 @@ fn change(comparison: &Comparison<'_>, group: &Group<'_>) -> String {
     match [0, 1].map(|side| boolean(comparison, side, &group[side])) {
         [Some(true), Some(false)] => "lose it".into(),
         [None | Some(false), Some(true)] => "gain it".into(),
-        _ if old == new => format!("new value of {new}"),
+        _ if let [Some(name), Some(same)] = group.map(|side| side.variant)
+            && name == same =>
+        {
+            let values = comparison
+                .flags
+                .iter()
+                .flatten()
+                .map(|flag| flag.variants[name].to_string());
+            match Vec::from_iter(values).join(" → ") {
+                values if values.len() <= 40 => format!("{new}: {values}"),
+                _ => format!("new value of {new}"),
+            }
+        }
         _ => format!("{old} → {new}"),
     }
 }
@@ -145,18 +157,24 @@ fn listed<'a>(
     keys.clone().find(|key| *key == own)?;
     let is_partial = keys.clone().count() >= VALUES_MAX.min(tries_max as usize);
     let mut other = subject.clone();
-    let moving = keys
-        .take(tries_max as usize)
-        .chain([own])
-        .filter_map(|key| {
-            other.attributes.insert(SUBJECT_KEY, key);
-            (comparison.evaluate(&other) == *group).then(|| other.key())
-        });
-    let count = words::counted(BTreeSet::from_iter(moving).len(), "subject");
-    Some(if is_partial {
-        format!("at least {count}")
-    } else {
-        count
+    let mut moving = BTreeSet::new();
+    // With other attributes, these could move too.
+    let mut unmoved = BTreeSet::new();
+    let has_rules = comparison.attribute_choices().next().is_some();
+    for key in keys.take(tries_max as usize).chain([own]) {
+        other.attributes.insert(SUBJECT_KEY, key);
+        let found = comparison.evaluate(&other);
+        if found == *group {
+            moving.insert(other.key());
+        } else if has_rules && !comparison.moves(&found) {
+            unmoved.insert(other.key());
+        }
+    }
+    let count = words::counted(moving.len() + unmoved.len(), "subject");
+    Some(match is_partial {
+        true => format!("{} or more subjects", moving.len()),
+        false if unmoved.is_empty() && subject.attributes.len() == 1 => count,
+        false => format!("up to {count}"),
     })
 }
 

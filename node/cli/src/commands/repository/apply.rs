@@ -90,7 +90,7 @@ fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
     }
     let failure = Failure::new(
         Exit::Conflict,
-        "nothing was applied, because some edits cannot be",
+        "nothing was applied, because these edits conflict with the cluster:",
     );
     Err(plan
         .not_applied
@@ -118,7 +118,9 @@ async fn write_all(
         check_atomic(plan, &sets)?;
     }
     sets.announce(asking);
-    let checked = sets.check(asking, why, yes).await;
+    // The log of a gated job has the review, unless a disable would wait for it.
+    let shows_review = live.is_gate() && (disables.are_held_back || switches(plan).is_empty());
+    let checked = sets.check(asking, why, yes && !shows_review).await;
     checked.map_err(|failure| plan.explained(failure))?;
     if why.is_dry_run() || !live.is_gate() {
         let asks = !yes && !why.is_dry_run() && is_interactive();

@@ -13,7 +13,7 @@ const cells = ({ direction, change, share, was, now, example }) => [h('b', { cla
 
 /** @param {FlagMovers} flag */
 const flagView = ({ title, groups, notes }) => [
-  h('h4', null, title), groups.length > 0 && table(['Change', 'Share', 'Was', 'Now', 'Example'], groups.map(cells)), notes.map((text) => hint(text)),
+  h('h4', null, title), groups.length > 0 && table(['Change', 'Share of group', 'Was', 'Now', 'Example'], groups.map(cells)), notes.map((text) => hint(text)),
 ];
 
 /** During an upgrade, a node of 0.5.0 may respond, which has only `effects`. @param {Movers | undefined} movers @param {FlagEffect[]} effects */

@@ -357,14 +357,18 @@ fn a_review_is_repeatable_and_says_what_its_budget_left_out() {
         )
     };
     let whole = review(WORK_MAX);
-    assert_eq!((whole.flags.len(), whole.notes.len()), (30, 0));
+    let named = |all: &Movers| all.flags.len() + all.flags[0].same_in.as_ref().map_or(0, Vec::len);
+    assert_eq!(
+        (whole.flags.len(), named(&whole), whole.notes.len()),
+        (1, 30, 0)
+    );
     assert_eq!(json!(whole), json!(review(WORK_MAX)));
     let short = review(30_000);
     assert_eq!(
         short.notes[0],
         format!(
             "not examined, because the change is too large: {} flags",
-            30 - short.flags.len()
+            30 - named(&short)
         )
     );
     assert!(short.notes[1].starts_with("examined with fewer test subjects"));
@@ -389,6 +393,28 @@ fn a_gate_learns_the_share_that_moves_whatever_the_attributes() {
     ] {
         let world = world(Vec::from_iter(before.map(own)));
         let (plans, _) = world.editor().live(request(own(after.clone()))).unwrap();
-        assert_eq!(plans[0].flags[0].general_percent, Some(expected), "{after}");
+        assert_eq!(
+            plans[0].flags[0].general.unwrap().percent,
+            expected,
+            "{after}"
+        );
     }
+}
+
+#[test]
+fn keys_that_move_only_with_some_attributes_are_an_upper_bound() {
+    let beta = json!({"included": ["ada"], "rules": [{"when": [germans()]}]});
+    let excluding = with(
+        with(beta.clone(), "included", json!([])),
+        "excluded",
+        json!(["ada", "bob", "eve"]),
+    );
+    check(
+        vec![
+            segment(beta),
+            own(policy(&[(&[in_segment("beta")], 100.0)], 0.0)),
+        ],
+        segment(excluding),
+        &["f in staging", "lose it | up to 3 subjects"],
+    );
 }

@@ -39,6 +39,9 @@ impl Plan {
                     .flags
                     .iter()
                     .for_each(|flag| document.push(&table(flag)));
+                if movers.flags.iter().any(|flag| !flag.groups.is_empty()) {
+                    document.push("A group is the subjects who go from one rule to the other, like its example.");
+                }
                 document.list("Other flags", &movers.notes);
             }
             // From a node of 0.5.0.
@@ -94,7 +97,7 @@ impl Plan {
 fn table(flag: &FlagMovers) -> String {
     let mut text = format!("### {}\n", code(&flag.title));
     if !flag.groups.is_empty() {
-        text += "\n| Change | Share | Was | Now | Example |\n|---|---|---|---|---|\n";
+        text += "\n| Change | Share of group | Was | Now | Example |\n|---|---|---|---|---|\n";
     }
     for group in &flag.groups {
         let cells = [
