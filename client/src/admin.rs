@@ -547,13 +547,10 @@ impl Admin {
 
     /// Turns a refusal into the error that it is.
     fn accepted(&self, raw: RawAnswer) -> Result<RawAnswer, Error> {
-        // Also what is beyond 599, of which nobody knows what it means.
-        if raw.status.as_u16() < 400 {
-            return Ok(raw);
+        match Error::unless_accepted(raw.status, &raw.headers, &raw.body) {
+            Some(error) => Err(self.at(&raw, error)),
+            None => Ok(raw),
         }
-        let version = http1::version_of(&raw.headers);
-        let error = Error::refused(raw.status, version, &raw.body);
-        Err(self.at(&raw, error))
     }
 
     fn at(&self, raw: &RawAnswer, error: Error) -> Error {

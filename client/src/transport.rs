@@ -242,7 +242,8 @@ impl Driver {
             self.warn();
         }
         if requested {
-            self.link.request(self.usage.reporter.clone());
+            self.link
+                .request(&self.connector, self.usage.reporter.clone());
         }
         for effect in effects {
             match effect {
@@ -562,7 +563,7 @@ impl Link {
     }
 
     /// Writes the request, if the connection is open and waits for that.
-    fn request(&mut self, reporter: usage::SharedReporter) {
+    fn request(&mut self, connector: &Arc<dyn Connector>, reporter: usage::SharedReporter) {
         match std::mem::replace(self, Link::Closed) {
             Link::Dialed {
                 attempt,
@@ -580,6 +581,7 @@ impl Link {
                 connection,
             } => {
                 let asking = Box::pin(ask(
+                    Arc::clone(connector),
                     connection,
                     outgoing,
                     offered,
@@ -666,19 +668,45 @@ fn failed(attempt: Attempt, error: Error) -> Event {
     }
 }
 
-/// Asks for the stream.
+/// Asks for the stream. If a proxy refuses the upgrade, that is no failure, and it asks again without one.
 async fn ask(
-    mut connection: Connection,
-    outgoing: Outgoing,
-    mut offered: Option<Offered>,
+    connector: Arc<dyn Connector>,
+    connection: Connection,
+    mut outgoing: Outgoing,
+    offered: Option<Offered>,
     endpoint: Endpoint,
     reporter: usage::SharedReporter,
+) -> Result<(Source, FrameDecoder), Refusal> {
+    let is_upgrade = offered.is_some();
+    match ask_once(connection, &outgoing, offered, &endpoint, &reporter).await {
+        Err(refusal) if is_upgrade && refusal.error.proxy_message().is_some() => {}
+        answer => return answer,
+    }
+    outgoing.headers.remove(CONNECTION);
+    outgoing.headers.remove(UPGRADE);
+    let connection = Connection::over(connector.connect(&endpoint).await, &endpoint).await;
+    ask_once(
+        connection.map_err(Refusal::no_answer)?,
+        &outgoing,
+        None,
+        &endpoint,
+        &reporter,
+    )
+    .await
+}
+
+async fn ask_once(
+    mut connection: Connection,
+    outgoing: &Outgoing,
+    mut offered: Option<Offered>,
+    endpoint: &Endpoint,
+    reporter: &usage::SharedReporter,
 ) -> Result<(Source, FrameDecoder), Refusal> {
     let no_answer = Refusal::no_answer;
     if let Some(offered) = &mut offered {
         offered.make();
     }
-    let response = connection.send(&outgoing, &endpoint).await;
+    let response = connection.send(outgoing, endpoint).await;
     let response = response.map_err(|e| no_answer(e.into_error()))?;
     reporter.learn(response.status(), response.headers());
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS
@@ -690,7 +718,7 @@ async fn ask(
         Some(offered) if switched => {
             let Some((io, behind)) = connection.into_switched().await else {
                 let why = "the connection closed during the protocol upgrade";
-                return Err(no_answer(Error::unreachable(why).at(&endpoint)));
+                return Err(no_answer(Error::unreachable(why).at(endpoint)));
             };
             let mut decoder = FrameDecoder::default();
             decoder.push(&behind);
@@ -701,10 +729,10 @@ async fn ask(
         _ => {}
     }
     if response.status() != StatusCode::OK {
-        let refusal = refusal(response, &outgoing, &endpoint);
+        let refusal = refusal(response, outgoing, endpoint);
         return Err(connection.drive(refusal).await);
     }
-    expect_frames(response.headers()).map_err(|e| no_answer(e.at(&endpoint)))?;
+    expect_frames(response.headers()).map_err(|e| no_answer(e.at(endpoint)))?;
     let source = Source::Body(connection, response.into_body());
     Ok((source, FrameDecoder::default()))
 }

@@ -8,7 +8,9 @@
 
 use std::fmt;
 
-use http::StatusCode;
+use http::header::{LOCATION, SERVER};
+use http::{HeaderMap, StatusCode};
+use pennon_evaluator::wire::{HEADER_NODE, HEADER_VERSION};
 use pennon_evaluator::{Code, Version};
 use serde_json::{Map, Value};
 
@@ -30,6 +32,7 @@ struct Inner {
     version: Option<Version>,
     problem: Option<Problem>,
     idempotency_key: Option<String>,
+    is_from_proxy: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -262,6 +265,7 @@ impl Error {
             version: None,
             problem: None,
             idempotency_key: None,
+            is_from_proxy: false,
         };
         Error {
             inner: Box::new(inner),
@@ -320,6 +324,47 @@ impl Error {
         error.inner.version = version;
         error.inner.problem = problem;
         error
+    }
+
+    /// As [`Error::refused`]. If no node made the response, the message names what did.
+    pub fn of_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Error {
+        let mut error = Error::refused(status, crate::response::version_of(headers), body);
+        // A proxy may remove headers that it does not know.
+        let problem_type = error
+            .problem()
+            .and_then(|problem| problem.field("type")?.as_str());
+        if headers.contains_key(HEADER_NODE)
+            || headers.contains_key(HEADER_VERSION)
+            || problem_type.is_some_and(|name| name.starts_with("/problems/"))
+        {
+            return error;
+        }
+        let header = |name| headers.get(name)?.to_str().ok();
+        // The query of a sign-in page can hold a secret.
+        if status.is_redirection()
+            && let Some(target) = header(LOCATION).and_then(|url| url.split('?').next())
+        {
+            error.inner.message = format!(
+                "it redirects to {target:.300}, and redirects are not followed ({})",
+                status.as_u16()
+            );
+        }
+        let name = header(SERVER).map_or(String::new(), |name| format!(" ({name:.100})"));
+        error.inner.is_from_proxy = true;
+        error.during(&format!("a proxy{name} responded instead of a node"))
+    }
+
+    /// The error of a response, unless it is a success, or a node's own redirect.
+    pub fn unless_accepted(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<Error> {
+        let is_redirect = status.is_redirection()
+            && status != StatusCode::NOT_MODIFIED
+            && !headers.contains_key(HEADER_NODE);
+        (is_redirect || status.as_u16() >= 400).then(|| Error::of_response(status, headers, body))
+    }
+
+    /// What went wrong, if something other than a node responded.
+    pub fn proxy_message(&self) -> Option<&str> {
+        self.inner.is_from_proxy.then_some(&self.inner.message)
     }
 
     /// Turns the last failure of a write that may have happened into one that says so.
@@ -467,5 +512,29 @@ mod tests {
         assert!(refused(422, "idempotency-mismatch").is_invalid());
         assert!(refused(413, "too-large").is_invalid());
         assert!(!refused(500, "").is_retryable());
+    }
+
+    #[test]
+    fn the_refusals_of_the_kit_name_a_proxy_and_keep_their_status() {
+        let file: Value = include_str!("../../conformance/refusals.json")
+            .parse()
+            .unwrap();
+        for case in file["cases"].as_array().unwrap() {
+            let text = |value: &Value| value.as_str().unwrap().to_owned();
+            let headers = case["headers"].as_object().unwrap().iter();
+            let headers =
+                headers.map(|(name, value)| (name.parse().unwrap(), text(value).parse().unwrap()));
+            let status: StatusCode = case["status"].to_string().parse().unwrap();
+            let error =
+                Error::unless_accepted(status, &headers.collect(), text(&case["body"]).as_bytes())
+                    .unwrap();
+            assert!(error.to_string().contains(&text(&case["says"])), "{error}");
+            assert_eq!(
+                case["from_node"],
+                error.proxy_message().is_none(),
+                "{error}"
+            );
+            assert_eq!(error.status(), Some(status.as_u16()));
+        }
     }
 }

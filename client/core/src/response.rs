@@ -35,7 +35,7 @@ impl Refusal {
     pub fn read(status: StatusCode, headers: &HeaderMap, body: &[u8], path: &str) -> Refusal {
         let retry_after = headers.get(RETRY_AFTER);
         let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
-        let error = Error::refused(status, version_of(headers), body);
+        let error = Error::of_response(status, headers, body);
         Refusal {
             error: error.during(path.split('?').next().unwrap_or_default()),
             retry_after: seconds.map(Duration::from_secs),

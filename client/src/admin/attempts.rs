@@ -25,6 +25,8 @@ use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
 
 /// Idle connections kept per endpoint.
 const IDLE_MAX: usize = 4;
+/// A load balancer or NAT gateway may have forgotten an older connection without closing it.
+const IDLE_TIME_MAX: Duration = Duration::from_secs(30);
 /// The longest answer that is read, in bytes: a snapshot of every flag fits.
 const ANSWER_LEN_MAX: usize = 256 << 20;
 /// The first pause after every endpoint was tried; doubled with each further round.
@@ -52,7 +54,7 @@ pub(crate) struct Limits {
 pub(crate) struct Pool {
     endpoints: Arc<[Endpoint]>,
     connector: Arc<dyn Connector>,
-    idle: Vec<Mutex<Vec<Connection>>>,
+    idle: Vec<Mutex<Vec<(Connection, Instant)>>>,
     /// The endpoint that answered last.
     preferred: AtomicUsize,
     /// The greatest staleness that an answer had, in milliseconds and one more; 0 before the first.
@@ -79,6 +81,8 @@ enum Attempt {
     Answered(StatusCode),
     /// Refused, for want of space on a disk, before it was put to the log.
     DiskFull,
+    /// A proxy refused or redirected it, which says nothing about an earlier attempt.
+    Intercepted,
 }
 
 impl Attempt {
@@ -89,11 +93,17 @@ impl Attempt {
             Some(problem.slug() == "quota-exceeded" && quota == "disk")
         };
         // Nodes say what is wrong. Something in between does not, and may have passed the request on before.
-        let is_of_node =
-            || Problem::parse(&answer.body).is_some_and(|said| !said.slug().is_empty());
+        let refusal = Error::unless_accepted(answer.status, &answer.headers, &answer.body);
+        let is_from_proxy = refusal.is_some_and(|error| error.proxy_message().is_some());
         match answer.status {
             StatusCode::UNPROCESSABLE_ENTITY if is_disk_full() == Some(true) => Attempt::DiskFull,
-            status if status.is_server_error() && !is_of_node() => Attempt::Lost, // I9
+            status if status.is_server_error() && is_from_proxy => Attempt::Lost, // I9
+            // `decide` knows that these never come from the log.
+            status
+                if is_from_proxy && !matches!(status.as_u16(), 401 | 403 | 408 | 429 | 600..) =>
+            {
+                Attempt::Intercepted
+            }
             status => Attempt::Answered(status),
         }
     }
@@ -146,7 +156,8 @@ fn decide(repeat: Repeat, doubt: bool, attempt: Attempt, may_go_on: bool) -> Nex
             (true, doubt)
         }
         Attempt::DiskFull if doubt => (false, true),
-        Attempt::DiskFull => return Next::Take,
+        Attempt::Intercepted if doubt && writes => (false, true),
+        Attempt::DiskFull | Attempt::Intercepted => return Next::Take,
         Attempt::Answered(
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN | StatusCode::TOO_MANY_REQUESTS,
         ) => (false, doubt),
@@ -341,8 +352,8 @@ impl Pool {
 
     fn take_idle(&self, n: usize) -> Option<Connection> {
         let mut idle = locked(&self.idle[n]);
-        while let Some(connection) = idle.pop() {
-            if connection.is_usable() {
+        while let Some((connection, since)) = idle.pop() {
+            if connection.is_usable() && since.elapsed() < IDLE_TIME_MAX {
                 return Some(connection);
             }
         }
@@ -352,7 +363,7 @@ impl Pool {
     fn put_back(&self, n: usize, connection: Connection) {
         let mut idle = locked(&self.idle[n]);
         if idle.len() < IDLE_MAX {
-            idle.push(connection);
+            idle.push((connection, Instant::now()));
         }
     }
 }
@@ -360,10 +371,7 @@ impl Pool {
 /// Makes the error for an attempt after which nothing more is tried.
 fn failure(result: Result<RawAnswer, NoAnswer>) -> Error {
     match result {
-        Ok(answer) => {
-            let version = http1::version_of(&answer.headers);
-            Error::refused(answer.status, version, &answer.body)
-        }
+        Ok(answer) => Error::of_response(answer.status, &answer.headers, &answer.body),
         Err(no_answer) => no_answer.into_error(),
     }
 }
@@ -423,6 +431,22 @@ mod tests {
                     assert_eq!(next == Next::Again, again, "{attempt:?}");
                 }
             }
+        }
+    }
+
+    #[test]
+    fn a_refusal_by_a_proxy_settles_no_earlier_attempt() {
+        for status in [308, 400, 404, 413] {
+            let answer = RawAnswer {
+                status: StatusCode::from_u16(status).unwrap(),
+                headers: HeaderMap::new(),
+                body: Bytes::new(),
+                endpoint: 0,
+                out_of_time: false,
+            };
+            let next =
+                [false, true].map(|doubt| decide(Repeat::Keyed, doubt, Attempt::of(&answer), true));
+            assert_eq!(next, [Next::Take, Next::Unknown], "{status}");
         }
     }
 }

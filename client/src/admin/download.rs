@@ -73,13 +73,13 @@ impl Admin {
         let sent = timeout(self.limits.timeout, connection.send(&outgoing, endpoint)).await;
         let response = sent.map_err(|_| late())?;
         let response = response.map_err(http1::NoAnswer::into_error)?;
-        if response.status().as_u16() < 400 {
+        if Error::unless_accepted(response.status(), response.headers(), &[]).is_none() {
             return Ok((connection, response));
         }
         let (head, body) = response.into_parts();
-        let version = http1::version_of(&head.headers);
+
         let body = http1::read_body(body, http1::PROBLEM_LEN_MAX).await?;
-        Err(Error::refused(head.status, version, &body).at(endpoint))
+        Err(Error::of_response(head.status, &head.headers, &body).at(endpoint))
     }
 
     async fn take(

@@ -99,13 +99,14 @@ async fn who_does_not_know_the_switch_is_asked_for_an_ordinary_answer() {
     assert!(request.offers_switch());
     // As some proxies do; a node would have said that it is one.
     request.json(403, &[("server", "proxy")], "");
-    for n in 0..4 {
+    for n in 0..5 {
         let request = stream_asked(&mut requests).await;
         assert!(!request.offers_switch(), "{n}");
         let stream = request.stream();
         stream.send(&hello("A", Intent::Full, 4));
         stream.send(&snapshot_message(0, 4));
         client.ready(LONG).await.unwrap();
+        assert!(n > 0 || client.status().counters.failures == 0);
         stream.cut();
     }
     assert!(stream_asked(&mut requests).await.offers_switch());

@@ -273,7 +273,7 @@ impl Exit {
 impl Failure {
     /// The failure of a request that cannot have changed anything. An unknown outcome is then only a missing response.
     pub(crate) fn of_question(error: Error, late: bool) -> Failure {
-        let is_from_proxy = error.status() >= Some(500) && error.slug().is_empty();
+        let is_from_proxy = error.status() >= Some(500) && error.proxy_message().is_some();
         if !(error.outcome_unknown() || error.is_timeout() || is_from_proxy) {
             return Failure::from(error);
         }
@@ -284,6 +284,7 @@ impl Failure {
         };
         let at = error.endpoint().unwrap_or("the node");
         let unheard = match exit {
+            _ if let Some(message) = error.proxy_message() => message.into(),
             Exit::Timeout => format!("the request to {at} timed out"),
             Exit::Unreachable => format!("{at} closed the connection before responding"),
             _ => format!("{at} responded with status {}", error.status().unwrap_or(0)),
@@ -299,6 +300,7 @@ impl Failure {
             Some(Code::ReadWithoutQuorum | Code::PastStalenessBound)
         );
         let message = match problem {
+            _ if error.proxy_message().is_some() => without_problem,
             Some(problem) if is_failed_read => problem.title().to_owned(),
             // Released CLIs depend on this wording, so the node keeps its advice for HTTP callers.
             Some(problem)
@@ -317,7 +319,7 @@ impl Failure {
         };
         // What was said last is about the last attempt alone. (I9)
         let message = match (exit, problem) {
-            (Exit::OutcomeUnknown, Some(_)) => {
+            (Exit::OutcomeUnknown, Some(_)) if error.proxy_message().is_none() => {
                 let message = message.replace("; nothing was changed", "");
                 format!(
                     "the outcome is unknown, the write may have happened; the last attempt:\n  \
@@ -335,10 +337,15 @@ impl Failure {
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
-            (Exit::Unreachable, None) if failure.is(Code::UntrustedCertificate) => failure.hint(
-                "Check that --ca-file FILE names the server's CA, and that its certificate \
+            _ if error.proxy_message().is_some() => {
+                failure.hint("Check the URL, the proxy's settings, and that it reaches a node.")
+            }
+            (Exit::Unreachable, None) if failure.is(Code::UntrustedCertificate) => failure
+                .hint(
+                    "Check that --ca-file FILE names the server's CA, and that its certificate \
                  lists the URL's host name.",
-            ),
+                )
+                .hint(format!("If it has expired: {RENEWAL}")),
             (Exit::Unreachable, None) if failure.is(Code::TlsUnsupported) => {
                 failure.hint("Check that the URL's scheme, http:// or https://, matches the node.")
             }
@@ -381,6 +388,10 @@ impl From<io::Error> for Failure {
         }
     }
 }
+
+/// A certificate from any other CA would lock clients out.
+pub const RENEWAL: &str = "Renew it with its own CA: pennon init --renew, \
+    or for other clusters pennon tls create --dir DIR HOST…, or its issuer.";
 
 /// How many faults, and users of an object, the detail of a problem names by itself.
 const FAULTS_NAMED: usize = 1;

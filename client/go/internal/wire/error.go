@@ -40,7 +40,7 @@ func Errorf(kind ErrorKind, format string, arguments ...any) *Error {
 
 // Refusal reads an error response.
 func Refusal(path string, status int, header http.Header, body []byte) *Error {
-	var problem struct{ Title, Detail string }
+	var problem struct{ Type, Title, Detail string }
 	_ = json.Unmarshal(body, &problem) // A proxy's error page has no details.
 	reason := http.StatusText(status)
 	for _, text := range []string{problem.Title, problem.Detail} {
@@ -48,14 +48,31 @@ func Refusal(path string, status int, header http.Header, body []byte) *Error {
 			reason = text
 		}
 	}
+	// A proxy may remove headers that it does not know.
+	isFromNode := header.Get("Pennon-Node") != "" || header.Get("Pennon-Version") != "" || strings.HasPrefix(problem.Type, "/problems/")
+	if !isFromNode {
+		reason = proxyReason(status, header, reason)
+	}
 	err := Errorf(Refused, "%s: %.500s (%d)", path, reason, status)
 	err.Status = status
-	err.IsFromNode = header.Get("Pennon-Version") != "" || strings.HasPrefix(header.Get("Content-Type"), "application/problem+json")
+	err.IsFromNode = isFromNode
 	if seconds, invalid := strconv.ParseUint(header.Get("Retry-After"), 10, 32); invalid == nil {
 		delay := time.Duration(seconds) * time.Second
 		err.RetryAfter = &delay
 	}
 	return err
+}
+
+func proxyReason(status int, header http.Header, reason string) string {
+	// The query of a sign-in page can hold a secret.
+	if target, _, _ := strings.Cut(header.Get("Location"), "?"); status/100 == 3 && target != "" {
+		reason = fmt.Sprintf("it redirects to %.300s, and redirects are not followed", target)
+	}
+	name := header.Get("Server")
+	if name != "" {
+		name = fmt.Sprintf(" (%.100s)", name)
+	}
+	return "a proxy" + name + " responded instead of a node: " + reason
 }
 
 // IsDenied reports whether the token is missing, unknown or not allowed to do this.

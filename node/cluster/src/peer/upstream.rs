@@ -10,7 +10,6 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use pennon_client::admin::Admin;
 use serde::Serialize;
-use serde_json::Value;
 
 const AGENT: &str = concat!("pennon-relay/", env!("CARGO_PKG_VERSION"));
 
@@ -102,6 +101,7 @@ impl Upstream {
         }
         sent.map_err(|why| UpstreamError {
             text: match why.outcome_unknown() {
+                _ if let Some(message) = why.proxy_message() => message.into(),
                 true => "a node did not respond in time, or closed the connection".into(),
                 false => why.to_string(),
             },
@@ -133,7 +133,7 @@ impl Upstream {
         headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
         let turn = self.turn();
         let sent = self.forward(path, headers, body.into(), within).await;
-        let (status, _, body) = sent.map_err(|mut error| {
+        let (status, headers, body) = sent.map_err(|mut error| {
             if error.is_denied
                 && let Err(why) = self.reread_token()
             {
@@ -147,18 +147,12 @@ impl Upstream {
             return Ok(body);
         }
         self.leave(turn);
-        // A proxy's response has no detail.
-        let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
+        let error = pennon_client::Error::of_response(status, &headers, &body);
         Err(refused(match status {
-            StatusCode::NOT_FOUND => {
+            StatusCode::NOT_FOUND if error.proxy_message().is_none() => {
                 "the URL is not that of a node of release 0.4.0 or later".into()
             }
-            _ => format!(
-                "{} ({status})",
-                problem["detail"]
-                    .as_str()
-                    .unwrap_or("the URL may not be that of a node's API")
-            ),
+            _ => error.to_string(),
         }))
     }
 }

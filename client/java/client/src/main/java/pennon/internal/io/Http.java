@@ -127,16 +127,33 @@ final class Http {
     long seconds = number(headers, "Retry-After");
     long retryAfter = seconds < 0 ? -1 : TimeUnit.SECONDS.toNanos(seconds);
     return new Failure(
-        Failure.Kind.REFUSED, explanation(body) + " (" + status + ")", status, retryAfter);
+        Failure.Kind.REFUSED, explanation(status, headers, body), status, retryAfter);
   }
 
-  private static String explanation(byte[] body) {
+  /** If no node made the response, this names what did. */
+  static String explanation(int status, HttpHeaders headers, byte[] body) {
+    boolean isFromNode =
+        headers.firstValue("Pennon-Node").isPresent()
+            || headers.firstValue("Pennon-Version").isPresent();
+    String reason;
     try {
       Fields problem = Fields.of(Json.read(body));
-      return Log.oneLine(problem.text(problem.has("detail") ? "detail" : "title"));
+      // A proxy may remove headers that it does not know.
+      isFromNode |= problem.has("type") && problem.text("type").startsWith("/problems/");
+      reason = problem.text(problem.has("detail") ? "detail" : "title");
     } catch (InvalidDataException e) {
-      return "the request was refused";
+      reason = "the request was refused";
     }
+    if (!isFromNode) {
+      // The query of a sign-in page can hold a secret.
+      String target = headers.firstValue("Location").orElse("").split("\\?", 2)[0];
+      if (status / 100 == 3 && !target.isEmpty()) {
+        reason = "it redirects to " + target + ", and redirects are not followed";
+      }
+      String name = headers.firstValue("Server").map(text -> " (" + text + ")").orElse("");
+      reason = "a proxy" + name + " responded instead of a node: " + reason;
+    }
+    return Log.oneLine(reason) + " (" + status + ")";
   }
 
   /** An unsigned header, saturated; -1 if it is missing or invalid. */
