@@ -451,6 +451,9 @@ pub struct Stalling<T> {
     waiting: Option<Pin<Box<Sleep>>>,
     #[doc(hidden)]
     pub breakage: Breakage,
+    /// Set whenever bytes arrive.
+    #[doc(hidden)]
+    pub has_read: Arc<AtomicBool>,
     /// What `begins_with` has read, and the next read returns.
     peeked: Bytes,
 }
@@ -463,6 +466,7 @@ impl<T> Stalling<T> {
             max,
             waiting: None,
             breakage: Breakage::default(),
+            has_read: Arc::default(),
             peeked: Bytes::new(),
         }
     }
@@ -511,6 +515,9 @@ impl<T: AsyncRead + Unpin> AsyncRead for Stalling<T> {
             return Poll::Ready(Ok(()));
         }
         let poll = Pin::new(&mut self.inner).poll_read(context, buffer);
+        if poll.is_ready() {
+            self.has_read.store(true, Ordering::Relaxed);
+        }
         self.breakage.watch(poll)
     }
 }

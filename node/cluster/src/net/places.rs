@@ -1,7 +1,7 @@
 //! A listener's limit on connections. Each connection has a place, and so has each further concurrent request of HTTP/2.
 //!
 //! Beyond the limit there are a few reserved places, each for one short request. Its caller can trade that for a regular place
-//! that another has offered.
+//! that another has offered. Idle connections give up theirs first, and to anyone.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,6 +23,8 @@ pub struct Places {
     is_wanted: watch::Sender<bool>,
     next_id: AtomicU64,
     offered: Mutex<BTreeMap<u64, Weak<Place>>>,
+    /// The longest idle comes first.
+    idle: Mutex<BTreeMap<u64, Weak<Place>>>,
 }
 
 /// One place. It is free again when it is dropped.
@@ -46,6 +48,7 @@ impl Places {
             is_wanted: watch::Sender::new(false),
             next_id: AtomicU64::new(0),
             offered: Mutex::default(),
+            idle: Mutex::default(),
         })
     }
 
@@ -76,13 +79,15 @@ impl Places {
             permit = self.reserved.clone().acquire_owned() => permit,
         };
         self.is_wanted.send_if_modified(std::mem::take);
-        Ok(Arc::new(Place {
+        let place = Arc::new(Place {
             places: self.clone(),
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             permit: Mutex::new(permit.map_err(io::Error::other)?),
             admitted,
             displaced: CancellationToken::new(),
-        }))
+        });
+        place.displace_idle();
+        Ok(place)
     }
 
     /// Waits until a connection or request finds no place.
@@ -110,6 +115,8 @@ impl Place {
 
     /// Withdraws the offer of a regular place, and trades a reserved one for a free or offered one.
     pub fn claim(&self) {
+        self.displace_idle();
+
         // Dropping a place takes the lock, so this outlives the guard.
         let victim;
         let mut offered = lock(&self.places.offered);
@@ -124,11 +131,53 @@ impl Place {
         // The newest first, so that a proxy's HTTP/2 connection goes only after the streams that it carries.
         victim = std::iter::from_fn(|| offered.pop_last()).find_map(|(_, place)| place.upgrade());
         if let Some(victim) = &victim {
-            debug_assert!(victim.is_regular());
-            std::mem::swap(&mut *lock(&self.permit), &mut *lock(&victim.permit));
-            victim.displaced.cancel();
-            self.admitted.cancel();
+            self.displace(victim);
         }
+    }
+
+    /// Until the result is dropped, any other connection can take this place at the limit.
+    pub fn mark_idle(self: &Arc<Self>) -> IdleMark {
+        let turn = self.places.next_id.fetch_add(1, Ordering::Relaxed);
+        lock(&self.places.idle).insert(turn, Arc::downgrade(self));
+        IdleMark {
+            places: self.places.clone(),
+            turn,
+        }
+    }
+
+    fn displace_idle(&self) {
+        while !self.admitted.is_cancelled() {
+            let Some((_, longest)) = lock(&self.places.idle).pop_first() else {
+                return;
+            };
+            let Some(victim) = longest.upgrade() else {
+                continue;
+            };
+            let mut offered = lock(&self.places.offered);
+            if victim.is_regular() && !self.admitted.is_cancelled() {
+                offered.remove(&victim.id);
+                self.displace(&victim);
+            }
+        }
+    }
+
+    /// Needs the lock of the offered places.
+    fn displace(&self, victim: &Self) {
+        debug_assert!(victim.is_regular());
+        std::mem::swap(&mut *lock(&self.permit), &mut *lock(&victim.permit));
+        victim.displaced.cancel();
+        self.admitted.cancel();
+    }
+}
+
+pub struct IdleMark {
+    places: Arc<Places>,
+    turn: u64,
+}
+
+impl Drop for IdleMark {
+    fn drop(&mut self) {
+        lock(&self.places.idle).remove(&self.turn);
     }
 }
 

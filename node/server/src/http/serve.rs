@@ -1,22 +1,24 @@
 //! The connections of the API: hyper over whatever a listener accepts.
 //!
-//! Every connection has a limit for its request head (hyper needs a timer for that), a limit for a
+//! Every connection has a limit for its request head and its idle time, a limit for a
 //! reader that stops reading, and a place in a bounded number of connections. On shutdown the
 //! listener closes first, open connections finish their request, and streams end themselves
 //! because their source says goodbye.
 
 mod http2;
+mod keep_alive;
 
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use http::header::CONNECTION;
 use http::{HeaderValue, Request};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use pennon_cluster::net::listener::{STALL_MAX, Share, Upgrade, accept, graceful};
 use pennon_cluster::net::places::{Place, Places};
 use pennon_cluster::net::{BoxedIo, Listen, Stalling};
@@ -24,6 +26,7 @@ use pennon_fleet::streams::hub::Streaming;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+use self::keep_alive::{Requests, Responding};
 use crate::http::App;
 use crate::http::framework::bare::{self, Switch};
 
@@ -46,6 +49,9 @@ const CONTENDED_HEAD_MAX: Duration = Duration::from_millis(100);
 const HEAD_LEN_MAX: u32 = 408 << 10;
 /// Longest wait for a request's head.
 const HEAD_MAX: Duration = Duration::from_secs(10);
+/// Longest wait between two requests. One that crosses the close fails, so the caller must close first, and some load
+/// balancers wait for 600 s.
+const IDLE_MAX: Duration = Duration::from_secs(620);
 
 /// Serves the API until `stop`, then until every open connection is done.
 pub(crate) async fn serve_api(listener: Box<dyn Listen>, app: Arc<App>, stop: CancellationToken) {
@@ -163,16 +169,22 @@ async fn serve_requests(
             .await
             .map(|()| None);
     }
+    let requests = Requests::new(io.has_read.clone());
+    let service = service_fn(|request| {
+        let _request = requests.begin();
+        respond(request, place.clone())
+            .map_ok(|response| response.map(|body| Responding { body, _request }))
+    });
     let connection = hyper::server::conn::http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_MAX)
+        .header_read_timeout(None)
         .max_buf_size(HEAD_LEN_MAX as usize)
-        .serve_connection(
-            TokioIo::new(io),
-            service_fn(move |request| respond(request, place.clone())),
-        )
+        .serve_connection(TokioIo::new(io), service)
         .with_upgrades();
-    graceful(connection, stop).await?;
+    tokio::select! {
+        biased;
+        served = graceful(connection, stop) => served?,
+        () = requests.expired(&place) => return Ok(None),
+    }
     Ok(upgrade.take().zip(switch.take()))
 }
 
@@ -334,5 +346,46 @@ mod tests {
             let places = [API_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX].map(|share| share.of(files));
             assert_eq!(places, [clients, peers], "{files:?}");
         }
+    }
+
+    /// Returns the head of the response, which is empty if the connection is closed.
+    async fn exchange(io: &mut BoxedIo, text: &str) -> String {
+        let mut head = [0; 1_000];
+        io.write_all(text.as_bytes()).await.unwrap();
+        let len = io.read(&mut head).await.unwrap_or(0);
+        String::from_utf8_lossy(&head[..len]).into()
+    }
+
+    const REQUEST: &str = "GET / HTTP/1.1\r\nhost: node\r\n\r\n";
+
+    #[tokio::test(start_paused = true)]
+    async fn only_the_wait_between_requests_has_the_long_limit() {
+        for (requests, rest, limit) in [
+            (0, "", HEAD_MAX),
+            (0, "GET /", HEAD_MAX),
+            (2, "GET /", HEAD_MAX),
+            (2, "", IDLE_MAX),
+        ] {
+            let (_network, mut open) = with_idle_connections(1).await;
+            for pauses in 0..requests {
+                tokio::time::sleep(Duration::from_secs(600 * pauses)).await;
+                assert!(exchange(&mut open[0], REQUEST).await.contains("200 OK"));
+            }
+            let began = tokio::time::Instant::now();
+            assert_eq!(exchange(&mut open[0], rest).await, "");
+            assert_eq!(began.elapsed().as_secs(), limit.as_secs());
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_between_requests_gives_up_its_place_at_the_limit() {
+        let (network, mut open) = with_idle_connections(1).await;
+        exchange(&mut open[0], REQUEST).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        let mut newer = network.connect("node:1").await.unwrap();
+        let head = exchange(&mut newer, REQUEST).await;
+        assert!(head.contains("200 OK") && !head.contains("close"), "{head}");
+        let closed = tokio::time::timeout(HEAD_MAX, exchange(&mut open[0], "")).await;
+        assert_eq!(closed.as_deref(), Ok(""));
     }
 }

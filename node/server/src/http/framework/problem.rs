@@ -720,7 +720,11 @@ impl Problem {
             None => "it does not exist".into(),
         };
         let wanted = match expected {
-            Expected::At(Version::ZERO) => "matches no strong entity tag in If-Match".into(),
+            Expected::At(Version::ZERO) => {
+                "matches no strong entity tag in If-Match (a proxy can weaken the ETag, \
+                 so send the body's version in quotes),"
+                    .into()
+            }
             Expected::At(version) => format!("was expected at version {version}"),
             Expected::Absent => "must not exist yet".into(),
             Expected::Present | Expected::Any => "must exist".into(),
@@ -829,7 +833,8 @@ impl Problem {
                 Slug::FeatureNotEnabled,
                 format!(
                     "this write requires feature level {needs}, but the cluster is at {level}; \
-                     upgrade the members that run an older release (see GET /v1/cluster)"
+                     upgrade the members that run an older release (see GET /v1/cluster), \
+                     and remove any hold by PENNON_MAX_FEATURE_LEVEL"
                 ),
             )
             .with(build!(api::FeatureNotEnabledProblem {

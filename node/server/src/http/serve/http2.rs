@@ -15,12 +15,13 @@ use http_body::{Frame, SizeHint};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use pennon_cluster::net::places::IdleMark;
 use pennon_cluster::net::{BoxedIo, Stalling};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::{HEAD_LEN_MAX, HEAD_MAX, Place, STALL_MAX};
+use super::{HEAD_LEN_MAX, HEAD_MAX, IDLE_MAX, Place, STALL_MAX};
 
 /// How a connection of HTTP/2 begins. No method of HTTP/1.1 does.
 pub(super) const PREFACE_START: &[u8; 3] = b"PRI";
@@ -43,7 +44,10 @@ where
     let activity = Arc::new(Mutex::new(Activity {
         open: Vec::new(),
         busy_at: Instant::now(),
+        idle_max: HEAD_MAX,
+        idle_mark: None,
     }));
+    let own = place.clone();
     let own_turn = Arc::new(Semaphore::new(1));
     let watched = activity.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -80,16 +84,17 @@ where
             () = stop.cancelled(), if !is_closing => {}
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
-        let idle = activity
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .idle_time()?;
-        if !is_closing && (stop.is_cancelled() || idle >= HEAD_MAX) {
+        let mut activity = activity.lock().unwrap_or_else(PoisonError::into_inner);
+        let idle = activity.idle_time()?;
+        if idle >= CHECK_INTERVAL {
+            activity.idle_mark.get_or_insert_with(|| own.mark_idle());
+        }
+        if !is_closing && (stop.is_cancelled() || idle >= activity.idle_max) {
             is_closing = true;
             connection.as_mut().graceful_shutdown();
         }
         // A graceful shutdown waits for the other side, which may never answer.
-        if idle >= HEAD_MAX * 2 || (stop.is_cancelled() && idle >= CHECK_INTERVAL) {
+        if idle >= activity.idle_max + HEAD_MAX || (stop.is_cancelled() && idle >= CHECK_INTERVAL) {
             return Ok(());
         }
     }
@@ -122,6 +127,9 @@ type UnreadSince = Mutex<Option<Instant>>;
 struct Activity {
     open: Vec<Weak<UnreadSince>>,
     busy_at: Instant,
+    /// Short until the first request.
+    idle_max: Duration,
+    idle_mark: Option<IdleMark>,
 }
 
 impl Activity {
@@ -129,6 +137,8 @@ impl Activity {
     fn begin(&mut self) -> Arc<UnreadSince> {
         let request = Arc::default();
         self.open.push(Arc::downgrade(&request));
+        self.idle_max = IDLE_MAX;
+        self.idle_mark = None;
         self.busy_at = Instant::now();
         request
     }
@@ -304,6 +314,8 @@ mod tests {
         tokio::time::sleep(STALL_MAX * 3).await;
         assert!(!connection.is_finished());
         drop(stream);
+        tokio::time::sleep(IDLE_MAX - HEAD_MAX).await;
+        assert!(!connection.is_finished());
         tokio::time::sleep(HEAD_MAX + CHECK_INTERVAL * 2).await;
         assert!(connection.is_finished());
     }
