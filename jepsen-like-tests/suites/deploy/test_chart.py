@@ -32,6 +32,13 @@ class TestValues:
         }.items():
             assert rendered.count(text) == count, text
 
+    def test_hooks_before_a_sync_start_without_their_secrets(self):
+        rendered = cli(f"helm template pennon {SOURCE} --set {REQUIRED}")
+        assert "helm.sh/hook: pre-upgrade" in rendered
+        for document in rendered.split("\n---\n"):
+            expected = 2 * ("helm.sh/hook: pre-" in document)
+            assert document.count("optional: true") == expected
+
     def test_a_region_has_only_relays_and_no_operator_token(self):
         values = "relays.tokenSecret=relay,relays.upstream=https://flags.example.com"
         rendered = cli(f"helm template eu {SOURCE} --set {REQUIRED},{values}")

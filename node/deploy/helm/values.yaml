@@ -42,6 +42,7 @@ removeAfter: 10m
 # Time for which the hook waits for the cluster before it fails the release.
 hookDeadlineSeconds: 240
 # Upgrade although the cluster cannot lose a voter, for example to repair the pod with the highest number.
+# Without a leader, it passes only if no voter's pod would go, and does not store the voter target.
 allowDegradedUpgrade: false
 
 # The Service NAME, which clients use.
@@ -74,6 +75,7 @@ backup:
   keep: 168
 
 # More node settings, for example PENNON_MIN_FREE or PENNON_WEBHOOK_ALLOW. PENNON_SHUTDOWN_DELAY defaults to 5.
+# PENNON_MAX_FEATURE_LEVEL: "13" holds the feature level, so that helm rollback can return to release 0.5.0.
 env: {}
 # For nodes and backups.
 resources:

@@ -15,14 +15,16 @@ retry() {
 }
 
 # Tests a jq condition. The status command exits with 7 while any member is down, so only its output counts.
-holds() {
+status() {
     pennon cluster status -o json | jq -en --arg set "$STATEFULSET" --argjson count "$VOTERS" '
         input
         | [range($count) | "\($set)-\(.)"] as $staying
         | ([.members[] | select(.voter) | .name] - $staying) as $leaving
         | ($staying - [.members[] | select(.voter and .answers) | .name]) as $missing
-        | .leader != null and (.changing | not) and ('"$1"')' >/dev/null
+        | '"$1" >/dev/null
 }
+
+holds() { status ".leader != null and (.changing | not) and ($1)"; }
 
 # Whether one of the first three pods has a DNS name.
 has_pods() {
@@ -34,9 +36,31 @@ has_pods() {
     return 1
 }
 
+# If no node says who the voters are, any pod beyond the new count may be one.
+keeps_all_voters() {
+    local first=${PENNON_URL%%,*} ordinal
+    if status '.members != []'; then
+        status '$leaving == []'
+        return
+    fi
+    first=${first%:*}
+    for ((ordinal = VOTERS; ordinal < 7; ordinal++)); do
+        ! getent ahosts "$STATEFULSET-$ordinal.${first#*.}" >/dev/null || return 1
+    done
+}
+
+has_leader() { status '.leader != null'; }
+
 # Argo CD runs this hook before the first installation too. A lookup can also fail for a moment.
 if [[ $HOOK == pre-upgrade ]] && ! has_pods && sleep 3 && ! has_pods; then
     echo "no pod exists yet"
+    exit 0
+fi
+
+# The pause outlasts an election.
+if [[ $HOOK != post-install && $ALLOW_DEGRADED == true ]] && ! has_leader && sleep 5 && ! has_leader; then
+    retry "the cluster has no leader, and a voter's pod would go" keeps_all_voters
+    echo "warning: the cluster has no leader, so the voter target was not stored; upgrade again once it has one" >&2
     exit 0
 fi
 

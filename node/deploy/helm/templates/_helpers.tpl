@@ -71,12 +71,18 @@ volumes:
   - name: token
     secret:
       secretName: {{ .Values.tokenSecret | default (print (include "pennon.name" .) "-token") | quote }}
+      {{- if .optionalSecrets }}
+      optional: true
+      {{- end }}
       defaultMode: 288 # 0440
       {{- $key := .tokenKey | default "operator.token" }}
       items: [{key: {{ $key }}, path: {{ $key }} }]
   - name: tls
     secret:
       secretName: {{ .Values.tlsSecret | default (print (include "pennon.name" .) "-tls") | quote }}
+      {{- if .optionalSecrets }}
+      optional: true
+      {{- end }}
       defaultMode: 288
 {{- end }}
 

@@ -23,7 +23,8 @@ spec:
     metadata: {{- include "pennon.jobMetadata" (list . "hook") | nindent 6 }}
     spec:
       restartPolicy: Never
-      {{- include "pennon.pod" . | nindent 6 }}
+      {{- /* Argo CD runs pre-upgrade before the sync that creates the Secrets. After an installation, the job waits for them. */}}
+      {{- include "pennon.pod" (set (omit .) "optionalSecrets" (ne $hooks "post-install")) | nindent 6 }}
       containers:
         - name: set-voters
           {{- include "pennon.container" . | nindent 10 }}
