@@ -419,6 +419,7 @@ impl Draft {
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
         pauses::update(self, &mut decided)?;
+        tokens::make_room(&self.machine, self.time_ms, &mut decided);
         let mut next = self.machine.clone();
         for write in &decided.writes {
             let previous = next.put_object(self.version, &request.origin, write);

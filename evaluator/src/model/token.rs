@@ -466,6 +466,12 @@ impl Token {
         self.expires_at.is_some()
     }
 
+    /// Orders tokens by their expiry time.
+    #[doc(hidden)]
+    pub fn expiry_order(&self) -> impl Ord + use<> {
+        self.expires_at
+    }
+
     /// Whether it has expired at this time, in Unix milliseconds.
     pub fn is_expired(&self, now_ms: u64) -> bool {
         self.expires_at

@@ -4,11 +4,13 @@
 //! the history knows what it allowed. As long as there are tokens one of them is an admin's, or nobody could
 //! revoke the others. Without any the cluster is open.
 
+use std::collections::BTreeSet;
+
 use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 
 use super::{Decided, Refused};
 use crate::machine::Machine;
-use crate::model::command::{Kind, ObjectId, Refusal, Write};
+use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
 use crate::model::level::{PROJECTS, RELAYS, RELEASES, SERVICES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
@@ -29,6 +31,44 @@ pub(super) fn found(machine: &Machine, token: &ObjectId) -> Option<Version> {
         _ => machine.object(token),
     };
     object.map(|object| object.version)
+}
+
+/// At the limit, deletes the longest expired tokens. Those of an unfinished change stay, so that they can still be revoked.
+pub(super) fn make_room(machine: &Machine, now_ms: u64, decided: &mut Decided) {
+    let mut count = machine.count_of(Kind::Token);
+    for write in decided
+        .writes
+        .iter()
+        .filter(|write| write.object.stored_kind() == Kind::Token)
+    {
+        count = count + usize::from(write.value.is_some())
+            - usize::from(machine.object(&write.object).is_some());
+    }
+    if count <= COUNT_MAX {
+        return;
+    }
+    let mut needed = BTreeSet::new();
+    for (_, change) in machine.unfinished() {
+        needed.extend(change.authors.iter().map(|author| &author.id));
+        needed.extend(change.approver.iter().map(|approver| &approver.id));
+    }
+    let mut expired = Vec::from_iter(
+        machine
+            .tokens()
+            .filter(|token| token.is_expired(now_ms) && !needed.contains(&token.holder())),
+    );
+    expired.sort_by_key(|token| token.expiry_order());
+    let objects = expired
+        .iter()
+        .map(|token| ObjectId::token(token.id.shared()));
+    let objects = objects
+        .filter(|object| !decided.index.contains_key(object))
+        .take(count - COUNT_MAX);
+    decided.writes.extend(objects.map(|object| Write {
+        object,
+        value: None,
+        expected: Expected::Any,
+    }));
 }
 
 /// Checks the tokens that a change set writes.

@@ -248,10 +248,22 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     // A token that cannot be read must not block a revocation, so only its ID matches.
     let has_name = |value: &Value| matches!(lists::holder(value), Ok(Some(name)) if name == wanted);
     all.retain(|one| one.key == wanted || has_name(&one.value));
-    let only = all.first().filter(|_| all.len() == 1);
+    let now_ms = jiff::Timestamp::now().as_millisecond() as u64;
+    let is_expired = |id: &str, value: &Value| {
+        TokenId::try_from(id).is_ok_and(|id| {
+            pennon_evaluator::Token::parse(&id, &value.to_string())
+                .is_ok_and(|token| token.is_expired(now_ms))
+        })
+    };
+    let valid = Vec::from_iter(all.iter().filter(|one| !is_expired(&one.key, &one.value)));
+    let only = match valid[..] {
+        [] => all.iter().max_by_key(|one| one.version),
+        [only] => Some(only),
+        _ => None,
+    };
     let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
         let exit = all.first().map_or(Exit::NotFound, |_| Exit::Usage);
-        let text = format!("{} tokens have this ID or name", all.len());
+        let text = format!("{} tokens have this ID or name", valid.len());
         return Err(Failure::new(exit, text).hint("To find its ID: pennon token list"));
     };
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);

@@ -11,6 +11,7 @@ mod laws;
 mod movers;
 mod projects;
 mod releases;
+mod tokens;
 mod world;
 
 use std::collections::BTreeMap;
