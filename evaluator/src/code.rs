@@ -101,6 +101,7 @@ codes! {
     AfterManagedRule = "after-managed-rule",
     AlwaysMatches = "always-matches",
     DeletesEvents = "deletes-events",
+    DeletesHistory = "deletes-history",
     FlagDisabled = "flag-disabled",
     HiddenFromBrowsers = "hidden-from-browsers",
     IncompleteExclusion = "incomplete-exclusion",

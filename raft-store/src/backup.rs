@@ -109,12 +109,7 @@ impl Backup {
         let applied = self.machine.applied().map_or(0, |id| id.index);
         history.keep(Keep::by(&self.machine));
         refill(&history, applied, &self.reader)?;
-        let mut count = 0;
-        history.for_each_up_to(u64::MAX, &mut |_| {
-            count += 1;
-            Ok(())
-        })?;
-        Ok(count)
+        Ok(history.extent(&[])?.of_all as usize)
     }
 
     /// The length of the file, in bytes.

@@ -8,10 +8,12 @@
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use pennon_evaluator::{Patch, Version};
+use pennon_evaluator::{Patch, Retention, Version};
 use tokio::sync::watch;
 
-use crate::history::{Extent, History, HistoryRecord};
+#[doc(hidden)]
+pub use crate::history::spared::Horizon;
+use crate::history::{Extent, History, HistoryRecord, Keep, spared};
 use crate::machine::View;
 use crate::model::command::{Change, ObjectId};
 pub use crate::model::line::Line;
@@ -112,7 +114,10 @@ impl Changes {
             ))
         };
         loop {
-            let lines = self.lines(Some(&wanted.object), before, WALK_LEN)?;
+            let mut lines = self.lines(Some(&wanted.object), before, WALK_LEN)?;
+            if lines.is_empty() {
+                lines.extend(self.line_before(&wanted.object, before)?);
+            }
             before = Some(lines.last().ok_or_else(broken)?.change.version);
             for line in lines {
                 if line.change.version <= wanted.version {
@@ -173,8 +178,57 @@ impl Changes {
         let Some(previous) = change.previous else {
             return Ok(None);
         };
-        let found = self.of(&change.object, Some(change.version), 1)?;
-        Ok(found.into_iter().find(|found| found.version == previous))
+        Ok(self
+            .as_of(&change.object, previous)?
+            .filter(|found| found.version == previous))
+    }
+
+    /// The last change of an object up to a version, if that is retained or is the last one that was trimmed.
+    #[doc(hidden)]
+    pub fn as_of(&self, object: &ObjectId, version: Version) -> io::Result<Option<Change>> {
+        self.line_before(object, version.checked_add(1))?
+            .map(|line| self.resolve(line))
+            .transpose()
+    }
+
+    /// As [`Changes::as_of`], but below a version, and a large value may be omitted.
+    #[doc(hidden)]
+    pub fn line_before(
+        &self,
+        object: &ObjectId,
+        before: Option<Version>,
+    ) -> io::Result<Option<Line>> {
+        match self.lines(Some(object), before, 1)?.pop() {
+            None => Ok(self
+                .spared(object)?
+                .pop()
+                .filter(|line| before.is_none_or(|before| line.change.version < before))),
+            retained => Ok(retained),
+        }
+    }
+
+    /// What stays of an object's trimmed changes, oldest first. Each stands for all since its `previous`, and only the last
+    /// can be resolved.
+    #[doc(hidden)]
+    pub fn spared(&self, object: &ObjectId) -> io::Result<Vec<Line>> {
+        self.history
+            .spared(&object.history_key())?
+            .map_or(Ok(Vec::new()), |body| spared::decode(&body))
+    }
+
+    /// `None` below feature level 14.
+    #[doc(hidden)]
+    pub fn horizon(&self) -> io::Result<Option<Horizon>> {
+        self.history
+            .spared(spared::HORIZON)?
+            .map(|body| spared::decode(&body))
+            .transpose()
+    }
+
+    /// How many changes a retention would trim now, and how many there are.
+    #[doc(hidden)]
+    pub fn losses(&self, retention: &Retention, now_ms: u64) -> io::Result<(u64, u64)> {
+        Keep::of(retention, now_ms).losses(&*self.history)
     }
 
     /// Writes to the disk what is not durable yet, so that the end of a node does not wait for it. Nothing depends on

@@ -37,6 +37,7 @@ mod index;
 mod late;
 mod memory;
 mod sled;
+pub(crate) mod spared;
 mod state;
 mod store;
 mod writer;
@@ -57,7 +58,7 @@ pub const OBJECT_BYTES_KEPT: u64 = 16 << 20;
 pub struct HistoryRecord {
     /// The object, in bytes whose order is the order of objects. Any bytes will do.
     pub object: Vec<u8>,
-    /// The version this line is about. An object has at most one record per version.
+    /// The version this line is about. An object has at most one record per version. No change has the version 0.
     pub version: u64,
     /// What the machine wrote; opaque here.
     pub body: Bytes,
@@ -96,14 +97,38 @@ impl Keep {
         sizes.take(excess).take_while(is_over).count()
     }
 
+    /// How many records of a history this would trim, and how many there are.
+    pub(crate) fn losses(&self, history: &dyn History) -> io::Result<(u64, u64)> {
+        let mut recent = index::Index::default();
+        let mut kept = 0;
+        let mut count = 0;
+        history.for_each_up_to(u64::MAX, &mut |record| {
+            if record.version != spared::VERSION {
+                count += 1;
+                if self.since_ms == 0 || time_of_change(&record.body) >= self.since_ms {
+                    recent.add(&record.object, record.version, record.body.len());
+                    kept += 1;
+                }
+            }
+            Ok(())
+        })?;
+        for object in recent.longer_than(self.per_object_max) {
+            kept -= recent.expired(&object, &[], self).len() as u64;
+        }
+        Ok((count - kept.min(self.total_max), count))
+    }
+
     /// What a machine says after an entry.
     pub(crate) fn by(machine: &Machine) -> Self {
-        let retention = machine.retention();
+        Self::of(machine.retention(), machine.time_ms())
+    }
+
+    pub(crate) fn of(retention: &Retention, now_ms: u64) -> Self {
         let age_ms = (retention.days as u64).saturating_mul(DAY_MS);
         Self {
             per_object_max: retention.per_object,
             total_max: retention.total as u64,
-            since_ms: machine.time_ms().saturating_sub(age_ms),
+            since_ms: now_ms.saturating_sub(age_ms),
         }
     }
 }
@@ -252,6 +277,12 @@ pub trait History: Send + Sync + 'static {
     /// # Errors
     /// As [`History::of_object`].
     fn latest(&self, before: Option<u64>, limit: usize) -> io::Result<Vec<HistoryRecord>>;
+
+    /// What stays of an object's trimmed records.
+    #[doc(hidden)]
+    fn spared(&self, _object: &[u8]) -> io::Result<Option<Bytes>> {
+        Ok(None)
+    }
 
     /// How much is held, of one object and of all. Sees everything recorded before the call.
     ///

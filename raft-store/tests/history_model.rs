@@ -185,7 +185,7 @@ fn any_objects() -> impl Strategy<Value = Vec<(usize, usize)>> {
 }
 
 fn any_step() -> impl Strategy<Value = Step> {
-    let any_version = prop_oneof![3 => 1u64..60, 1 => Just(u64::MAX), 1 => Just(0u64)];
+    let any_version = prop_oneof![3 => 1u64..60, 1 => Just(u64::MAX)];
     prop_oneof![
         20 => (1u64..3, any_objects()).prop_map(|(after, objects)| Step::Record { after, objects }),
         2 => any_objects().prop_map(|objects| Step::Replay { objects }),

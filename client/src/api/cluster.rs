@@ -83,7 +83,7 @@ exhaustive_api_types! {
         streams: Option<u64>,
         /// The release it runs.
         release: Option<String>,
-        /// The highest feature level it supports.
+        /// The highest feature level it supports, or a lower one at which `--max-feature-level` holds the cluster.
         feature_level: Option<u32>,
     }
 

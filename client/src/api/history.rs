@@ -13,6 +13,9 @@ api_types! {
     struct HistoryPage {
         /// Changes, newest first.
         items: Vec<HistoryLine>,
+        /// On the last page: what stays of trimmed changes, newest first, for merging files. Each stands for all changes
+        /// since its `previous_version`, which were all from files or all manual.
+        trimmed?: Vec<HistoryLine>,
         /// The version that was read.
         version: Version as "schema::Version",
         /// The `before` cursor of the next page.

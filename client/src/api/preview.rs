@@ -139,6 +139,8 @@ api_types! {
         project?: String,
         /// Also reverses the value edits and archiving of flags that no other environment serves, and the rollouts that began in the period.
         all?: bool,
+        /// Where the history is no longer retained, undoes the rest instead of failing.
+        partial?: bool,
     }
 
     /// What an edit would do. Nothing is written.
@@ -151,6 +153,8 @@ api_types! {
         cancels?: Vec<String>,
         /// Of `undo_since`: the CLI commands for the changes that it leaves alone. The warnings say why it does.
         remaining?: Vec<String>,
+        /// Of `undo_since` with `partial`: true if it leaves out changes that are no longer retained.
+        incomplete?: bool,
         /// Whether the caller's roles allow it. If not, a warning says why.
         allowed?: bool,
         /// Whether it needs an approval or an override.

@@ -47,6 +47,7 @@ mod recovery;
 mod relays;
 mod releases;
 mod replay;
+mod retention;
 mod support;
 mod tokens;
 mod webhooks;

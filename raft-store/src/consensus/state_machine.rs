@@ -23,12 +23,12 @@ use tokio::sync::watch;
 use crate::consensus::types::{
     RaftEntry, RaftLogId, Response, SnapshotMeta, StoredMembership, TypeConfig, log_id, raft_log_id,
 };
-use crate::history::{History, HistoryRecord, Keep};
+use crate::history::{History, HistoryRecord, Keep, spared};
 use crate::machine::{
     Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_costly, is_large,
 };
 use crate::model::command::{Change, ClusterId};
-use crate::model::level::{Features, LARGE_VALUES, TooOld};
+use crate::model::level::{Features, LARGE_VALUES, SPARED_HISTORY, TooOld};
 use crate::model::line::Line;
 use crate::storage::codec;
 use crate::storage::directory::{check_reach, newest_snapshot, not_loaded};
@@ -414,6 +414,7 @@ pub(crate) fn apply_to(
     entry: &RaftEntry,
 ) -> io::Result<Response> {
     let id = log_id(&entry.log_id);
+    let level = machine.level();
     let large = (machine.level() >= LARGE_VALUES).then(|| machine.large_values().clone());
     let Applied {
         version,
@@ -431,7 +432,11 @@ pub(crate) fn apply_to(
             let replaced = large.as_ref().and_then(|large| large.get(&change.object));
             history_record(change, omits_value, replaced.map(|value| &**value))
         });
-        history.record(id.index, records.collect());
+        let mut records = Vec::from_iter(records);
+        if level < SPARED_HISTORY && machine.level() >= SPARED_HISTORY {
+            records.extend(spared::initial(machine)?);
+        }
+        history.record(id.index, records);
     }
     Ok(Response { version, answer })
 }
@@ -528,7 +533,11 @@ pub(crate) fn write_records_with<W: io::Write>(
         out.push(&[CREATION_TAG, &body].concat())?;
     }
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
-        let Some(body) = convert(line.body)? else {
+        let body = match line.version {
+            spared::VERSION => (machine.level() >= SPARED_HISTORY).then_some(line.body),
+            _ => convert(line.body)?,
+        };
+        let Some(body) = body else {
             return Ok(());
         };
         let line = SnapshotRecord::History(line.object, line.version, body);

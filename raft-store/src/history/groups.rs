@@ -14,9 +14,9 @@ use std::ops::Bound::{Included, Unbounded};
 
 use bytes::{Buf, Bytes};
 
-use super::HistoryRecord;
 use super::files::{damaged, trouble};
 use super::store::{Id, Store, VERSIONS, decode_version_key, frame, unframe, version_key, weight};
+use super::{HistoryRecord, spared};
 
 /// A group is full at so many records or bytes: who reads one record reads its group.
 const LEN_MAX: usize = 64;
@@ -76,7 +76,9 @@ fn encode_groups(content: &Content) -> Vec<(Vec<u8>, Vec<u8>)> {
         }
         len += 1;
         let goes_on = records.peek().is_some_and(|((next, _), _)| {
-            len < LEN_MAX && body.len() < BYTES_MAX && (len < RUN_MAX || next == version)
+            // A scan of the lines begins after the groups of spared records.
+            let takes_other_version = len < RUN_MAX && *version != spared::VERSION;
+            len < LEN_MAX && body.len() < BYTES_MAX && (takes_other_version || next == version)
         });
         if !goes_on {
             let value = frame(&key, &body);
@@ -119,11 +121,16 @@ impl<'a> Touched<'a> {
         Ok(())
     }
 
-    pub(super) fn remove(&mut self, id: &Id) -> io::Result<()> {
-        if let Some(body) = self.group_of(id)?.remove(id) {
-            self.sum = self.sum.wrapping_sub(weight(id.0, &id.1, &body));
+    pub(super) fn remove(&mut self, id: &Id) -> io::Result<Option<Bytes>> {
+        let removed = self.group_of(id)?.remove(id);
+        if let Some(body) = &removed {
+            self.sum = self.sum.wrapping_sub(weight(id.0, &id.1, body));
         }
-        Ok(())
+        Ok(removed)
+    }
+
+    pub(super) fn get(&mut self, id: &Id) -> io::Result<Option<Bytes>> {
+        Ok(self.group_of(id)?.get(id).cloned())
     }
 
     /// The group to which a place belongs.

@@ -1,12 +1,16 @@
 //! The versions and record sizes of each object, in memory.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use super::Keep;
+use super::{Keep, spared};
 
 /// Holds no object without a record.
 #[derive(Debug, Default)]
-pub(super) struct Index(BTreeMap<Vec<u8>, Records>);
+pub(super) struct Index {
+    lines: BTreeMap<Vec<u8>, Records>,
+    /// The objects with a [spared](super::spared) record.
+    spared: BTreeSet<Vec<u8>>,
+}
 
 #[derive(Clone, Debug, Default)]
 struct Records {
@@ -41,26 +45,35 @@ impl Records {
 
 impl Index {
     pub(super) fn versions(&self, object: &[u8]) -> impl DoubleEndedIterator<Item = u64> {
-        let records = self.0.get(object).into_iter();
+        let records = self.lines.get(object).into_iter();
         records
             .flat_map(|records| &records.list)
             .map(|(version, _)| *version)
     }
 
     pub(super) fn has(&self, object: &[u8], version: u64) -> bool {
-        self.0
+        if version == spared::VERSION {
+            return self.spared.contains(object);
+        }
+        self.lines
             .get(object)
             .is_some_and(|records| records.find(version).is_ok())
     }
 
+    pub(super) fn spared_count(&self) -> u64 {
+        self.spared.len() as u64
+    }
+
     pub(super) fn count(&self, object: &[u8]) -> u64 {
-        self.0.get(object).map_or(0, |records| records.list.len()) as u64
+        self.lines
+            .get(object)
+            .map_or(0, |records| records.list.len()) as u64
     }
 
     /// The objects with more than `max` versions.
     pub(super) fn longer_than(&self, max: usize) -> Vec<Vec<u8>> {
         let long = self
-            .0
+            .lines
             .iter()
             .filter(|(_, records)| records.list.len() > max);
         long.map(|(object, _)| object.clone()).collect()
@@ -69,7 +82,7 @@ impl Index {
     /// The versions that an object loses when it gains `staged`: versions and sizes, oldest first.
     pub(super) fn expired(&self, object: &[u8], staged: &[(u64, u64)], keep: &Keep) -> Vec<u64> {
         let none = Records::default();
-        let records = self.0.get(object).unwrap_or(&none);
+        let records = self.lines.get(object).unwrap_or(&none);
         match (records.list.back(), staged.first()) {
             // A refill comes in any order.
             (Some(newest), Some(first)) if first.0 <= newest.0 => {
@@ -84,15 +97,23 @@ impl Index {
     }
 
     pub(super) fn add(&mut self, object: &[u8], version: u64, size: usize) {
-        let records = match self.0.get_mut(object) {
+        if version == spared::VERSION {
+            self.spared.insert(object.to_vec());
+            return;
+        }
+        let records = match self.lines.get_mut(object) {
             Some(records) => records,
-            None => self.0.entry(object.to_vec()).or_default(),
+            None => self.lines.entry(object.to_vec()).or_default(),
         };
         records.add(version, size as u64);
     }
 
     pub(super) fn remove(&mut self, object: &[u8], version: u64) {
-        let Some(records) = self.0.get_mut(object) else {
+        if version == spared::VERSION {
+            self.spared.remove(object);
+            return;
+        }
+        let Some(records) = self.lines.get_mut(object) else {
             return;
         };
         if let Some((_, size)) = records
@@ -103,7 +124,7 @@ impl Index {
             records.bytes -= size;
         }
         if records.list.is_empty() {
-            self.0.remove(object);
+            self.lines.remove(object);
         }
     }
 }
@@ -127,6 +148,6 @@ mod tests {
         assert_eq!(index.versions(b"a").collect::<Vec<_>>(), [5, 9]);
         index.remove(b"b", 3);
         assert_eq!((index.count(b"a"), index.count(b"b")), (2, 0));
-        assert_eq!(index.0.len(), 1);
+        assert_eq!(index.lines.len(), 1);
     }
 }

@@ -248,6 +248,10 @@ impl History for LateHistory {
         self.opened()?.latest(before, limit)
     }
 
+    fn spared(&self, object: &[u8]) -> io::Result<Option<bytes::Bytes>> {
+        self.opened()?.spared(object)
+    }
+
     fn extent(&self, object: &[u8]) -> io::Result<Extent> {
         self.opened()?.extent(object)
     }

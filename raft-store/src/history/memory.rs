@@ -10,7 +10,7 @@ use super::files::closed;
 use super::index::Index;
 use super::sled::lock;
 use super::store::Id;
-use super::{Extent, History, HistoryOptions, HistoryRecord, Keep, READ_LIMIT_MAX, Refill};
+use super::{Extent, History, HistoryOptions, HistoryRecord, Keep, READ_LIMIT_MAX, Refill, spared};
 
 /// History in memory, with the same limits and answers; gone with the value. For the simulation,
 /// where a restarted node finds it empty and refills it.
@@ -28,6 +28,7 @@ struct Memory {
     keep: Option<Keep>,
     records: BTreeMap<Id, Bytes>,
     objects: Index,
+    spared: BTreeMap<Vec<u8>, Bytes>,
 }
 
 impl Memory {
@@ -36,8 +37,13 @@ impl Memory {
         records: impl IntoIterator<Item = HistoryRecord>,
         keep: &Keep,
         time_of: fn(&[u8]) -> u64,
-    ) {
+    ) -> io::Result<()> {
+        let mut trimmed = Vec::new();
         for record in records {
+            if record.version == spared::VERSION {
+                self.spared.insert(record.object, record.body);
+                continue;
+            }
             self.objects
                 .add(&record.object, record.version, record.body.len());
             self.records
@@ -47,17 +53,27 @@ impl Memory {
         for object in self.objects.longer_than(keep.per_object_max) {
             for version in self.objects.expired(&object, &[], keep) {
                 self.objects.remove(&object, version);
-                self.records.remove(&(version, object.clone()));
+                trimmed.extend(self.records.remove(&(version, object.clone())));
             }
         }
         while self.records.first_key_value().is_some_and(|(_, body)| {
             self.records.len() as u64 > keep.total_max.max(1) || time_of(body) < keep.since_ms
         }) {
-            let Some(((version, object), _)) = self.records.pop_first() else {
+            let Some(((version, object), body)) = self.records.pop_first() else {
                 break;
             };
             self.objects.remove(&object, version);
+            trimmed.push(body);
         }
+        for (object, body) in
+            spared::after_trimming(&trimmed, |object| Ok(self.spared.get(object).cloned()))?
+        {
+            match body {
+                Some(body) => self.spared.insert(object, body),
+                None => self.spared.remove(&object),
+            };
+        }
+        Ok(())
     }
 
     fn newest_first(&self, before: Option<u64>) -> impl Iterator<Item = HistoryRecord> {
@@ -105,7 +121,9 @@ impl History for MemoryHistory {
         };
         if applied > state.applied {
             let keep = state.keep.unwrap_or(self.options.keep);
-            state.add(records, &keep, self.options.time_of);
+            if let Err(error) = state.add(records, &keep, self.options.time_of) {
+                tracing::error!(%error, "history: a trimmed value could not be kept");
+            }
             state.applied = applied;
         }
     }
@@ -155,6 +173,10 @@ impl History for MemoryHistory {
         Ok(records)
     }
 
+    fn spared(&self, object: &[u8]) -> io::Result<Option<Bytes>> {
+        Ok(self.open_state()?.spared.get(object).cloned())
+    }
+
     fn extent(&self, object: &[u8]) -> io::Result<Extent> {
         let state = self.open_state()?;
         Ok(Extent {
@@ -171,10 +193,18 @@ impl History for MemoryHistory {
         f: &mut dyn FnMut(HistoryRecord) -> io::Result<()>,
     ) -> io::Result<()> {
         // A copy, so that `f` may call the history.
-        let records: Vec<_> = self
-            .open_state()?
-            .newest_first(version_max.checked_add(1))
-            .collect();
+        let state = self.open_state()?;
+        let spared = state
+            .spared
+            .iter()
+            .rev()
+            .map(|(object, body)| HistoryRecord {
+                object: object.clone(),
+                version: spared::VERSION,
+                body: body.clone(),
+            });
+        let records = Vec::from_iter(state.newest_first(version_max.checked_add(1)).chain(spared));
+        drop(state);
         records.into_iter().try_for_each(f)
     }
 
@@ -191,7 +221,7 @@ impl History for MemoryHistory {
             ..Memory::default()
         };
         let keep = state.keep.unwrap_or(self.options.keep);
-        fresh.add(records, &keep, self.options.time_of);
+        fresh.add(records, &keep, self.options.time_of)?;
         *state = fresh;
         Ok(())
     }

@@ -26,7 +26,7 @@ use super::store::{Store, VERSIONS, version_key};
 use super::writer::{Entry, Writer};
 use super::{
     Extent, History, HistoryOptions, HistoryRecord, Keep, Opened, READ_LIMIT_MAX, Refill,
-    entry_bytes,
+    entry_bytes, spared,
 };
 
 /// How long an entry waits for others, and for how many.
@@ -192,7 +192,10 @@ impl History for SledHistory {
         limit: usize,
     ) -> io::Result<Vec<HistoryRecord>> {
         let limit = limit.min(READ_LIMIT_MAX);
-        let mut lines = self.shared.unwritten(|line| line.object == object, before);
+        let mut lines = self.shared.unwritten(
+            |line| line.object == object && line.version != spared::VERSION,
+            before,
+        );
         let written = self.read(|store| store.of_object(object, before, limit))?;
         add_older(&mut lines, written);
         lines.truncate(limit);
@@ -201,7 +204,9 @@ impl History for SledHistory {
 
     fn latest(&self, before: Option<u64>, limit: usize) -> io::Result<Vec<HistoryRecord>> {
         let limit = limit.min(READ_LIMIT_MAX);
-        let mut lines = self.shared.unwritten(|_| true, before);
+        let mut lines = self
+            .shared
+            .unwritten(|line| line.version != spared::VERSION, before);
         let written = self.read(|store| store.latest(before, limit))?;
         add_older(&mut lines, written);
         // A version is never cut in two.
@@ -209,6 +214,10 @@ impl History for SledHistory {
             lines.retain(|line| line.version >= last);
         }
         Ok(lines)
+    }
+
+    fn spared(&self, object: &[u8]) -> io::Result<Option<bytes::Bytes>> {
+        self.read(|store| store.spared(object))
     }
 
     fn extent(&self, object: &[u8]) -> io::Result<Extent> {

@@ -24,7 +24,7 @@ use crate::model::command::ClusterId;
 use super::files::{closed, damaged, guarded, trouble};
 use super::groups::decode_group;
 use super::index::Index;
-use super::{Extent, HistoryRecord};
+use super::{Extent, HistoryRecord, spared};
 
 /// In format 1 each record had a key of its own, in format 2 each version.
 const FORMAT: u8 = 3;
@@ -187,11 +187,11 @@ impl Store {
         })
     }
 
-    /// All records, oldest first.
+    /// All lines, oldest first.
     pub(super) fn oldest_first(
         &self,
     ) -> io::Result<impl Iterator<Item = io::Result<(Id, Bytes)>> + use<>> {
-        let pairs = self.db()?.scan_prefix([VERSIONS]);
+        let pairs = self.db()?.range(first_line_key()..vec![VERSIONS + 1]);
         Ok(pairs.flat_map(|pair| {
             let group = pair
                 .map_err(trouble)
@@ -232,16 +232,30 @@ impl Store {
             let is_it =
                 |record: &&HistoryRecord| record.version == version && record.object == object;
             if !group.iter().any(|record| is_it(&record)) {
-                let before = vec![VERSIONS]..=version_key(version, object);
-                let found = self.db()?.range(before).next_back();
-                let found = found.transpose().map_err(trouble)?;
-                let found = found.map(|(key, value)| decode_group(&key, &value));
-                group = found.transpose()?.unwrap_or_default();
+                group = self.group_of(version, object)?;
             }
             // Missing means trimmed since the versions were read.
             records.extend(group.iter().find(is_it).cloned());
         }
         Ok(records)
+    }
+
+    fn group_of(&self, version: u64, object: &[u8]) -> io::Result<Vec<HistoryRecord>> {
+        let found = self
+            .db()?
+            .range(vec![VERSIONS]..=version_key(version, object))
+            .next_back();
+        found
+            .transpose()
+            .map_err(trouble)?
+            .map_or(Ok(Vec::new()), |(key, value)| decode_group(&key, &value))
+    }
+
+    pub(super) fn spared(&self, object: &[u8]) -> io::Result<Option<Bytes>> {
+        let mut group = self.group_of(spared::VERSION, object)?.into_iter();
+        Ok(group
+            .find(|record| record.object == object)
+            .map(|record| record.body))
     }
 
     pub(super) fn latest(
@@ -252,7 +266,11 @@ impl Store {
         let end = before.map_or(vec![VERSIONS + 1], |before| version_key(before, &[]));
         let below = |record: &HistoryRecord| before.is_none_or(|before| record.version < before);
         let mut records: Vec<HistoryRecord> = Vec::new();
-        for pair in self.db()?.range(vec![VERSIONS]..end).rev() {
+        for pair in self
+            .db()?
+            .range(first_line_key()..end.max(first_line_key()))
+            .rev()
+        {
             let (key, value) = pair.map_err(trouble)?;
             let group = decode_group(&key, &value)?.into_iter().rev();
             for record in group.filter(below) {
@@ -279,7 +297,7 @@ impl Store {
         Ok(Extent {
             oldest_of_object,
             of_object: index.count(object),
-            of_all: totals.count,
+            of_all: totals.count.saturating_sub(index.spared_count()),
             oldest: oldest.map(|(version, _)| version),
         })
     }
@@ -330,6 +348,10 @@ pub(super) fn version_key(version: u64, object: &[u8]) -> Vec<u8> {
     key.extend_from_slice(&version.to_be_bytes());
     key.extend_from_slice(object);
     key
+}
+
+fn first_line_key() -> Vec<u8> {
+    version_key(spared::VERSION + 1, &[])
 }
 
 pub(super) fn decode_version_key(key: &[u8]) -> io::Result<Id> {

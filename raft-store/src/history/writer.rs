@@ -20,7 +20,7 @@ use super::files::{
 };
 use super::groups::Touched;
 use super::store::{Checked, Id, META_KEY, OWNER_KEY, Store, Totals, VERSIONS, frame, version_key};
-use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes};
+use super::{HistoryOptions, HistoryRecord, Keep, entry_bytes, record_bytes, spared};
 
 /// Records refilled at a time.
 const CHUNK_LEN_MAX: usize = 512;
@@ -32,6 +32,16 @@ const RECORD_OVERHEAD: usize = 200;
 
 /// An entry: its index, what is kept from it on, and its records.
 pub(super) type Entry = (u64, Keep, Vec<HistoryRecord>);
+
+/// The records that one batch adds and removes.
+#[derive(Default)]
+struct Edits {
+    /// With their sizes.
+    added: Vec<(Id, usize)>,
+    removed: Vec<Id>,
+    /// The bodies of the removed lines.
+    trimmed: Vec<Bytes>,
+}
 
 /// The one hand that writes: the store and what is known about its content.
 #[derive(Debug)]
@@ -220,9 +230,7 @@ impl Writer {
         }
         self.longest_max = per_object_max;
         loop {
-            let excess = self
-                .totals
-                .count
+            let excess = (self.totals.count - self.store.index().spared_count())
                 .saturating_sub(self.keep.total_max.max(1))
                 .min(CHUNK_LEN_MAX as u64) as usize;
             if excess == 0 && self.keep.since_ms <= self.oldest_ms {
@@ -255,19 +263,45 @@ impl Writer {
         totals.count -= ids.len() as u64;
         let store = Arc::clone(&self.store);
         let mut touched = Touched::new(&store, self.span, totals.sum);
-        ids.iter().try_for_each(|id| touched.remove(id))?;
-        self.commit(touched, (&[], ids), totals, RECORD_OVERHEAD * ids.len())
+        let mut edits = Edits {
+            removed: ids.to_vec(),
+            ..Edits::default()
+        };
+        for id in ids {
+            edits.trimmed.extend(touched.remove(id)?);
+        }
+        self.commit(touched, edits, totals, RECORD_OVERHEAD * ids.len())
     }
 
-    /// Writes what changes with the totals, and brings the index in line: what was added, what was
-    /// removed.
+    /// Adds to a batch what stays of the lines that it trims.
+    fn spare(touched: &mut Touched<'_>, edits: &mut Edits, totals: &mut Totals) -> io::Result<()> {
+        let records = spared::after_trimming(&edits.trimmed, |object| {
+            touched.get(&(spared::VERSION, object.to_vec()))
+        })?;
+        for (object, body) in records {
+            let id = (spared::VERSION, object);
+            totals.count -= u64::from(touched.remove(&id)?.is_some());
+            let Some(body) = body else {
+                edits.removed.push(id);
+                continue;
+            };
+            totals.count += 1;
+            edits.added.push((id.clone(), body.len()));
+            touched.insert(id, body)?;
+        }
+        Ok(())
+    }
+
+    /// Writes what changes with the totals, and brings the index in line.
     fn commit(
         &mut self,
-        touched: Touched<'_>,
-        (added, removed): (&[(Id, usize)], &[Id]),
+        mut touched: Touched<'_>,
+        mut edits: Edits,
         mut totals: Totals,
         bytes: usize,
     ) -> io::Result<()> {
+        Self::spare(&mut touched, &mut edits, &mut totals)?;
+        let Edits { added, removed, .. } = edits;
         let (mut batch, sum) = touched.finish();
         totals.sum = sum;
         batch.insert(META_KEY, frame(META_KEY, &totals.encode()));
@@ -319,7 +353,10 @@ impl Writer {
         let removed = self.trim(&staged, &mut totals)?;
         let store = Arc::clone(&self.store);
         let mut touched = Touched::new(&store, self.span, totals.sum);
-        removed.iter().try_for_each(|id| touched.remove(id))?;
+        let mut trimmed = Vec::new();
+        for id in &removed {
+            trimmed.extend(touched.remove(id)?.or_else(|| staged.get(id).cloned()));
+        }
         let mut added = Vec::with_capacity(staged.len());
         for (id, body) in staged.into_iter().filter(|(id, _)| !removed.contains(id)) {
             added.push((id.clone(), body.len()));
@@ -333,7 +370,16 @@ impl Writer {
             self.span = Some((low.min(*version), high.max(*version)));
         }
         let removed: Vec<Id> = removed.into_iter().collect();
-        self.commit(touched, (&added, &removed), totals, bytes)
+        self.commit(
+            touched,
+            Edits {
+                added,
+                removed,
+                trimmed,
+            },
+            totals,
+            bytes,
+        )
     }
 
     /// Which records have to go: the oldest of each object that has too many, then the oldest of
@@ -341,7 +387,8 @@ impl Writer {
     fn trim(&self, staged: &BTreeMap<Id, Bytes>, totals: &mut Totals) -> io::Result<BTreeSet<Id>> {
         let mut removed = BTreeSet::new();
         let mut by_object: BTreeMap<&[u8], Vec<(u64, u64)>> = BTreeMap::new();
-        for ((version, object), body) in staged {
+        let lines = staged.range((spared::VERSION + 1, Vec::new())..);
+        for ((version, object), body) in lines.clone() {
             by_object
                 .entry(object)
                 .or_default()
@@ -356,8 +403,18 @@ impl Writer {
                     .map(|version| (version, object.to_vec())),
             );
         }
-        let excess = totals.count.saturating_sub(self.keep.total_max.max(1));
-        for id in oldest(self.store.ids()?, staged.keys().cloned(), &removed, excess)? {
+        let index = self.store.index();
+        let new_spared = staged
+            .keys()
+            .filter(|id| id.0 == spared::VERSION && !index.has(&id.1, id.0));
+        let count = totals.count - index.spared_count() - new_spared.count() as u64;
+        let excess = count.saturating_sub(self.keep.total_max.max(1));
+        for id in oldest(
+            self.store.ids()?,
+            lines.map(|(id, _)| id.clone()),
+            &removed,
+            excess,
+        )? {
             totals.count -= 1;
             removed.insert(id);
         }

@@ -28,7 +28,7 @@
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
-//! | 14 | rollouts that grow in place, and take the buckets of another split |
+//! | 14 | rollouts that grow in place, and take the buckets of another split; the values that stay of trimmed history |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -57,6 +57,10 @@ pub const FEATURE_LEVEL: u32 = {
 /// The level from which a new rollout grows in place. An older leader would expect other steps, and let it lapse.
 #[doc(hidden)]
 pub const ROLLOUTS_IN_PLACE: u32 = 14;
+
+/// The level from which trimming keeps the values that an undo and `apply` need.
+#[doc(hidden)]
+pub const SPARED_HISTORY: u32 = 14;
 
 /// The level from which the leader writes explicit fallbacks into rollouts.
 pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;
@@ -187,6 +191,8 @@ pub struct Features {
     /// Whether it remembers requests, as every release does.
     remembers: bool,
     planted: Option<Planted>,
+    /// The operator lets the cluster rise no further.
+    level_max: u32,
 }
 
 /// A bug in pending changes that a debug build can be given, to show that the checker sees it (I13).
@@ -225,6 +231,7 @@ impl Features {
         brought: BROUGHT,
         remembers: true,
         planted: None,
+        level_max: u32::MAX,
     };
 
     /// A release of another level, for tests: `brought` says which parts came with which level.
@@ -244,6 +251,7 @@ impl Features {
             brought,
             remembers: true,
             planted: None,
+            level_max: u32::MAX,
         }
     }
 
@@ -264,6 +272,19 @@ impl Features {
     #[must_use]
     pub const fn with_planted(self, planted: Option<Planted>) -> Self {
         Self { planted, ..self }
+    }
+
+    /// The same for a node that holds its cluster at a level.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn with_level_max(self, level_max: u32) -> Self {
+        Self { level_max, ..self }
+    }
+
+    /// The highest level that this node agrees to.
+    #[doc(hidden)]
+    pub fn allowed_level(self) -> u32 {
+        self.level.min(self.level_max)
     }
 
     pub(crate) fn has(self, planted: Planted) -> bool {

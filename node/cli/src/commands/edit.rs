@@ -60,8 +60,14 @@ impl ReviewArgs {
         request: PreviewRequest,
         summary: &str,
     ) -> Result<(), Failure> {
-        self.save_leaving(asking, request, summary, &[], &mut Vec::new())
-            .await
+        self.save_leaving(
+            asking,
+            request,
+            summary,
+            &[],
+            &mut undo::Remaining::default(),
+        )
+        .await
     }
 
     /// As [`Self::save`]. `notes` join the warnings of the review. `remaining` gets the commands for what an undo leaves alone.
@@ -71,7 +77,7 @@ impl ReviewArgs {
         mut request: PreviewRequest,
         summary: &str,
         notes: &[Warning],
-        remaining: &mut Vec<String>,
+        remaining: &mut undo::Remaining,
     ) -> Result<(), Failure> {
         let terminal = &asking.terminal;
         let attributes = self.attributes.read()?;
@@ -105,7 +111,8 @@ impl ReviewArgs {
             let mut preview = response.into_inner();
             body["changes"] = json!(preview.changes);
             preview.warnings.extend_from_slice(notes);
-            *remaining = preview.remaining.take().unwrap_or_default();
+            remaining.commands = preview.remaining.take().unwrap_or_default();
+            remaining.has_lost_history = preview.incomplete == Some(true);
             let why = self.why.with_base(preview.base.and_then(Version::new));
             if review::lacks_approval(&why, &preview)
                 && (why.is_dry_run() || !self.yes && is_interactive())
@@ -133,7 +140,7 @@ impl ReviewArgs {
                 review::print(terminal, &preview)?;
             }
             if preview.changes.is_empty() && preview.cancels.is_none() {
-                let text = if remaining.is_empty() {
+                let text = if remaining.commands.is_empty() && !remaining.has_lost_history {
                     "nothing to change"
                 } else {
                     "nothing was undone"

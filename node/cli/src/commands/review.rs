@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pennon_client::api::{DryRun, FlagEffect, Movers, Preview, WriteOperation};
+use pennon_client::api::{DryRun, FlagEffect, Movers, ObjectName, Preview, WriteOperation};
 use pennon_editing::present::movers::lines;
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
@@ -27,11 +27,22 @@ pub(crate) enum Review {
     None,
     /// The review, on stderr.
     Print,
+    /// The same, however long it takes.
+    PrintWhole,
     /// On a terminal, the review and, unless `yes`, the question.
     Ask { yes: bool },
 }
 
 impl Review {
+    /// Counting the history that a setting deletes can take long, and must come before the loss.
+    pub(super) fn of(object: &ObjectName) -> Self {
+        if object.kind == Kind::Setting.as_str() {
+            Self::PrintWhole
+        } else {
+            Self::Print
+        }
+    }
+
     /// Returns the options to write with.
     pub(super) async fn run<O: WriteOperation + Clone>(
         self,
@@ -41,7 +52,7 @@ impl Review {
     ) -> Result<WriteArgs, Failure> {
         let is_wanted = match self {
             Self::None => false,
-            Self::Print => asking.terminal.is_table(),
+            Self::Print | Self::PrintWhole => asking.terminal.is_table(),
             Self::Ask { .. } => is_interactive(),
         };
         if !is_wanted || why.is_dry_run() {
@@ -49,7 +60,12 @@ impl Review {
         }
         let dry_run = asking.question(DryRun::new(why.on(operation.clone())));
         let Self::Ask { yes } = self else {
-            match tokio::time::timeout(WAIT_MAX, dry_run).await {
+            let wait = if self == Self::PrintWhole {
+                Duration::MAX
+            } else {
+                WAIT_MAX
+            };
+            match tokio::time::timeout(wait, dry_run).await {
                 Ok(Ok(preview)) => print_aside(preview.into_inner())?,
                 // The write fails in the same way, and says more.
                 Ok(Err(_)) => {}

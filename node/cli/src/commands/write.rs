@@ -217,7 +217,7 @@ impl PutCommand {
             precondition,
             &self
                 .why
-                .with_review(Review::Print)
+                .with_review(Review::of(place))
                 .with_live(self.live.clone()),
         )
         .await
@@ -233,7 +233,7 @@ impl DeleteCommand {
             (false, Some(version)) => Expected::At(version),
             (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let why = self.why.with_review(Review::Print);
+        let why = self.why.with_review(Review::of(place));
         let answer = why.write(asking, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {

@@ -242,7 +242,7 @@ impl Core {
     /// Reads the history like [`Self::consult`], for work that is already in [`Self::compute`].
     pub(crate) fn history_reader(&self) -> pennon_editing::placeholder::History {
         let changes = self.raft.changes();
-        Box::new(move |object, version| Ok(changes.of(object, version.checked_add(1), 1)?.pop()))
+        Box::new(move |object, version| changes.as_of(object, version))
     }
 
     /// Writes a backup of a view of this node, with the history up to its version; returns where it

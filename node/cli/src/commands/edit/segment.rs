@@ -80,7 +80,7 @@ impl SegmentVerb {
         let request = build!(PreviewRequest { members });
         let summary = format!("{action} subjects");
         args.review
-            .save_leaving(asking, request, &summary, &notes, &mut Vec::new())
+            .save_leaving(asking, request, &summary, &notes, &mut Default::default())
             .await
     }
 }

@@ -40,8 +40,18 @@ pub struct UndoCommand {
     /// rollouts that began since. Exits with 7 if any change remains
     #[arg(long, requires = "since", conflicts_with_all = ["version", "at"])]
     all: bool,
+    /// With --since, where the history is no longer retained, undo the rest and exit with 7
+    #[arg(long, requires = "since", conflicts_with = "version")]
+    partial: bool,
     #[command(flatten)]
     review: ReviewArgs,
+}
+
+/// What the undo of a period leaves alone.
+#[derive(Default)]
+pub(super) struct Remaining {
+    pub(super) commands: Vec<String>,
+    pub(super) has_lost_history: bool,
 }
 
 impl UndoCommand {
@@ -81,24 +91,32 @@ impl UndoCommand {
             time: Some(since).filter(|_| version.is_none()),
             version,
             project: self.project,
-            all: self.all.then_some(true)
+            all: self.all.then_some(true),
+            partial: self.partial.then_some(true)
         });
         let request = build!(PreviewRequest {
             undo_since: Some(period)
         });
-        let mut remaining = Vec::new();
+        let mut remaining = Remaining::default();
         let saved = self
             .review
             .save_leaving(asking, request, &summary, &[], &mut remaining)
             .await;
-        let has_failed = saved.as_ref().is_err_and(|failure| !failure.is_finished());
-        if has_failed || remaining.is_empty() {
+        let saved = match saved {
+            Err(failure) if failure.is(Code::NotRetained) => {
+                return Err(failure.hint("To undo all that is still retained, add --partial."));
+            }
+            Err(failure) if !failure.is_finished() => return Err(failure),
+            _ if remaining.has_lost_history => Err(Failure::silent(Exit::CheckFailed)),
+            saved => saved,
+        };
+        if remaining.commands.is_empty() {
             return saved;
         }
         asking
             .terminal
             .note("Some changes remain. To undo them too, run:");
-        for command in remaining {
+        for command in remaining.commands {
             asking.terminal.note(format!("  {}", shown(&command)));
         }
         match self.all {

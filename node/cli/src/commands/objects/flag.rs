@@ -36,7 +36,7 @@ pub enum FlagVerb {
     /// Print the manifest from which the OpenFeature CLI generates typed accessors
     Manifest(ManifestCommand),
     #[command(flatten)]
-    Edit(EditVerb),
+    Edit(Box<EditVerb>),
 }
 
 #[derive(Args, Debug)]

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pennon_client::api::{HistoryLine, Object, ops};
+use pennon_client::api::{HistoryLine, Object, Replaced, ops};
 use pennon_editing::edits::files::{Past, is_applied};
 use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
@@ -160,8 +160,25 @@ pub(super) async fn past_of(
             Err(failure) if failure.exit() == Exit::NotFound => break,
             page => page?.into_inner(),
         };
-        for line in page.items {
+        let retained = page.items.len();
+        let lines = page
+            .items
+            .into_iter()
+            .chain(page.trimmed.into_iter().flatten());
+        for (at, mut line) in lines
+            .take_while(|line| line.values_omitted.is_none())
+            .enumerate()
+        {
             let version = line.version.get();
+            // A trimmed line can stand for many applies. If only those follow the export, the files said its whole value.
+            let covered = line.previous_version.map_or(0, Version::get)..version;
+            if at >= retained && is_applied(&line.origin) && covered.contains(&since) {
+                past.began_as.clone_from(&line.value);
+                past.is_whole = true;
+                line.before = Replaced::NotRetained;
+                past.changes.push(line);
+                return Ok(past);
+            }
             let is_first_older = version < since
                 && past
                     .changes

@@ -6,6 +6,7 @@
 //!
 //! Left out: the history of one object under its own path (`history.rs`).
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 
@@ -14,7 +15,7 @@ use pennon_cluster::auth::Caller;
 use pennon_editing::earlier::concerns;
 use pennon_editing::present::{diff, title};
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::changes::Changes;
+use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::PendingChange;
@@ -215,11 +216,29 @@ impl Filter {
         )
     }
 
+    /// The next lines to look at, in whole versions. For one flag, it merges the histories of its inputs.
+    fn chunk(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Line>> {
+        let (None, Some(inputs)) = (&self.object, &self.inputs) else {
+            return changes.lines(self.object.as_ref(), below, CHUNK);
+        };
+        let mut lines = Vec::new();
+        for object in inputs {
+            lines.extend(changes.lines(Some(object), below, CHUNK)?);
+        }
+        lines.sort_by_cached_key(|line| {
+            Reverse((line.change.version, line.change.object.history_key()))
+        });
+        if let Some(last) = lines.get(CHUNK - 1).map(|line| line.change.version) {
+            lines.retain(|line| line.change.version >= last);
+        }
+        Ok(lines)
+    }
+
     fn page(&self, changes: &Changes, below: Option<Version>, limit: usize) -> io::Result<Page> {
         let (mut items, mut scanned, mut values) = (Vec::new(), 0, self.values);
         let mut reached = below;
         loop {
-            let some = changes.lines(self.object.as_ref(), reached, CHUNK)?;
+            let some = self.chunk(changes, reached)?;
             let ended = some.is_empty();
             for one in some {
                 let change = &one.change;
@@ -238,7 +257,7 @@ impl Filter {
                 scanned += usize::from(change.object.stored_kind() != Kind::KillSwitch);
                 if self.takes(change) && self.adds_to_policy(changes, change)? {
                     let older = match change.previous {
-                        Some(_) => changes.lines(Some(&change.object), reached, 1)?.pop(),
+                        Some(_) => changes.line_before(&change.object, reached)?,
                         None => None,
                     };
                     items.push(line(
@@ -279,11 +298,17 @@ fn line(
     let in_words = (with_diff && omitted.is_none()).then(|| {
         let [old, new] =
             [before.value(), after.as_ref()].map(|one| one.unwrap_or(&serde_json::Value::Null));
-        // Without the previous value, a title would claim that everything changed.
+        // Without the previous value, a title or a diff would claim that everything changed.
         let is_known = change.previous.is_none() || before.value().is_some();
         let title =
             is_known.then(|| title::of_past(view, &change.object, change.version, [old, new]));
-        (diff::in_view(view, &change.object, old, new).lines, title)
+        match is_known {
+            true => (diff::in_view(view, &change.object, old, new).lines, title),
+            false => (
+                vec!["  The previous value is no longer retained".into()],
+                title,
+            ),
+        }
     });
     let (lines, title) = in_words.unzip();
     let pending = after

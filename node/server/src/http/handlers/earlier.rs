@@ -7,7 +7,8 @@ use pennon_client::api;
 use pennon_editing::earlier::{Earlier, concerns};
 use pennon_editing::edits::files::is_applied;
 use pennon_evaluator::document::is_enabled;
-use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::level::KILL_SWITCHES;
@@ -32,12 +33,22 @@ pub(super) enum Point {
     Version(Version),
 }
 
-/// The environment before the period that is to be undone.
+impl Point {
+    /// Whether a change had happened by then.
+    fn includes(self, version: Version, time_ms: u64) -> bool {
+        match self {
+            Self::Time(ms) => time_ms <= ms,
+            Self::Version(last) => version <= last,
+        }
+    }
+}
+
+/// The environment before the period that is to be undone, and what a partial undo leaves out.
 pub(super) async fn before_period(
     call: &Call,
     view: &View,
     since: &api::UndoSinceEdit,
-) -> Result<Earlier, Problem> {
+) -> Result<(Earlier, Vec<Warning>), Problem> {
     let environment = EnvironmentKey::try_from(since.environment.as_str()).map_err(invalid)?;
     let settings = ObjectId::environment_object(environment.shared());
     if !call.caller.may_see(&settings) {
@@ -54,7 +65,30 @@ pub(super) async fn before_period(
         (None, Some(version)) => Point::Version(version),
         _ => return Err(invalid("give either a time or a version")),
     };
-    at(call, view, environment, point).await
+    let (earlier, losses) = as_far_as_retained(call, view, environment, point).await?;
+    match since.partial {
+        Some(true) => Ok((
+            earlier,
+            losses
+                .into_iter()
+                .map(|loss| Code::NotRetained.warning(loss.text))
+                .collect(),
+        )),
+        _ => Ok((whole(earlier, losses)?, Vec::new())),
+    }
+}
+
+/// A part of the period that the history no longer has.
+struct Loss {
+    problem: Problem,
+    text: String,
+}
+
+fn whole(earlier: Earlier, losses: Vec<Loss>) -> Result<Earlier, Problem> {
+    losses
+        .into_iter()
+        .next()
+        .map_or(Ok(earlier), |loss| Err(loss.problem))
 }
 
 /// The policy to go back to.
@@ -84,6 +118,16 @@ pub(super) async fn at(
     environment: EnvironmentKey,
     point: Point,
 ) -> Result<Earlier, Problem> {
+    let (earlier, losses) = as_far_as_retained(call, view, environment, point).await?;
+    whole(earlier, losses)
+}
+
+async fn as_far_as_retained(
+    call: &Call,
+    view: &View,
+    environment: EnvironmentKey,
+    point: Point,
+) -> Result<(Earlier, Vec<Loss>), Problem> {
     let core = call.core()?;
     let is_future = match point {
         Point::Time(ms) => ms > core.sharing.time_ms() + super::pending::SKEW_MAX_MS,
@@ -96,7 +140,7 @@ pub(super) async fn at(
     }
     let view = view.clone();
     let found = core.consult(move |changes| read(changes, &view, environment, point));
-    found.await.map_err(|why| Problem::unread(&why))?
+    found.await.map_err(|why| Problem::unread(&why))
 }
 
 fn read(
@@ -104,7 +148,7 @@ fn read(
     view: &View,
     environment: EnvironmentKey,
     point: Point,
-) -> io::Result<Result<Earlier, Problem>> {
+) -> io::Result<(Earlier, Vec<Loss>)> {
     let mut written = BTreeSet::new();
     let (mut disables, mut was_on) = (BTreeMap::new(), BTreeSet::new());
     let reached = walk_back(changes, view, point, |change| {
@@ -120,28 +164,55 @@ fn read(
         }
         written.extend(concerns(&change.object, &environment).then(|| change.object.clone()));
     })?;
+    let horizon = changes
+        .horizon()?
+        .filter(|horizon| point.includes(horizon.version, horizon.time_ms));
+    let reached = reached.max(horizon.map(|horizon| horizon.version));
+    let mut losses = Vec::new();
     let settings = ObjectId::environment_object(environment.shared());
-    let version = match (point, reached) {
+    let mut version = match (point, reached) {
         (Point::Version(version), _) | (_, Some(version)) => version,
         (Point::Time(_), None) => Version::ZERO,
     };
     if reached.is_none() && !is_whole(changes, view, &changes.extent(&settings)?, version)? {
         let refused = AsOf::NotRetained(None).problem(&settings, version);
-        return Ok(Err(refused.reworded(
-            "the history does not reach back that far; the setting `history` controls retention"
-                .into(),
-        )));
+        let why = "the history does not reach back that far";
+        losses.push(Loss {
+            problem: refused.reworded(format!("{why}; the setting `history` controls retention")),
+            text: format!("{why}, so what was deleted before it begins does not come back"),
+        });
+        // The objects themselves say whether they have changed since.
+        for (object, now) in view
+            .all_objects()
+            .filter(|(object, _)| concerns(object, &environment))
+        {
+            if point.includes(now.version, now.updated_ms) {
+                version = version.max(now.version);
+                continue;
+            }
+            written.insert(object.clone());
+            let last = changes.spared(object)?.pop().map(|line| line.change);
+            if let Some(last) = last.filter(|last| point.includes(last.version, last.time_ms)) {
+                version = version.max(last.version);
+            }
+        }
     }
     let mut changed = BTreeMap::new();
     for object in written {
         let then = match AsOf::find(changes, view, &object, version)? {
             AsOf::There(written_at, then) => Some((written_at, then.value.to_string().into())),
             AsOf::Deleted(_) | AsOf::Never => None,
-            missing @ AsOf::NotRetained(_) => return Ok(Err(missing.problem(&object, version))),
+            missing @ AsOf::NotRetained(_) => {
+                losses.push(Loss {
+                    problem: missing.problem(&object, version),
+                    text: format!("the {object} is left alone: its earlier value is gone"),
+                });
+                continue;
+            }
         };
         changed.insert(object, then);
     }
-    Ok(Ok(Earlier {
+    let earlier = Earlier {
         environment,
         version,
         changed,
@@ -149,7 +220,8 @@ fn read(
             .into_iter()
             .filter_map(|(policy, record)| Some((policy, record?)))
             .collect(),
-    }))
+    };
+    Ok((earlier, losses))
 }
 
 /// `None` for a change from files.
@@ -179,11 +251,7 @@ fn walk_back(
             return Ok(None);
         }
         for change in lines.iter().map(|line| &line.change) {
-            let is_before = match point {
-                Point::Time(ms) => change.time_ms <= ms,
-                Point::Version(version) => change.version <= version,
-            };
-            if is_before {
+            if point.includes(change.version, change.time_ms) {
                 return Ok(Some(change.version));
             }
             visit(change);

@@ -60,25 +60,54 @@ pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
             let is_last_chunk = lines.len() <= CHUNK.min(limit);
             while let Some(one) = lines.next().filter(|_| is_last_chunk || lines.len() > 0) {
                 if items.len() >= limit || values.is_page_full() {
-                    return Ok((items.last().map(|item| item.version.to_string()), items));
+                    return Ok((
+                        items.last().map(|item| item.version.to_string()),
+                        items,
+                        Vec::new(),
+                    ));
                 }
-                items.push(line(values.read(changes, one, lines.peek().cloned())?));
+                let older = match lines.peek() {
+                    Some(older) => Some(older.clone()),
+                    None => changes.line_before(&of, Some(one.change.version))?,
+                };
+                items.push(line(values.read(changes, one, older)?));
             }
             if is_last_chunk {
-                return Ok((None, items));
+                let end = items.last().map(|item| item.version).or(below);
+                return Ok((None, items, trimmed(changes, &of, end, values)?));
             }
         }
     });
-    let (next, items) = page.await.map_err(|why| Problem::unread(&why))?;
+    let (next, items, trimmed) = page.await.map_err(|why| Problem::unread(&why))?;
     if items.is_empty() && before.is_none() && view.object(&object).is_none() {
         return Err(Problem::missing(&object).decided(decided));
     }
     let body = build!(api::HistoryPage {
         items,
+        trimmed: Some(trimmed).filter(|lines| !lines.is_empty()),
         version: decided.version,
         next
     });
     Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// What stays of the trimmed changes below a version, newest first.
+fn trimmed(
+    changes: &Changes,
+    object: &ObjectId,
+    end: Option<Version>,
+    mut values: Values,
+) -> io::Result<Vec<api::HistoryLine>> {
+    let mut spared = changes.spared(object)?;
+    let mut lines = Vec::new();
+    while let Some(one) = spared.pop() {
+        let older = spared.last().filter(|older| !older.is_large()).cloned();
+        lines.push(line(values.read(changes, one, older)?));
+        // No patch leads back to an older large value.
+        values.omits_large = true;
+    }
+    lines.retain(|line| end.is_none_or(|end| line.version < end));
+    Ok(lines)
 }
 
 /// Reads the values of one page, and bounds their size.
@@ -216,6 +245,12 @@ pub(super) fn is_whole(
     extent: &Extent,
     at: Version,
 ) -> io::Result<bool> {
+    if changes
+        .horizon()?
+        .is_some_and(|horizon| horizon.version <= at)
+    {
+        return Ok(true);
+    }
     let keep = view.retention();
     // Before the last change of what is kept, other figures held.
     let setting = ObjectId::setting(Setting::History.as_str());
@@ -253,7 +288,7 @@ impl AsOf {
         at: Version,
     ) -> io::Result<Self> {
         // An object loses its oldest changes first: the newest kept one is the newest there was.
-        if let Some(change) = changes.of(object, at.checked_add(1), 1)?.pop() {
+        if let Some(change) = changes.as_of(object, at)? {
             return Ok(match as_of(&change) {
                 Some(shown) => Self::There(change.version, shown),
                 None => Self::Deleted(change),

@@ -12,7 +12,7 @@ pub(super) use pennon_editing::edits::review::Extent;
 use pennon_editing::warnings::Naming;
 use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
+use pennon_evaluator::{Code, EnvironmentKey, Fault, Retention, Setting, Subject, Version};
 use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
@@ -20,7 +20,7 @@ use pennon_raft_store::plan::Request;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::warnings::{deleted_events, readers};
+use super::warnings::{deleted_events, new_retention, readers, trimmed_history};
 use super::{changes, earlier, evaluate, history, objects, pending};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
@@ -118,7 +118,13 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.promote => editor.promote(&edit),
             1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
             1 if let Some(changes) = undone => editor.undo(changes, is_forced),
-            1 if let Some((earlier, since)) = period => editor.undo_since(&earlier, &since),
+            1 if let Some(((earlier, losses), since)) = period => {
+                editor.undo_since(&earlier, &since).map(|mut preview| {
+                    preview.incomplete = (!losses.is_empty()).then_some(true);
+                    preview.warnings.extend(losses);
+                    preview
+                })
+            }
             1 if let Some((then, edit)) = reverted => {
                 editor.undo_to(&edit, then.version, &then.value)
             }
@@ -131,11 +137,25 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     });
     let (mut preview, retired) = reviewed.await.map_err(|why| Problem::internal(&why))??;
     preview.warnings.extend(readers(&call, retired).await?);
+    let retention = retention_in(&preview);
+    preview
+        .warnings
+        .extend(trimmed_history(core, retention).await);
     let text = core.compute(move || json::text(&preview)).await;
     Ok(Answer::json(
         read.decided,
         text.map_err(|why| Problem::internal(&why))?,
     ))
+}
+
+fn retention_in(preview: &api::Preview) -> Option<Retention> {
+    let mut changes = preview.changes.iter();
+    match &changes
+        .find(|one| one["kind"] == "setting" && one["key"] == Setting::History.as_str())?["value"]
+    {
+        serde_json::Value::Null => Some(Retention::DEFAULT),
+        value => Retention::parse(&value.to_string()).ok(),
+    }
 }
 
 fn retired_by(view: &View, preview: &api::Preview) -> Retirements {
@@ -232,6 +252,7 @@ pub(super) async fn summary(
     extent: Extent,
 ) -> Result<api::Preview, Problem> {
     let retired = Retirements::of_request(&view, &request);
+    let trimmed = trimmed_history(call.core()?, new_retention(&request.writes)).await;
     let editor = editor(call, view, Vec::new())?;
     let reviewed = call.core()?.compute(move || {
         editor
@@ -240,6 +261,7 @@ pub(super) async fn summary(
     });
     let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;
     preview.warnings.extend(readers(call, retired).await?);
+    preview.warnings.extend(trimmed);
     Ok(preview)
 }
 

@@ -9,13 +9,14 @@ use std::time::Duration;
 
 use pennon_cluster::auth::Caller;
 use pennon_editing::lint;
+use pennon_editing::version::UNTIL_UPGRADED;
 use pennon_editing::warnings::consequences;
 use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, Version, document};
+use pennon_evaluator::{Code, Retention, Setting, Version, document};
 use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
-use pennon_raft_store::level::GUARDS;
+use pennon_raft_store::level::{GUARDS, SPARED_HISTORY};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, StoredValue};
@@ -27,6 +28,36 @@ use crate::http::framework::problem::{Problem, Slug};
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Larger writes are checked on a blocking thread.
 const INLINE_BYTES_MAX: usize = 4096;
+
+/// The retention that these writes leave, if they change its setting. The planner refuses an invalid one.
+pub(super) fn new_retention(writes: &[RequestedWrite]) -> Option<Retention> {
+    let is_it = |object: &ObjectId| {
+        object.stored_kind() == Kind::Setting && object.key() == Setting::History.as_str()
+    };
+    match &writes.iter().find(|write| is_it(&write.object))?.operation {
+        Operation::Put(text) => Retention::parse(text).ok(),
+        Operation::Delete => Some(Retention::DEFAULT),
+        _ => None,
+    }
+}
+
+/// Says how much of the history a new retention deletes. Call before the write.
+pub(super) async fn trimmed_history(core: &Core, retention: Option<Retention>) -> Option<Warning> {
+    let retention = retention?;
+    let now_ms = core.sharing.time_ms();
+    let mut message = match core
+        .consult(move |changes| changes.losses(&retention, now_ms))
+        .await
+    {
+        Ok((0, _)) => return None,
+        Ok((lost, all)) => format!("this deletes {lost} of the history's {all} changes for good"),
+        Err(why) => format!("this may delete history, which cannot be read now: {why}"),
+    };
+    if core.view().level() < SPARED_HISTORY {
+        message += &format!(". Undo and apply lose their earlier values too, {UNTIL_UPGRADED}");
+    }
+    Some(Code::DeletesHistory.warning(message))
+}
 
 /// Warns if this is an environment with events, which its deletion takes along. Call before the write.
 pub(super) fn deleted_events(core: &Core, deleted: &ObjectId) -> Option<Warning> {

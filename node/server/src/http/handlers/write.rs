@@ -23,7 +23,9 @@ use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::receipts;
-use super::warnings::{Review, deleted_events, evicted_events, readers};
+use super::warnings::{
+    Review, deleted_events, evicted_events, new_retention, readers, trimmed_history,
+};
 use super::{kill_switch, objects, pending, preview, shape, webhooks};
 use crate::core::Core;
 use crate::http::framework::access;
@@ -185,7 +187,8 @@ pub(super) async fn submit_now(
     let evicted = writes
         .iter()
         .filter_map(|write| evicted_events(core, write));
-    let notes = Vec::from_iter(deleted.chain(evicted).chain(notes));
+    let mut notes = Vec::from_iter(deleted.chain(evicted).chain(notes));
+    notes.extend(trimmed_history(core, new_retention(&writes)).await);
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     if onto.is_some() {

@@ -115,9 +115,9 @@ fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Vec<Str
         None => matches!(change.object.stored_kind(), Kind::Policy | Kind::Segment)
             .then_some(Value::Null),
         Some(previous) => {
-            let older = changes.lines(Some(&change.object), Some(change.version), 1)?;
+            let older = changes.line_before(&change.object, Some(change.version))?;
             older
-                .first()
+                .as_ref()
                 .filter(|one| one.change.version == previous)
                 .and_then(value)
         }

@@ -1,0 +1,304 @@
+//! What stays of trimmed lines, from feature level 14: the value before an object's oldest retained change, and the
+//! base of `apply`.
+//!
+//! Each object has at most one such record, at the version 0, which no change has. So snapshots and backups carry it like
+//! a line, but no list, count or limit includes it. The record without an object is the [`Horizon`]. Nothing is spared
+//! until that exists.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use bytes::Bytes;
+use pennon_evaluator::Version;
+use serde::{Deserialize, Serialize};
+
+use super::{HistoryRecord, Keep};
+use crate::machine::{Machine, is_large};
+use crate::model::command::{Change, Origin};
+use crate::model::line::Line;
+use crate::plan::has_applied_reason;
+use crate::storage::codec;
+
+pub(crate) const VERSION: u64 = 0;
+pub(crate) const HORIZON: &[u8] = b"";
+const FORMAT: u8 = 1;
+/// A node does not know which version was exported, so it keeps a few.
+const LINES_MAX: usize = 8;
+
+/// No change after this one has been trimmed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Horizon {
+    pub version: Version,
+    pub time_ms: u64,
+}
+
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(body: &[u8]) -> io::Result<T> {
+    codec::decode(FORMAT, body).map_err(io::Error::other)
+}
+
+fn encode(value: &impl Serialize) -> io::Result<Bytes> {
+    codec::encode(FORMAT, value).map_err(io::Error::other)
+}
+
+/// The records of the entry that raises the level: the horizon, and the values whose lines have expired already.
+pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
+    let record = |object, body| HistoryRecord {
+        object,
+        version: VERSION,
+        body,
+    };
+    let horizon = Horizon {
+        version: machine.version(),
+        time_ms: machine.time_ms(),
+    };
+    let mut records = vec![record(HORIZON.to_vec(), encode(&horizon)?)];
+    let since_ms = Keep::by(machine).since_ms;
+    for (id, object) in machine
+        .all_objects()
+        .filter(|(_, object)| object.updated_ms < since_ms)
+    {
+        let omits_value = is_large(&object.value);
+        let change = Change {
+            object: id.clone(),
+            version: object.version,
+            // What it replaced is unknown, and `None` would claim a creation.
+            previous: Some(object.version),
+            time_ms: object.updated_ms,
+            origin: Origin::new(&object.updated_by, None),
+            value: Some(if omits_value {
+                "".into()
+            } else {
+                object.value.clone()
+            }),
+        };
+        records.push(record(
+            id.history_key(),
+            encode(&vec![Line {
+                change,
+                omits_value,
+                undo: None,
+            }])?,
+        ));
+    }
+    Ok(records)
+}
+
+/// By object, the records that change when these lines are trimmed, each object's oldest first. `None` removes one.
+pub(super) fn after_trimming(
+    trimmed: &[Bytes],
+    mut stored: impl FnMut(&[u8]) -> io::Result<Option<Bytes>>,
+) -> io::Result<BTreeMap<Vec<u8>, Option<Bytes>>> {
+    let mut records = BTreeMap::new();
+    if trimmed.is_empty() {
+        return Ok(records);
+    }
+    let Some(horizon) = stored(HORIZON)? else {
+        return Ok(records);
+    };
+    let mut horizon: Horizon = decode(&horizon)?;
+    let mut by_object = BTreeMap::<_, Vec<_>>::new();
+    for body in trimmed {
+        let line = Line::decode(body).map_err(io::Error::other)?;
+        horizon = horizon.max(Horizon {
+            version: line.change.version,
+            time_ms: line.change.time_ms,
+        });
+        by_object
+            .entry(line.change.object.history_key())
+            .or_default()
+            .push(line);
+    }
+    for (object, newer) in by_object {
+        let mut lines = stored(&object)?.map_or(Ok(Vec::new()), |body| decode(&body))?;
+        newer.into_iter().for_each(|line| append(&mut lines, line));
+        records.insert(
+            object,
+            (!lines.is_empty()).then(|| encode(&lines)).transpose()?,
+        );
+    }
+    records.insert(HORIZON.to_vec(), Some(encode(&horizon)?));
+    Ok(records)
+}
+
+/// A line that absorbs the one before it takes over its `previous`. Both are from files, or both are manual.
+fn append(lines: &mut Vec<Line>, mut line: Line) {
+    // A snapshot can hold a line and also the record that it was trimmed into.
+    if lines
+        .last()
+        .is_some_and(|last| last.change.version >= line.change.version)
+    {
+        return;
+    }
+    let is_deleted = line.change.value.is_none();
+    if is_deleted || line.change.object.stored_kind().is_operational() {
+        lines.clear();
+    }
+    if is_deleted {
+        return;
+    }
+    if is_applied(&line)
+        && let Some(last) =
+            lines.pop_if(|last| is_applied(last) && last.change.origin.agreed().is_none())
+    {
+        line.change.previous = last.change.previous;
+    }
+    line.undo = None;
+    lines.push(line);
+    if lines.len() > LINES_MAX {
+        match lines
+            .windows(2)
+            .position(|pair| !pair.iter().any(is_applied))
+        {
+            Some(at) => lines[at].change.previous = lines.remove(at).change.previous,
+            None => drop(lines.remove(0)),
+        }
+    }
+}
+
+fn is_applied(line: &Line) -> bool {
+    let origin = &line.change.origin;
+    origin
+        .from_files()
+        .unwrap_or_else(|| has_applied_reason(origin.stated_reason()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::history::{History, HistoryOptions, MemoryHistory, SledHistory};
+    use crate::model::command::{ClusterId, ObjectId};
+    use crate::plan::APPLIED_REASON;
+
+    /// `kind` is `a` for an apply, `m` for a manual change and `d` for a deletion.
+    fn record(flag: &str, version: u64, kind: char) -> HistoryRecord {
+        let change = Change {
+            object: ObjectId::flag(flag),
+            version: Version::new(version).unwrap(),
+            previous: Version::new(version - 1),
+            time_ms: version,
+            origin: Origin::new("ada", (kind == 'a').then_some(APPLIED_REASON)),
+            value: (kind != 'd').then(|| "{}".into()),
+        };
+        HistoryRecord {
+            object: change.object.history_key(),
+            version,
+            body: Line::encode(&change, false, None).unwrap(),
+        }
+    }
+
+    #[test]
+    fn the_last_apply_outlasts_any_number_of_manual_changes() {
+        for (kinds, expected) in [
+            ("maaa", &[(0, 1), (1, 4)][..]),
+            ("aama", &[(0, 2), (2, 3), (3, 4)]),
+            (
+                "ammmmmmmmmm",
+                &[
+                    (0, 1),
+                    (1, 5),
+                    (5, 6),
+                    (6, 7),
+                    (7, 8),
+                    (8, 9),
+                    (9, 10),
+                    (10, 11),
+                ],
+            ),
+            ("amd", &[]),
+        ] {
+            let mut lines = Vec::new();
+            for (kind, version) in kinds.chars().zip(1..) {
+                append(
+                    &mut lines,
+                    Line::decode(&record("f", version, kind).body).unwrap(),
+                );
+            }
+            let spans = lines.iter().map(|line| {
+                (
+                    line.change.previous.unwrap().get(),
+                    line.change.version.get(),
+                )
+            });
+            assert_eq!(Vec::from_iter(spans), expected, "{kinds}");
+        }
+    }
+
+    fn all(history: &dyn History) -> Vec<HistoryRecord> {
+        let mut records = Vec::new();
+        let mut collect = |record| {
+            records.push(record);
+            Ok(())
+        };
+        history.for_each_up_to(u64::MAX, &mut collect).unwrap();
+        records
+    }
+
+    #[test]
+    fn both_stores_spare_the_same_through_a_refill_and_a_restart_and_count_none_of_it() {
+        for (per_object_max, total_max, age_ms) in [(1, 999, 999), (9, 30, 999), (9, 999, 50)] {
+            let folder = tempfile::tempdir().unwrap();
+            let open = || {
+                SledHistory::open(folder.path(), HistoryOptions::default())
+                    .unwrap()
+                    .into_history()
+            };
+            let sled = open();
+            let memory = MemoryHistory::new(HistoryOptions::default());
+            let unraised = MemoryHistory::new(HistoryOptions::default());
+            for history in [&sled as &dyn History, &memory] {
+                history.record(1, initial(&Machine::new(ClusterId::new(1))).unwrap());
+            }
+            for version in 2..600 {
+                let kind = ['a', 'a', 'm', 'a', 'm', 'm', 'd'][version as usize % 7];
+                for history in [&sled as &dyn History, &memory, &unraised] {
+                    history.keep(Keep {
+                        per_object_max,
+                        total_max,
+                        since_ms: u64::saturating_sub(version, age_ms),
+                    });
+                    history.record(
+                        version,
+                        vec![record(&format!("f{}", version % 90), version, kind)],
+                    );
+                }
+                if version == 300 {
+                    sled.replace_all(version, &mut all(&sled).into_iter().map(Ok))
+                        .unwrap();
+                }
+            }
+            drop(sled);
+            let sled = open();
+            assert_eq!(all(&sled), all(&memory));
+            assert!(all(&sled).len() > all(&unraised).len() + 64);
+            for history in [&sled as &dyn History, &memory] {
+                assert!(history.spared(HORIZON).unwrap().is_some());
+                assert_eq!(history.latest(None, 999).unwrap(), all(&unraised));
+                assert_eq!(
+                    history.extent(HORIZON).unwrap(),
+                    unraised.extent(HORIZON).unwrap()
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn raising_the_limit_per_object_from_its_default_is_counted_as_a_loss() {
+        let history = MemoryHistory::new(HistoryOptions::default());
+        history.record(
+            1,
+            (1..=801).map(|version| record("f", version, 'm')).collect(),
+        );
+        let keep = HistoryOptions::default().keep;
+        assert_eq!(keep.losses(&history).unwrap(), (0, 801));
+        assert_eq!(
+            Keep {
+                per_object_max: 500,
+                ..keep
+            }
+            .losses(&history)
+            .unwrap(),
+            (301, 801)
+        );
+    }
+}
