@@ -89,6 +89,13 @@ impl Process {
         }
     }
 
+    /// Sets or removes an environment variable for the next start.
+    pub fn set_variable(&mut self, name: &str, value: Option<String>) {
+        self.environment.retain(|(known, _)| known != name);
+        self.environment
+            .extend(value.map(|value| (name.into(), value.into())));
+    }
+
     /// Changes what is started from now on; what runs goes on.
     pub fn run_with(&mut self, binary: &Path) {
         self.binary = binary.to_owned();

@@ -119,6 +119,7 @@ pub struct Metrics {
     slow_writes: Value,
     /// By what they are for.
     certificates: Family<Labels<1>, Value>,
+    failed_reloads: Family<Labels<1>, Value>,
 }
 
 impl Default for Metrics {
@@ -130,6 +131,7 @@ impl Default for Metrics {
             propagation: times(),
             slow_writes: Value::default(),
             certificates: Family::default(),
+            failed_reloads: Family::default(),
         }
     }
 }
@@ -163,6 +165,13 @@ impl Metrics {
         let of = [("for", purpose.to_owned())];
         let certificate = self.certificates.get_or_create(&of);
         certificate.set(end.as_secs_f64());
+    }
+
+    #[doc(hidden)]
+    pub fn certificate_reloaded(&self, purpose: &'static str, has_succeeded: bool) {
+        self.failed_reloads
+            .get_or_create(&[("for", purpose.to_owned())])
+            .set(f64::from(!has_succeeded));
     }
 
     /// All numbers as text.
@@ -199,6 +208,11 @@ impl Metrics {
             "pennon_certificate_expiry_timestamp_seconds",
             "Earliest expiry time in this node's certificate chain, in Unix seconds",
             self.certificates.clone(),
+        );
+        page.0.register(
+            "pennon_certificate_reload_failed",
+            "1 while the certificate files are unusable, and an earlier certificate is served",
+            self.failed_reloads.clone(),
         );
         page.0.register(
             "pennon_connections",

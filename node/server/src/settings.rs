@@ -246,6 +246,10 @@ pub struct Additional {
     #[arg(long, env = "PENNON_MAX_CONNECTIONS", value_name = "N")]
     pub max_connections: Option<std::num::NonZeroUsize>,
 
+    /// Hold the cluster at this feature level, so that an upgrade can be taken back. Use the variable, which release 0.5.0 ignores
+    #[arg(long, env = "PENNON_MAX_FEATURE_LEVEL", value_name = "LEVEL")]
+    pub max_feature_level: Option<u32>,
+
     /// Log format [default: text]
     #[arg(long, env = "PENNON_LOG_FORMAT", value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
@@ -334,6 +338,7 @@ impl Additional {
             shutdown_delay: self.shutdown_delay.or(below.shutdown_delay),
             client_retention: self.client_retention.or(below.client_retention),
             max_connections: self.max_connections.or(below.max_connections),
+            max_feature_level: self.max_feature_level.or(below.max_feature_level),
             log_format: self.log_format.or(below.log_format),
         }
     }

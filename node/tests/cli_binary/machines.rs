@@ -163,3 +163,58 @@ fn a_recovered_directory_has_the_owner_of_the_survivor() {
         );
     }
 }
+
+#[test]
+fn a_renewal_keeps_the_ca_the_names_and_the_settings() {
+    let folder = Folder::new();
+    folder.run("init --renew --dir c").exits(2);
+    folder.run("init 10.0.0.1 --dir c").exits(0);
+    let file = |name| folder.path("c/10.0.0.1").join(name);
+    fs::write(file("node.toml"), "edited").unwrap();
+    let texts = || ["node.pem", "ca.pem", "node.toml"].map(|name| fs::read(file(name)).unwrap());
+    let before = texts();
+    folder
+        .run("init --renew --dir c")
+        .exits(0)
+        .prints("install --renew");
+    assert!(texts()[0] != before[0] && texts()[1..] == before[1..]);
+    for host in ["10.0.0.1", "localhost"] {
+        let files = Files {
+            certificate: file("node.pem"),
+            key: file("node.key"),
+            authority: Some(file("ca.pem")),
+        };
+        assert!(Identity::read(files, Some(host)).is_ok());
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn systemd_is_notified_over_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+    let name = format!("pennon-test-{}", std::process::id());
+    let socket = UnixDatagram::bind_addr(
+        &std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap(),
+    )
+    .unwrap();
+    socket
+        .set_read_timeout(Some(jepsen_like_tests::DEADLINE))
+        .unwrap();
+    let folder = Folder::new();
+    let _node = folder.start(SERVE, &[("NOTIFY_SOCKET", &format!("@{name}"))]);
+    let mut message = [0; 1_000];
+    socket.recv(&mut message).unwrap();
+    assert!(message.starts_with(b"STATUS="));
+}
+
+#[test]
+fn a_held_feature_level_is_shown_and_named_where_it_matters() {
+    let node = Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", "13")]);
+    for line in ["env create prod", "flag create f", "flag enable f -e prod"] {
+        node.run(line).exits(0);
+    }
+    node.run("cluster status")
+        .prints("feature level 13: held by PENNON_MAX_FEATURE_LEVEL on");
+    node.run(r#"setting put history --dry-run --value {"total":1}"#)
+        .complains("PENNON_MAX_FEATURE_LEVEL");
+}

@@ -13,11 +13,12 @@
 //!
 //! Nodes get no option that an older release may not know.
 //!
-//! Left out: going back, faults beside the upgrade, and so many writes that there are snapshots.
+//! Left out: faults beside the upgrade, and so many writes that there are snapshots.
 
 mod approvals;
 mod assignments;
 mod events;
+mod held;
 mod old_clients;
 mod policies;
 mod relay;
@@ -77,6 +78,10 @@ struct Settings {
     /// The same, behind a relay that is upgraded after the nodes. The older release must be 0.4.0 or later
     #[arg(long, value_name = "PROGRAM")]
     relay_client: Vec<PathBuf>,
+    /// First upgrade with the feature level held, and return. The older release must be 0.5.0 or later
+    #[arg(long)]
+    take_back: bool,
+
     /// Has no effect: a rollout is always in progress
     #[arg(long = "rollout", hide = true)]
     _rollout: bool,
@@ -171,7 +176,7 @@ fn plan(cluster: &Cluster, clients: u32) -> Plan {
 /// Upgrades the nodes, then the relay; fails when something that must hold does not.
 async fn upgrade(
     cluster: &mut Cluster,
-    relay: Option<&mut Relay>,
+    mut relay: Option<&mut Relay>,
     new: &Path,
     recorder: &Recorder,
     old: &OldClients,
@@ -188,6 +193,17 @@ async fn upgrade(
     approvals.write_through_all(cluster).await?;
     events.write_through_all(cluster).await?;
     tool::print(format!("three nodes of the older release, {before}"))?;
+    if settings.take_back {
+        let work = held::Workloads {
+            clients: old,
+            assignments: &assignments,
+            rollout: &rollout,
+            policies: &mut policies,
+            approvals: &mut approvals,
+            events: &mut events,
+        };
+        held::there_and_back(cluster, relay.as_deref_mut(), [&settings.old, new], work).await?;
+    }
     for at in 0..NODES {
         let began = Instant::now();
         cluster.process(at).terminate()?;

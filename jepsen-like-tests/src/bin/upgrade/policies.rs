@@ -93,6 +93,47 @@ impl Policies {
         ))
     }
 
+    /// Leaves all that the newer release stores differently once the level rises.
+    pub(crate) async fn begin_while_held(&self, cluster: &Cluster) -> Result<()> {
+        let cli = Cli::new(&self.new, cluster, 2);
+        cli.edit("held-edit").await?;
+        for flag in ["held-rollout", "held-kept", "held-disable", "held-schedule"] {
+            cli.run(&format!("flag create {flag}")).await?;
+            cli.run(&format!("flag disable {flag}")).await?;
+        }
+        cli.start_rollout("held-rollout --guard converted").await?;
+        cli.start_rollout("held-kept --guard converted").await?;
+        cli.run("rollout cancel held-kept --keep").await?;
+        cli.run("flag target held-schedule tester --serve on --at +1d")
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn continue_after_return(&self, cluster: &Cluster, old: &Path) -> Result<()> {
+        let cli = Cli::new(old, cluster, 2);
+        for line in [
+            "rollout advance held-rollout",
+            "flag enable held-disable",
+            "audit",
+        ] {
+            cli.run(line).await?;
+        }
+        let pending = cli.run("pending list --flag held-schedule").await?;
+        if !pending.to_string().contains("tester") {
+            return Err(Failure::during("a schedule was lost", pending));
+        }
+        let served = Assignments::read(cluster, 0).await?;
+        served.check_shares("held-edit", [100, 30])?;
+        served.check_shares("held-rollout", [STEPS[1]; 2])?;
+        served.check_shares("held-kept", [STEPS[0]; 2])?;
+        served.check_shares("held-disable", [100, 100])
+    }
+
+    pub(crate) async fn note_served(&mut self, cluster: &Cluster) -> Result<()> {
+        self.served = Assignments::read(cluster, 0).await?;
+        Ok(())
+    }
+
     /// Takes the last step. The timed rollout must have finished before.
     pub(crate) async fn finish(mut self, cluster: &Cluster, at: usize) -> Result<()> {
         let cli = Cli::new(&self.new, cluster, at);

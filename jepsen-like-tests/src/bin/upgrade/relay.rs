@@ -45,7 +45,7 @@ impl Relay {
         format!("http://{}", self.address)
     }
 
-    /// Restarts it with the newer binary on the same directory.
+    /// Restarts it with another binary on the same directory.
     pub(crate) async fn upgrade(&mut self, cluster: &Cluster, new: &Path) -> Result<()> {
         let before = self.get(SNAPSHOT).await?;
         self.process.run_with(new);
@@ -63,7 +63,7 @@ impl Relay {
 
         self.restart(cluster.urls().join(",")).await?;
         self.await_fresh(cluster).await?;
-        tool::print("the relay is upgraded, and kept its state")
+        tool::print("the relay changed its release, and kept its state")
     }
 
     async fn restart(&mut self, upstream: String) -> Result<()> {

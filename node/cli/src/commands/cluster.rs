@@ -328,6 +328,20 @@ pub(super) fn tolerance(cluster: &Cluster) -> String {
 /// A line about an upgrade in progress: only some members support a higher feature level.
 fn upgrade(cluster: &Cluster) -> Option<String> {
     let level = cluster.feature_level;
+    let holders = cluster.members.iter().filter(|member| {
+        member
+            .release
+            .as_deref()
+            .zip(member.feature_level)
+            .is_some_and(|(release, level)| pennon_editing::version::holds_level(release, level))
+    });
+    let holders = Vec::from_iter(holders.map(|member| shown(&member.name))).join(", ");
+    if !holders.is_empty() {
+        return Some(format!(
+            "feature level {level}: held by PENNON_MAX_FEATURE_LEVEL on {holders}, \
+             so the upgrade can be taken back\n"
+        ));
+    }
     let behind = cluster
         .members
         .iter()

@@ -2,7 +2,7 @@
 //!
 //! What must hold: the level is raised only after every member, with a vote or without, has said that
 //! its release knows the new one; by a committed entry, so that it is the same everywhere. A member
-//! that does not answer holds it where it is, and everything but what is new goes on.
+//! that does not answer, or reports the level of `--max-feature-level`, holds it where it is, and everything but what is new goes on.
 //!
 //! Left out: members that come back with an older release, or come anew while the level is being raised.
 //! They are refused when they join (`membership`), or stop when they find the level (`state_machine`).
@@ -28,7 +28,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 
 /// Raises the level whenever this node leads and every member knows a higher one. Ends when the
-/// cluster is at the highest level that this release knows.
+/// cluster is at the highest level that this node allows.
 pub async fn watch(membership: Weak<Membership>) {
     let mut pause = PAUSE_FIRST;
     loop {
@@ -36,7 +36,7 @@ pub async fn watch(membership: Weak<Membership>) {
             return;
         };
         let view = here.raft.view();
-        if view.level() >= view.features().level() {
+        if view.level() >= view.features().allowed_level() {
             return;
         }
         drop(view);
@@ -89,7 +89,7 @@ async fn known_to_all(membership: &Membership, deadline: Instant) -> Option<u32>
     let status = membership.raft.status();
     let asked = status.members.iter().map(|member| async move {
         match member.id == membership.node {
-            true => Some(membership.raft.view().features().level()),
+            true => Some(membership.raft.view().features().allowed_level()),
             false => {
                 let said = membership.peers.status(member, deadline).await;
                 said.map(|said| said.feature_level)

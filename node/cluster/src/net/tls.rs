@@ -14,6 +14,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
@@ -84,6 +85,8 @@ pub struct Identity {
     /// The host that other nodes know it by.
     own: Option<String>,
     current: Mutex<Arc<Current>>,
+    /// Whether the files were unusable when they were last read.
+    has_failed: AtomicBool,
     /// What was complained of lately, and when.
     said: Mutex<BTreeMap<String, Instant>>,
 }
@@ -93,6 +96,8 @@ struct Current {
     texts: Texts,
     chain: Vec<CertificateDer<'static>>,
     accept: Arc<ServerConfig>,
+    /// The same, without asking the other side for a certificate.
+    accept_clients: Arc<ServerConfig>,
     connect: Option<Arc<ClientConfig>>,
 }
 
@@ -116,7 +121,14 @@ impl Identity {
             own: own.map(str::to_owned),
             current: Mutex::new(Arc::new(current)),
             said: Mutex::default(),
+            has_failed: AtomicBool::new(false),
         }))
+    }
+
+    /// Whether it still serves an earlier certificate, because its files cannot be used.
+    #[doc(hidden)]
+    pub fn has_failed_reload(&self) -> bool {
+        self.has_failed.load(Ordering::Relaxed)
     }
 
     fn current(&self) -> Arc<Current> {
@@ -159,6 +171,7 @@ impl Identity {
             let Ok((renewed, end)) = looked.await else {
                 return; // The runtime is stopping.
             };
+            self.has_failed.store(renewed.is_err(), Ordering::Relaxed);
             end.into_iter().for_each(&tell);
             let file = self.files.certificate.display();
             match &renewed {
@@ -200,6 +213,7 @@ impl Current {
         let accept = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(|why| wrong(&files.certificate, &why))?;
+        let for_clients = accept.clone().with_no_client_auth();
         let (accept, trusted) = match (&files.authority, &texts.authority) {
             (Some(file), Some(text)) => {
                 let trusted = Arc::new(roots(file, text)?);
@@ -223,6 +237,10 @@ impl Current {
             })?;
         // Peers offer no protocol, and so use HTTP/1.1.
         accept.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        let mut accept_clients = for_clients.with_cert_resolver(accept.cert_resolver.clone());
+        accept_clients
+            .alpn_protocols
+            .clone_from(&accept.alpn_protocols);
         if let (Some(trusted), Some(own)) = (&trusted, own) {
             verify_both(&chain, trusted, own).map_err(|why| {
                 let why = format!("other nodes would reject this certificate for {own}: {why}");
@@ -242,6 +260,7 @@ impl Current {
             texts,
             chain,
             accept: Arc::new(accept),
+            accept_clients: Arc::new(accept_clients),
             connect,
         })
     }
@@ -378,6 +397,7 @@ pub struct TlsListener<L> {
     identity: Arc<Identity>,
     /// Of the newest connections between nodes. What goes from here ends its handshake.
     greeted: VecDeque<oneshot::Sender<()>>,
+    is_for_peers: bool,
 }
 
 impl<L> TlsListener<L> {
@@ -385,8 +405,18 @@ impl<L> TlsListener<L> {
     pub fn new(inner: L, identity: Arc<Identity>) -> TlsListener<L> {
         TlsListener {
             inner,
+            is_for_peers: identity.files.authority.is_some(),
             identity,
             greeted: VecDeque::new(),
+        }
+    }
+
+    /// Listens for clients, with an identity that may also be the one for peers.
+    #[doc(hidden)]
+    pub fn for_clients(inner: L, identity: Arc<Identity>) -> TlsListener<L> {
+        TlsListener {
+            is_for_peers: false,
+            ..Self::new(inner, identity)
         }
     }
 }
@@ -395,7 +425,7 @@ impl<L> TlsListener<L> {
     /// Ends when too many others have come after this moment. Of clients there may be thousands at once.
     fn other_comes(&mut self) -> impl Future<Output = ()> + use<L> {
         let (keeping, gone) = oneshot::channel::<()>();
-        let is_bounded = self.identity.files.authority.is_some();
+        let is_bounded = self.is_for_peers;
         if is_bounded {
             self.greeted.push_back(keeping);
             let surplus = self.greeted.len().saturating_sub(GREETED_AT_ONCE);
@@ -414,7 +444,12 @@ impl<L: Listen> Listen for TlsListener<L> {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxedIo, String)>> {
         Box::pin(async move {
             let (io, from) = self.inner.accept().await?;
-            let greeting = greet(io, Arc::clone(&self.identity), from.clone());
+            let greeting = greet(
+                io,
+                Arc::clone(&self.identity),
+                self.is_for_peers,
+                from.clone(),
+            );
             let given_up = self.other_comes();
             // Who never says who he is must not keep a place that others need.
             let greeting = async {
@@ -487,22 +522,28 @@ const SPEAK_HTTPS: &str = r#"{"type":"/problems/validation","code":"tls-required
 async fn greet(
     mut io: BoxedIo,
     identity: Arc<Identity>,
+    is_for_peers: bool,
     from: String,
 ) -> io::Result<TlsStream<Begun>> {
     let first = io.read_u8().await?;
-    let greeted = match (first, &identity.files.authority) {
+    let greeted = match (first, is_for_peers) {
         (HANDSHAKE, _) => {
-            let config = Arc::clone(&identity.current().accept);
+            let current = identity.current();
+            let config = Arc::clone(if is_for_peers {
+                &current.accept
+            } else {
+                &current.accept_clients
+            });
             let first = Some(first);
             TlsAcceptor::from(config).accept(Begun { first, io }).await
         }
-        (_, Some(_)) => Err(io::Error::other(PLAIN)),
-        (_, None) => {
+        (_, true) => Err(io::Error::other(PLAIN)),
+        (_, false) => {
             refuse_plain(io).await?;
             Err(io::Error::other(PLAIN))
         }
     };
-    if let (Err(why), Some(_)) = (&greeted, &identity.files.authority) {
+    if let (Err(why), true) = (&greeted, is_for_peers) {
         let from = host_of(&from);
         let why = told(why);
         identity.complain(format!("rejected a peer connection from {from}: {why}"));

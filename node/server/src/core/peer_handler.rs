@@ -325,6 +325,6 @@ pub(super) fn own_status(core: &Core) -> PeerStatus {
         release: env!("CARGO_PKG_VERSION").into(),
         role: core.status().role.as_str().into(),
         complaint: core.complaint(),
-        feature_level: view.features().level(),
+        feature_level: view.features().allowed_level().max(view.level()),
     }
 }

@@ -141,7 +141,7 @@ impl Node {
     /// # Errors
     /// As [`Node::start`].
     pub async fn start_with(
-        options: NodeOptions,
+        mut options: NodeOptions,
         surroundings: Surroundings,
         extensions: Extensions,
     ) -> Result<Self, NodeError> {
@@ -156,8 +156,12 @@ impl Node {
             shutdown_delay,
             client_retention,
             connections_max,
+            feature_level_max,
             relay_token_file: _,
         } = extensions;
+        if let Some(level) = feature_level_max {
+            options.features = options.features.with_level_max(level);
+        }
         let Surroundings {
             storage,
             clock,

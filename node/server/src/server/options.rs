@@ -115,6 +115,8 @@ pub struct Extensions {
     pub client_retention: Option<Duration>,
     /// Open connections to the API at most; by default 20,000.
     pub connections_max: Option<usize>,
+    #[doc(hidden)]
+    pub feature_level_max: Option<u32>,
     /// The file of a relay's token, which is read again when a node rejects it.
     #[doc(hidden)]
     pub relay_token_file: Option<PathBuf>,

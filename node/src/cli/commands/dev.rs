@@ -373,7 +373,7 @@ async fn show(
         let core = node.core().await;
         // Raising the feature level is a version of its own; whoever looks on should find the same ones each time.
         let mut views = core.views();
-        let is_raised = views.wait_for(|view| view.level() >= view.features().level());
+        let is_raised = views.wait_for(|view| view.level() >= view.features().allowed_level());
         core.proved(READY_MAX).await.is_ok() && is_raised.await.is_ok()
     }));
     let ready = tokio::time::timeout(READY_MAX, all)

@@ -25,10 +25,11 @@ const TOKEN_FILE: &str = "operator.token";
 Examples:
   pennon init 10.0.0.1 10.0.0.2 10.0.0.3    a folder for each machine, in ./pennon-cluster
   pennon init --add 10.0.0.4                one more folder for that cluster
+  pennon init --renew                       new certificates in all folders
 Copy each folder to its machine, and run its install script there as root.")]
 pub(crate) struct InitCommand {
     /// Host names or IP addresses of the machines, without ports
-    #[arg(required = true, value_name = "HOST")]
+    #[arg(required_unless_present = "renew", value_name = "HOST")]
     hosts: Vec<String>,
     /// Directory for the folders, the CA and the operator token
     #[arg(long, value_name = "DIR", default_value = "pennon-cluster")]
@@ -36,6 +37,10 @@ pub(crate) struct InitCommand {
     /// Add the hosts to the cluster in that directory
     #[arg(long)]
     add: bool,
+
+    /// Write new certificates from the same CA for all hosts of the cluster in that directory
+    #[arg(long, conflicts_with_all = ["add", "hosts"])]
+    renew: bool,
 }
 
 /// The machines that have got a folder.
@@ -49,6 +54,9 @@ struct Inventory {
 
 impl InitCommand {
     pub(crate) fn run(&self, terminal: Terminal) -> Result<(), Failure> {
+        if self.renew {
+            return self.report(terminal, &self.renew_certificates()?);
+        }
         let mut inventory = match self.add {
             true => self.read_inventory()?,
             false => self.new_inventory()?,
@@ -87,6 +95,26 @@ impl InitCommand {
         self.report(terminal, &nodes)
     }
 
+    /// Returns the name and the folder of each node.
+    fn renew_certificates(&self) -> Result<Vec<(String, String)>, Failure> {
+        let inventory = self.read_inventory()?;
+        inventory
+            .hosts
+            .iter()
+            .try_for_each(|host| tls::check_host(host))?;
+        let mut nodes = Vec::new();
+        for (host, number) in inventory.hosts.iter().zip(1..) {
+            let name = format!("n{number}");
+            let folder = self.dir.join(host);
+            match folder.join("node.toml").exists() {
+                true => self.write_certificate(host)?,
+                false => self.write_folder(host, &settings(&name, host, &inventory.join))?,
+            }
+            nodes.push((name, folder.display().to_string()));
+        }
+        Ok(nodes)
+    }
+
     fn new_inventory(&self) -> Result<Inventory, Failure> {
         if self
             .dir
@@ -114,7 +142,7 @@ impl InitCommand {
             let file = self.dir.join(name);
             pennon_client::read_text(&file).map_err(|why| {
                 Failure::usage(format!("cannot read {}: {why}", file.display()))
-                    .hint("--add needs the --dir that pennon init wrote, with the CA's key.")
+                    .hint("This needs the --dir that pennon init wrote, with the CA's key.")
             })
         };
         let text = read(INVENTORY_FILE)?;
@@ -148,7 +176,8 @@ impl InitCommand {
         Ok(())
     }
 
-    fn write_folder(&self, host: &str, settings: &str) -> Result<(), Failure> {
+    /// With the CA, and with the script, because that of an earlier release cannot renew.
+    fn write_certificate(&self, host: &str) -> Result<(), Failure> {
         let folder = self.dir.join(host);
         create_directory(&folder)?;
         // With `localhost`, the console also opens through an SSH tunnel.
@@ -158,15 +187,19 @@ impl InitCommand {
             &[host.into(), "localhost".into()],
             tls::DAYS_DEFAULT,
         )?;
+        copy(&self.dir.join("ca.pem"), &folder.join("ca.pem"))?;
+        write(&folder.join("install"), INSTALL_SCRIPT, 0o755)
+    }
+
+    fn write_folder(&self, host: &str, settings: &str) -> Result<(), Failure> {
+        let folder = self.dir.join(host);
+        self.write_certificate(host)?;
         let binary = std::env::current_exe()
             .map_err(|why| Failure::other(format!("cannot find this binary: {why}")))?;
         copy(&binary, &folder.join("pennon"))?;
-        for name in ["ca.pem", TOKEN_FILE] {
-            copy(&self.dir.join(name), &folder.join(name))?;
-        }
+        copy(&self.dir.join(TOKEN_FILE), &folder.join(TOKEN_FILE))?;
         write(&folder.join("node.toml"), settings, 0o644)?;
-        write(&folder.join("pennon.service"), UNIT, 0o644)?;
-        write(&folder.join("install"), INSTALL_SCRIPT, 0o755)
+        write(&folder.join("pennon.service"), UNIT, 0o644)
     }
 
     fn write_environment(&self) -> Result<(), Failure> {
@@ -197,7 +230,11 @@ impl InitCommand {
             terminal.line(format!("{name}: {}", shown(folder)))?;
         }
         let directory = shown(&self.dir.display().to_string());
-        terminal.line("Copy each folder to its machine, and run there: sudo sh FOLDER/install")?;
+        let install = "Copy each folder to its machine, and run there: sudo sh FOLDER/install";
+        if self.renew {
+            return terminal.line(format!("{install} --renew"));
+        }
+        terminal.line(install)?;
         terminal.line(match self.add {
             true => {
                 "A new host joins as a learner. For more voters: pennon autopilot set --voters N"

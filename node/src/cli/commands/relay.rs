@@ -145,8 +145,7 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
         .await
         .map_err(|why| Failure::other(format!("relay {name} failed to start: {why}")))?;
     if let Some(identity) = identity {
-        let metrics = relay.app().metrics().clone();
-        tokio::spawn(identity.keep(move |end| metrics.certificate_ends("api", end)));
+        super::serve::watch_certificates(relay.app(), &[("api", identity)]);
     }
     tracing::info!(
         "relay {name} is listening on {address}; data in {}",

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_cli::failure::{Exit, Failure};
+use pennon_cli::failure::{Exit, Failure, RENEWAL};
 use pennon_cli::output::terminal::may_colour;
 use pennon_cli::signals::Signals;
 use pennon_raft_store::disk::RealDisk;
@@ -216,6 +216,9 @@ fn read_sinks(file: Option<PathBuf>) -> Result<Vec<Sink>, Failure> {
         .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
 }
 
+/// No earlier release can take over the data of this one.
+const HELD_LEVEL_MIN: u32 = 13;
+
 /// Turns the settings that `serve` and `dev` share into what a node starts with, and reads the files that they name.
 pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat), Failure> {
     // No `..` here: a new setting must fail to compile until it has an effect.
@@ -233,8 +236,14 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         shutdown_delay,
         client_retention,
         max_connections,
+        max_feature_level,
         log_format,
     } = additional;
+    if max_feature_level.is_some_and(|level| level < HELD_LEVEL_MIN) {
+        return Err(Failure::usage(format!(
+            "--max-feature-level must be at least {HELD_LEVEL_MIN}, that of release 0.5.0"
+        )));
+    }
     // First, because the senders below take their proxy and CAs from it.
     outbound::configure(outbound_ca_file.as_deref())
         .map_err(|why| Failure::usage(why.to_string()))?;
@@ -261,6 +270,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         shutdown_delay: shutdown_delay.unwrap_or_default().0,
         client_retention: client_retention.map(|time| time.0),
         connections_max: max_connections.map(Into::into),
+        feature_level_max: max_feature_level,
         integrations: Integrations {
             prometheus,
             webhooks: webhooks.map_err(invalid("--webhook-allow"))?,
@@ -299,6 +309,10 @@ async fn announce(node: &Node, name: &str, urls: &str) {
             Err(_) => tracing::info!("still waiting: {}", node.app().waits_for()),
         }
     };
+    let level = core.view().level();
+    if level > core.view().features().allowed_level() {
+        tracing::warn!("--max-feature-level comes too late: the cluster is at {level}");
+    }
     let (cluster, role) = (core.cluster(), core.status().role);
     tracing::info!(
         "{name} is ready: {} of cluster {cluster}, version {}; {urls}",
@@ -319,16 +333,34 @@ pub(crate) struct Wires {
 /// Encrypts what the settings say.
 fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wires, Failure> {
     let connect = TcpConnect::via(settings.peer_via.clone());
+    // What this node tells the others: an address, where --peer-listen has a name.
+    let own = settings
+        .peer_advertise
+        .clone()
+        .unwrap_or_else(|| Listen::address(&peer));
+    let for_peers = settings
+        .peer_tls
+        .as_ref()
+        .map(|files| identity(files, Some(&own)))
+        .transpose()?;
     let mut identities = Vec::new();
     let api: Box<dyn Listen> = match &settings.tls {
         Some(files) => {
-            let identity = identity(files, None)?;
+            // A certificate that peers refuse would lock clients out too.
+            let identity = match (&settings.peer_tls, &for_peers) {
+                (Some(theirs), Some(shared))
+                    if theirs.certificate == files.certificate && theirs.key == files.key =>
+                {
+                    Arc::clone(shared)
+                }
+                _ => identity(files, None)?,
+            };
             identities.push(("api", Arc::clone(&identity)));
-            Box::new(TlsListener::new(api, identity))
+            Box::new(TlsListener::for_clients(api, identity))
         }
         None => Box::new(api),
     };
-    let Some(files) = &settings.peer_tls else {
+    let Some(identity) = for_peers else {
         return Ok(Wires {
             connect: Arc::new(connect),
             api,
@@ -336,10 +368,6 @@ fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wir
             identities,
         });
     };
-    // What this node tells the others: an address, where --peer-listen has a name.
-    let own = settings.peer_advertise.clone();
-    let own = own.unwrap_or_else(|| Listen::address(&peer));
-    let identity = identity(files, Some(&own))?;
     identities.push(("peers", Arc::clone(&identity)));
     Ok(Wires {
         connect: Arc::new(TlsConnect::new(connect, Arc::clone(&identity))),
@@ -354,7 +382,8 @@ pub(super) fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Iden
     let host = own.map(tls::host_of);
     Identity::read(files.clone(), host).map_err(|why| {
         let failure = Failure::usage(format!("invalid node certificate: {why}"))
-            .hint("Create a matching CA, certificate and key with pennon tls create HOST…");
+            .hint(RENEWAL)
+            .hint("For a new cluster: pennon tls create HOST…");
         match own {
             Some(own) => failure.hint(format!(
                 "Other nodes reach this one at {own} (--peer-advertise, else --peer-listen)."
@@ -388,11 +417,25 @@ pub(crate) async fn start(
     let started = Node::start_with(options, surroundings, extensions).await;
     let node =
         started.map_err(|why| Failure::other(format!("node {name} failed to start: {why}")))?;
-    for (purpose, identity) in wires.identities {
-        let metrics = node.app().metrics().clone();
-        tokio::spawn(identity.keep(move |end| metrics.certificate_ends(purpose, end)));
-    }
+    watch_certificates(node.app(), &wires.identities);
     Ok(node)
+}
+
+/// Reloads each identity when its files change, and reports it under each of its purposes.
+pub(super) fn watch_certificates(
+    app: &pennon_server::http::App,
+    identities: &[(&'static str, Arc<Identity>)],
+) {
+    for shared in identities.chunk_by(|one, other| Arc::ptr_eq(&one.1, &other.1)) {
+        let metrics = app.metrics().clone();
+        let purposes = shared.to_vec();
+        tokio::spawn(Arc::clone(&shared[0].1).keep(move |end| {
+            for (purpose, identity) in &purposes {
+                metrics.certificate_ends(purpose, end);
+                metrics.certificate_reloaded(purpose, !identity.has_failed_reload());
+            }
+        }));
+    }
 }
 
 /// Opens a listener, or says in one sentence why not. `beyond`: others than this machine may reach it.

@@ -120,7 +120,8 @@ pub(super) fn unreached(silence: &Silence) -> (String, &'static str) {
         ),
         Reached::Connected if silence.code == Some(Code::UntrustedCertificate) => (
             format!("the server certificate is not trusted: {why}"),
-            "Pass its CA with --ca-file FILE, and use a host name listed in the certificate.",
+            "If it has expired, renew it with pennon init --renew, pennon tls create --dir DIR or \
+             its issuer. Otherwise pass its CA with --ca-file FILE, and use a name that it lists.",
         ),
         Reached::Connected if silence.code == Some(Code::TimedOut) => (
             "connected, but the request timed out".to_owned(),

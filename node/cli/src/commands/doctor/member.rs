@@ -16,6 +16,7 @@ use super::finding::{Finding, State};
 use super::judge::unreached;
 use super::seen::{Node, Numbers, Place, Ready, Seen, value};
 use crate::commands::cluster::LAG_USUAL;
+use crate::failure::RENEWAL;
 use crate::output::terminal::{age, json_name};
 
 /// So much free space, as a multiple of what is kept free, is enough.
@@ -202,6 +203,7 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
         files(numbers),
         connections(numbers),
         certificate(numbers, now),
+        failed_reload(numbers),
         complaint(node),
     ];
     let found: Vec<Finding> = found.into_iter().flatten().collect();
@@ -333,9 +335,16 @@ fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
         }
         _ => return None,
     };
-    let todo =
-        "Replace the certificate files, for example with pennon tls create. No restart is needed.";
-    Some(Finding::new(state, "certificate", text).todo(todo))
+    Some(Finding::new(state, "certificate", text).todo(RENEWAL))
+}
+
+fn failed_reload(numbers: &Numbers) -> Option<Finding> {
+    numbers
+        .all("pennon_certificate_reload_failed")
+        .find(|(_, failed)| *failed > 0.0)?;
+    let text = "its certificate could not be reloaded, so it serves the previous one and \
+                cannot restart; its log says why";
+    Some(Finding::new(State::Warning, "certificate-reload", text.to_owned()).todo(RENEWAL))
 }
 
 fn complaint(node: &Node) -> Option<Finding> {

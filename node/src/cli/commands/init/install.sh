@@ -1,9 +1,11 @@
 #!/bin/sh
 # Installs and starts the Pennon node of this folder. Run it as root.
+# With --renew, it replaces only the certificate and key of the installed node.
 set -eu
 cd "$(dirname "$0")"
 fail() { echo "error: $*" >&2 && exit 1; }
 
+[ $# = 0 ] || [ "$*" = --renew ] || fail "usage: install [--renew]"
 [ "$(id -u)" = 0 ] || fail "run this as root"
 [ -d /run/systemd/system ] || fail "this machine does not run systemd"
 
@@ -14,12 +16,27 @@ fi
 
 # The CA or the token may have been replaced since the installation.
 is_same_cluster() { cmp -s ca.pem /etc/pennon/ca.pem || cmp -s operator.token /etc/pennon/operator.token; }
+is_same_node() { grep -qsxF "$(grep '^name' node.toml)" /etc/pennon/node.toml; }
+
+if [ "$*" = --renew ]; then
+    is_same_node || fail "the node of this folder is not installed here; nothing was changed"
+    # During a change of the CA, the installed file has two.
+    tr -d '\r\n' </etc/pennon/ca.pem | grep -qF -e "$(tr -d '\r\n' <ca.pem)" ||
+        fail "the installed node does not trust the CA of this folder; nothing was changed"
+    install -m 644 node.pem /etc/pennon/node.pem.new
+    install -m 640 -g pennon node.key /etc/pennon/node.key.new
+    mv /etc/pennon/node.key.new /etc/pennon/node.key
+    mv /etc/pennon/node.pem.new /etc/pennon/node.pem
+    echo "the certificate is replaced; a running node loads it within 30 seconds"
+    systemctl is-active --quiet pennon || echo "the node is not running; to start it: systemctl start pennon"
+    exit 0
+fi
 
 if [ -e /etc/pennon/node.toml ]; then
-    if ! is_same_cluster || ! grep -qxF "$(grep '^name' node.toml)" /etc/pennon/node.toml; then
+    if ! is_same_cluster || ! is_same_node; then
         fail "/etc/pennon is not from this folder; nothing was changed. To discard that node, stop it and move /etc/pennon and /var/lib/pennon away"
     fi
-    echo "this node is already installed; its binary, settings and certificates are kept"
+    echo "this node is already installed; its binary, settings and certificates are kept. To replace the certificate, add --renew"
 else
     binary=/usr/local/bin/pennon
     install -D pennon $binary.new

@@ -1,0 +1,67 @@
+//! An upgrade that one node holds at the older feature level, and that is then taken back.
+
+use std::path::Path;
+
+use jepsen_like_tests::cluster::Cluster;
+use jepsen_like_tests::{Result, tool};
+
+use super::approvals::Approvals;
+use super::events::Events;
+use super::old_clients::OldClients;
+use super::policies::Policies;
+use super::relay::Relay;
+use super::rollout::Rollout;
+use super::{NODES, STEP_MAX, await_level, make_leader, supported_level};
+
+const HOLD: &str = "PENNON_MAX_FEATURE_LEVEL";
+
+/// The work that goes on meanwhile.
+pub(crate) struct Workloads<'a> {
+    pub(crate) clients: &'a OldClients,
+    pub(crate) assignments: &'a str,
+    pub(crate) rollout: &'a Rollout,
+    pub(crate) policies: &'a mut Policies,
+    pub(crate) approvals: &'a mut Approvals,
+    pub(crate) events: &'a mut Events,
+}
+
+pub(crate) async fn there_and_back(
+    cluster: &mut Cluster,
+    mut relay: Option<&mut Relay>,
+    [old, new]: [&Path; 2],
+    work: Workloads<'_>,
+) -> Result<()> {
+    let level = supported_level(old)?;
+    // It stays set for the older release, which must ignore it.
+    cluster
+        .process(1)
+        .set_variable(HOLD, Some(level.to_string()));
+    for binary in [new, old] {
+        for at in 0..NODES {
+            cluster.process(at).terminate()?;
+            cluster.process(at).ended(STEP_MAX).await?;
+            cluster.process(at).run_with(binary);
+            cluster.restart(at).await?;
+            work.policies.check_unchanged(cluster, at).await?;
+        }
+        if let Some(relay) = &mut relay {
+            relay.upgrade(cluster, binary).await?;
+        }
+        make_leader(cluster, 0).await?;
+        match binary == new {
+            true => work.policies.begin_while_held(cluster).await?,
+            false => work.policies.continue_after_return(cluster, old).await?,
+        }
+        work.clients.kill_switch(cluster, 0).await?;
+        work.clients.follow(cluster, 0, work.assignments).await?;
+        work.rollout.advance(cluster, 0).await?;
+        work.policies.note_served(cluster).await?;
+        work.approvals.write_through_all(cluster).await?;
+        work.events.write_through_all(cluster).await?;
+        work.approvals.check(cluster).await?;
+        work.events.check(cluster).await?;
+        await_level(cluster, level).await?;
+    }
+    cluster.process(1).set_variable(HOLD, None);
+    tool::print("the held upgrade was taken back")
+}
