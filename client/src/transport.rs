@@ -679,7 +679,10 @@ async fn ask(
 ) -> Result<(Source, FrameDecoder), Refusal> {
     let is_upgrade = offered.is_some();
     match ask_once(connection, &outgoing, offered, &endpoint, &reporter).await {
-        Err(refusal) if is_upgrade && refusal.error.proxy_message().is_some() => {}
+        Err(refusal)
+            if is_upgrade
+                && refusal.retry_after.is_none()
+                && refusal.error.proxy_message().is_some() => {}
         answer => return answer,
     }
     outgoing.headers.remove(CONNECTION);

@@ -328,7 +328,10 @@ impl Error {
 
     /// As [`Error::refused`]. If no node made the response, the message names what did.
     pub fn of_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Error {
-        let mut error = Error::refused(status, crate::response::version_of(headers), body);
+        let version = headers
+            .get(HEADER_VERSION)
+            .and_then(|text| text.to_str().ok()?.parse().ok());
+        let mut error = Error::refused(status, version, body);
         // A proxy may remove headers that it does not know.
         let problem_type = error
             .problem()
@@ -357,7 +360,7 @@ impl Error {
     /// The error of a response, unless it is a success, or a node's own redirect.
     pub fn unless_accepted(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Option<Error> {
         let is_redirect = status.is_redirection()
-            && status != StatusCode::NOT_MODIFIED
+            && headers.contains_key(LOCATION)
             && !headers.contains_key(HEADER_NODE);
         (is_redirect || status.as_u16() >= 400).then(|| Error::of_response(status, headers, body))
     }

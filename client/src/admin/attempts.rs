@@ -439,7 +439,10 @@ mod tests {
         for status in [308, 400, 404, 413] {
             let answer = RawAnswer {
                 status: StatusCode::from_u16(status).unwrap(),
-                headers: HeaderMap::new(),
+                headers: HeaderMap::from_iter([(
+                    "location".parse().unwrap(),
+                    "/".parse().unwrap(),
+                )]),
                 body: Bytes::new(),
                 endpoint: 0,
                 out_of_time: false,
