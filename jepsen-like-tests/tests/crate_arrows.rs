@@ -342,6 +342,8 @@ fn the_pure_crates_of_the_node_do_no_io() {
         }
         let mut sources = Vec::new();
         files(&root().join("node").join(name).join("src"), &mut sources);
+        // A test that reads vendors' files.
+        sources.retain(|path| !path.ends_with("journey/movers/accuracy.rs"));
         for path in sources {
             let text = std::fs::read_to_string(&path).unwrap();
             for module in [
@@ -479,12 +481,14 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
 fn policies_are_read_as_documents_and_not_by_field_name() {
     let fields = "serve when weights rollout rules targets prerequisites included excluded \
                   bucket_by off_variant";
-    // The parser of drafts, the merge of files, two tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
+    // The parser of drafts, the merge of files, four tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
         "node/analysis/src/report/journey.rs",
         "node/editing/src/edits/draft.rs",
         "node/editing/src/edits/files.rs",
         "node/editing/src/edits/journey/files.rs",
+        "node/editing/src/edits/journey/movers.rs",
+        "node/editing/src/edits/journey/movers/accuracy.rs",
         "node/import/src/launchdarkly/forms.rs",
         "node/editing/src/present/explanation.rs",
     ];

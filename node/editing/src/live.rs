@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
-use crate::edits::review::Editor;
-use crate::movers::{self, GeneralShare, Versions, WORK_MAX};
+use crate::caller::Caller;
+use crate::movers::{self, GeneralShare, LoadedSnapshots, Versions, WORK_MAX};
 use crate::present::{diff, words};
 use crate::stored::{self, reachable, uses};
 
@@ -156,7 +156,9 @@ pub fn fingerprint(plans: &[LivePlan]) -> String {
 pub(crate) struct PlannedChange<'a> {
     pub(crate) before: &'a Machine,
     pub(crate) after: &'a Machine,
-    pub(crate) editor: &'a Editor,
+    pub(crate) caller: &'a Caller,
+    pub(crate) loaded: &'a LoadedSnapshots,
+    pub(crate) now_ms: u64,
     /// Whether it is a pending change, of which approvers can know.
     pub(crate) is_stored: bool,
 }
@@ -320,12 +322,12 @@ impl PlannedChange<'_> {
         environment: &EnvironmentKey,
         flags: &BTreeSet<String>,
     ) -> BTreeMap<String, GeneralShare> {
-        let Editor {
+        let Self {
             caller,
             loaded,
             now_ms,
             ..
-        } = self.editor;
+        } = self;
         let visible = flags
             .iter()
             .filter(|flag| caller.may_see(&ObjectId::policy(environment.clone(), flag.as_str()))); // I12
@@ -384,7 +386,7 @@ impl PlannedChange<'_> {
 
     /// For the project that each changed object has, and for the one that it would have.
     fn has_role(&self, proposal: &Proposal, role: TokenRole) -> bool {
-        let Some(token) = self.editor.caller.token() else {
+        let Some(token) = self.caller.token() else {
             return true;
         };
         let environment = &proposal.environment;

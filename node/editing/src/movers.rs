@@ -12,7 +12,7 @@ mod search;
 mod versions;
 
 use pennon_client::api::FlagMovers;
-use pennon_evaluator::{Snapshot, StateKey};
+use pennon_evaluator::{EnvironmentKey, Snapshot, StateKey};
 
 use self::comparison::{Comparison, TestSubject};
 use self::rows::Direction;
@@ -23,6 +23,9 @@ use crate::present::words;
 pub const WORK_MAX: u64 = 40_000_000;
 /// Even the smallest share of that evaluates so many subjects.
 const EVALUATIONS_MIN: u64 = 100;
+
+/// Gives any version of an environment that is loaded already, so that a review can share its states.
+pub type LoadedSnapshots = Box<dyn Fn(&EnvironmentKey) -> Option<Snapshot> + Send>;
 
 /// What was found for one flag.
 pub(crate) struct Examined {

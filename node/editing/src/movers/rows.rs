@@ -205,7 +205,7 @@ fn share<'a>(
         } else {
             " of those"
         };
-        text += &format!(" ({}{whom} who have it)", in_words(fraction / had));
+        text += &format!(" ({}{whom} here who have it)", in_words(fraction / had));
     }
     (Some(words::rounded(fraction * 100.0)), text)
 }

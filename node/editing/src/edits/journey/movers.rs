@@ -137,7 +137,7 @@ fn a_share_is_exact_and_of_its_group() {
         own(salted),
         &[
             "f in staging",
-            "lose it | 12.5% (50% of those who have it) | default | country in DE | key=user-",
+            "lose it | 12.5% (50% of those here who have it) | default | country in DE | key=user-",
             "gain it | 37.5% | default | country in DE | key=user-",
         ],
     );
