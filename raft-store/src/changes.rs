@@ -12,7 +12,7 @@ use pennon_evaluator::{Patch, Retention, Version};
 use tokio::sync::watch;
 
 #[doc(hidden)]
-pub use crate::history::spared::Horizon;
+pub use crate::history::spared::{Horizon, Spared, fingerprint};
 use crate::history::{Extent, History, HistoryRecord, Keep, spared};
 use crate::machine::View;
 use crate::model::command::{Change, ObjectId};
@@ -201,19 +201,19 @@ impl Changes {
         match self.lines(Some(object), before, 1)?.pop() {
             None => Ok(self
                 .spared(object)?
+                .lines
                 .pop()
                 .filter(|line| before.is_none_or(|before| line.change.version < before))),
             retained => Ok(retained),
         }
     }
 
-    /// What stays of an object's trimmed changes, oldest first. Each stands for all since its `previous`, and only the last
-    /// can be resolved.
+    /// What stays of an object's trimmed changes.
     #[doc(hidden)]
-    pub fn spared(&self, object: &ObjectId) -> io::Result<Vec<Line>> {
+    pub fn spared(&self, object: &ObjectId) -> io::Result<Spared> {
         self.history
             .spared(&object.history_key())?
-            .map_or(Ok(Vec::new()), |body| spared::decode(&body))
+            .map_or(Ok(Spared::default()), |body| spared::decode(&body))
     }
 
     /// `None` below feature level 14.

@@ -16,6 +16,8 @@ api_types! {
         /// On the last page: what stays of trimmed changes, newest first, for merging files. Each stands for all changes
         /// since its `previous_version`, which were all from files or all manual.
         trimmed?: Vec<HistoryLine>,
+        /// Hashes of the fields of other trimmed values, by which `pennon apply` recognizes an export of one.
+        fingerprints?: Vec<u32>,
         /// The version that was read.
         version: Version as "schema::Version",
         /// The `before` cursor of the next page.

@@ -147,7 +147,8 @@ fn what_is_not_kept_is_not_reverted_to() {
         .exits(0)
         .prints("per_object")
         .prints("changes retained per object");
-    for n in 0..4 {
+    // The state before the oldest retained change is kept too.
+    for n in 0..5 {
         let value = format!(r#"{{"tags":["t{n}"]}}"#);
         node.run_with("app put shop --value", &[&value]).exits(0);
         versions.push(version(&node, "app get shop"));
@@ -159,7 +160,7 @@ fn what_is_not_kept_is_not_reverted_to() {
     ] {
         node.run(&line).exits(3).complains("no longer retained");
     }
-    assert_eq!(version(&node, "app get shop"), versions[3]);
+    assert_eq!(version(&node, "app get shop"), versions[4]);
 }
 
 #[test]

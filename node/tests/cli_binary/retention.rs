@@ -143,3 +143,61 @@ fn a_new_setting_first_says_how_much_goes() {
         .exits(0)
         .complains("this deletes 2 of the history's");
 }
+
+#[test]
+fn an_undo_brings_back_a_kill_switch_that_was_trimmed() {
+    let aging = Aging::new();
+    aging.run("flag disable pay -e prod --reason INC-7");
+    let version = aging.age() + 1;
+    aging.run("flag enable pay -e prod");
+    aging.run(&format!("undo {version}"));
+    aging.run("flag get pay -e prod").prints("INC-7");
+}
+
+#[test]
+fn an_export_is_still_the_base_after_many_manual_changes() {
+    let aging = Aging::new();
+    for percent in 11..22 {
+        aging.run(&format!("flag rollout pay on={percent} -e prod"));
+    }
+    aging.age();
+    let mut expected = aging.policy();
+    expected["targets"] = json!([{"variant": "on", "subjects": ["ada"]}]);
+    aging
+        .commit("policies/pay", "targets", expected["targets"].clone())
+        .exits(0);
+    assert_eq!(aging.policy(), expected);
+    aging
+        .commit("policies/pay", "default", json!({"variant": "on"}))
+        .exits(4);
+}
+
+#[test]
+fn an_export_gives_a_version_to_a_file_whose_creation_an_earlier_level_trimmed() {
+    let aging = Aging {
+        node: Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", "13")]),
+        folder: Folder::new(),
+    };
+    for line in [
+        "env create prod",
+        "flag create web/new:ui",
+        "segment add s -e prod ada",
+        r#"setting put history --value {"total":3}"#,
+    ] {
+        aging.run(line);
+    }
+    aging.files("export").exits(0);
+    std::fs::write(
+        aging
+            .folder
+            .path("files/environments/prod/segments/new.json"),
+        r#"{"included": ["ada"]}"#,
+    )
+    .unwrap();
+    aging.files("apply --yes").exits(0);
+    aging.age();
+    aging.files("export").exits(0);
+    aging
+        .commit("segments/new", "included", json!(["bob"]))
+        .exits(0);
+}

@@ -11,6 +11,7 @@ use std::io;
 use bytes::Bytes;
 use pennon_evaluator::Version;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use super::{HistoryRecord, Keep};
 use crate::machine::{Machine, is_large};
@@ -24,6 +25,42 @@ pub(crate) const HORIZON: &[u8] = b"";
 const FORMAT: u8 = 1;
 /// A node does not know which version was exported, so it keeps a few.
 const LINES_MAX: usize = 8;
+/// Those of about 500 values.
+const FINGERPRINTS_MAX: usize = 4_096;
+
+/// What stays of one object.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct Spared {
+    /// Oldest first. Each stands for all changes since its `previous`, and only the last can be resolved.
+    pub lines: Vec<Line>,
+    /// Of the manual values that the lines have absorbed, so that a file can still show which fields it has not edited.
+    pub fingerprints: Vec<u32>,
+}
+
+/// Stored, so it must never change. `fact` is `[version]`, `[version, field]` or `[version, field, value]`.
+#[doc(hidden)]
+pub fn fingerprint(mut fact: Value) -> u32 {
+    fact.sort_all_objects();
+    xxhash_rust::xxh3::xxh3_64(fact.to_string().as_bytes()) as u32
+}
+
+/// The one for the version comes first, so that it is dropped first: it says that the others are complete.
+fn fingerprints(change: &Change) -> Vec<u32> {
+    // A large value is omitted.
+    let Some(Ok(Value::Object(fields))) = change.value.as_deref().map(str::parse) else {
+        return Vec::new();
+    };
+    let version = change.version.get();
+    let facts = fields
+        .iter()
+        .flat_map(|(name, value)| [json!([version, name]), json!([version, name, value])]);
+    [json!([version])]
+        .into_iter()
+        .chain(facts)
+        .map(fingerprint)
+        .collect()
+}
 
 /// No change after this one has been trimmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -72,14 +109,16 @@ pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
                 object.value.clone()
             }),
         };
-        records.push(record(
-            id.history_key(),
-            encode(&vec![Line {
+        let mut spared = Spared::default();
+        append(
+            &mut spared,
+            Line {
                 change,
                 omits_value,
                 undo: None,
-            }])?,
-        ));
+            },
+        );
+        records.push(record(id.history_key(), encode(&spared)?));
     }
     Ok(records)
 }
@@ -110,11 +149,13 @@ pub(super) fn after_trimming(
             .push(line);
     }
     for (object, newer) in by_object {
-        let mut lines = stored(&object)?.map_or(Ok(Vec::new()), |body| decode(&body))?;
-        newer.into_iter().for_each(|line| append(&mut lines, line));
+        let mut spared = stored(&object)?.map_or(Ok(Spared::default()), |body| decode(&body))?;
+        newer.into_iter().for_each(|line| append(&mut spared, line));
         records.insert(
             object,
-            (!lines.is_empty()).then(|| encode(&lines)).transpose()?,
+            (!spared.lines.is_empty())
+                .then(|| encode(&spared))
+                .transpose()?,
         );
     }
     records.insert(HORIZON.to_vec(), Some(encode(&horizon)?));
@@ -122,7 +163,9 @@ pub(super) fn after_trimming(
 }
 
 /// A line that absorbs the one before it takes over its `previous`. Both are from files, or both are manual.
-fn append(lines: &mut Vec<Line>, mut line: Line) {
+fn append(spared: &mut Spared, mut line: Line) {
+    let lines = &mut spared.lines;
+
     // A snapshot can hold a line and also the record that it was trimmed into.
     if lines
         .last()
@@ -150,7 +193,13 @@ fn append(lines: &mut Vec<Line>, mut line: Line) {
             .windows(2)
             .position(|pair| !pair.iter().any(is_applied))
         {
-            Some(at) => lines[at].change.previous = lines.remove(at).change.previous,
+            Some(at) => {
+                let absorbed = lines.remove(at).change;
+                lines[at].change.previous = absorbed.previous;
+                let known = &mut spared.fingerprints;
+                known.extend(fingerprints(&absorbed));
+                known.drain(..known.len().saturating_sub(FINGERPRINTS_MAX));
+            }
             None => drop(lines.remove(0)),
         }
     }
@@ -207,14 +256,14 @@ mod tests {
             ),
             ("amd", &[]),
         ] {
-            let mut lines = Vec::new();
+            let mut spared = Spared::default();
             for (kind, version) in kinds.chars().zip(1..) {
                 append(
-                    &mut lines,
+                    &mut spared,
                     Line::decode(&record("f", version, kind).body).unwrap(),
                 );
             }
-            let spans = lines.iter().map(|line| {
+            let spans = spared.lines.iter().map(|line| {
                 (
                     line.change.previous.unwrap().get(),
                     line.change.version.get(),

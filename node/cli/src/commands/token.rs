@@ -264,7 +264,12 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let Some(found) = all.iter().find(|one| one.key == wanted).or(only) else {
         let exit = all.first().map_or(Exit::NotFound, |_| Exit::Usage);
         let text = format!("{} tokens have this ID or name", valid.len());
-        return Err(Failure::new(exit, text).hint("To find its ID: pennon token list"));
+        let ids = valid
+            .iter()
+            .map(|one| format!("{}, written at version {}", one.key, one.version));
+        return Err(ids
+            .fold(Failure::new(exit, text), Failure::hint)
+            .hint("To find its ID: pennon token list"));
     };
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);

@@ -28,6 +28,8 @@ pub struct Past {
     pub is_whole: bool,
     /// What the object was at that version, if it had that version and that is retained.
     pub began_as: Option<Value>,
+    /// If only hashes of that value are retained: the version, and the fingerprints of the object.
+    pub began_like: Option<(u64, Vec<u32>)>,
 }
 
 /// A file's value, with what must stay of the cluster's. Null is an absent object.
@@ -94,6 +96,7 @@ impl Past {
             changes: Vec::new(),
             is_whole: true,
             began_as: Some(value),
+            began_like: None,
         }
     }
 
@@ -105,7 +108,7 @@ impl Past {
         is_exported: bool,
         current: &Value,
     ) -> Merged {
-        let base = Base::of(object, self);
+        let base = Base::of(object, self, file);
         let mut merged = Merged {
             current: current.clone(),
             value: file.clone(),
@@ -174,7 +177,7 @@ impl Past {
         file: &Value,
         [before, after]: [&Value; 2],
     ) -> Vec<u32> {
-        let mut base = Base::of(object, self);
+        let mut base = Base::of(object, self, file);
         base.advance(before, after, &[]);
         base.marks(file, after)
     }

@@ -11,8 +11,7 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{
-    EnvironmentKey, MemberAction, MemberEdit, Patch, Snapshot, StateKey, StateKind, Subject,
-    Version,
+    EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use pennon_raft_store::level::LARGE_VALUES;
@@ -23,6 +22,7 @@ use serde_json::{Value, json};
 pub use self::request::Extent;
 use super::{EditError, Edited, draft, duplicate, ids, invalid, note, promote, variants};
 use crate::caller::Caller;
+use crate::movers::LoadedSnapshots;
 use crate::placeholder::History;
 use crate::present::diff::{self, Outline};
 use crate::present::named;
@@ -32,9 +32,6 @@ use crate::warnings::Naming;
 
 const DRAFTS_MAX: usize = 500;
 const CHANGED_MEANWHILE: &str = "was changed by someone else during this edit";
-
-/// Gives any version of an environment that is loaded already, so that a review can share its states.
-pub type LoadedSnapshots = Box<dyn Fn(&EnvironmentKey) -> Option<Snapshot> + Send>;
 
 /// Reviews the edits of one caller at one version.
 pub struct Editor {

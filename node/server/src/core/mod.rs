@@ -221,8 +221,18 @@ impl Core {
         limit: usize,
     ) -> std::io::Result<Vec<Change>> {
         let object = object.clone();
-        self.consult(move |changes| changes.of(&object, before, limit))
-            .await
+        self.consult(move |changes| {
+            let mut found = changes.of(&object, before, limit)?;
+            // The last trimmed change is still known.
+            let end = found.last().map(|oldest| oldest.version).or(before);
+            if found.len() < limit
+                && let Some(line) = changes.line_before(&object, end)?
+            {
+                found.push(changes.resolve(line)?);
+            }
+            Ok(found)
+        })
+        .await
     }
 
     /// Reads the history. It holds everything that a view taken before this call holds, as far as

@@ -12,9 +12,11 @@ use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::changes::fingerprint;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::{EXPERIMENTS, Features, KILL_SWITCHES};
 use pennon_raft_store::values::{KillSwitch, Ramp};
+use serde_json::json;
 
 use super::files::{Files, exported_kinds, object_of};
 use crate::commands::change_sets::id_of;
@@ -189,7 +191,19 @@ pub(super) async fn past_of(
                 past.is_whole = true;
                 return Ok(past);
             }
+            // Of a change that was trimmed before feature level 14, only the value is known.
+            if covered.is_empty() && at >= retained {
+                return Ok(past);
+            }
             past.changes.push(line);
+            if covered.contains(&since)
+                && at >= retained
+                && let Some(known) = &page.fingerprints
+                && known.contains(&fingerprint(json!([since])))
+            {
+                past.began_like = Some((since, known.clone()));
+                return Ok(past);
+            }
         }
         before = page.next;
         if before.is_none() {

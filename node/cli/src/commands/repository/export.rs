@@ -106,6 +106,11 @@ async fn fate(
         (true, true) => return Ok((Step::Stay, Word::Nothing)),
         // The file now knows a kill switch, so it counts as written.
         (true, false) if version > held.version => return Ok((saved(held), Word::Nothing)),
+        (true, false)
+            if file.version == 0 && has_lost_creation(asking, cluster, object).await? =>
+        {
+            return Ok((saved(held), Word::Nothing));
+        }
         (true, false) => return Ok((Step::Know(version), Word::Nothing)),
         _ if force => return Ok((saved(held), Word::Nothing)),
         (false, true) => return Ok((Step::Stay, Word::Own)),
@@ -135,6 +140,25 @@ async fn fate(
         false => Step::Save(merged.into(), version),
     };
     Ok((step, word))
+}
+
+/// A file without a version stays as it was written, for as long as the history can say what it began as.
+async fn has_lost_creation(
+    asking: &Asking,
+    cluster: &Cluster,
+    object: &ObjectId,
+) -> Result<bool, Failure> {
+    // This saves a request for each file where the history has its default size.
+    if !cluster.objects.contains_key(&ObjectId::setting(
+        pennon_evaluator::Setting::History.as_str(),
+    )) {
+        return Ok(false);
+    }
+    let past = past_of(asking, object, 0).await?;
+    Ok(past
+        .changes
+        .last()
+        .is_none_or(|oldest| oldest.previous_version.is_some()))
 }
 
 /// What becomes of the file of an object that the cluster does not have, or does not show.

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use pennon_client::api::Replaced;
+use pennon_raft_store::changes::fingerprint;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::merge::merge_field;
 use serde_json::{Map, Value, json};
@@ -20,7 +21,7 @@ pub(super) struct Base<'a> {
 }
 
 impl<'a> Base<'a> {
-    pub(super) fn of(object: &'a ObjectId, past: &Past) -> Self {
+    pub(super) fn of(object: &'a ObjectId, past: &Past, file: &Value) -> Self {
         let is_from_creation = past
             .changes
             .last()
@@ -32,6 +33,10 @@ impl<'a> Base<'a> {
         };
         if let Some(exported) = &past.began_as {
             base.replace(exported);
+        }
+        if let Some((version, fingerprints)) = &past.began_like {
+            let values = past.changes.iter().flat_map(|line| &line.value);
+            base.recognize(*version, fingerprints, values.chain([file]));
         }
         for line in past
             .changes
@@ -47,6 +52,23 @@ impl<'a> Base<'a> {
             }
         }
         base
+    }
+
+    /// Takes the fields that any of these values shares with the exported one.
+    fn recognize<'v>(
+        &mut self,
+        version: u64,
+        fingerprints: &[u32],
+        values: impl Iterator<Item = &'v Value>,
+    ) {
+        let holds = |fact| fingerprints.contains(&fingerprint(fact));
+        for (name, value) in values.filter_map(Value::as_object).flatten() {
+            if holds(json!([version, name, value])) {
+                self.fields.insert(name.clone(), value.clone());
+            } else if holds(json!([version])) && !holds(json!([version, name])) {
+                self.fields.insert(name.clone(), Value::Null);
+            }
+        }
     }
 
     /// `None` if it is unknown.

@@ -175,7 +175,9 @@ impl Editor {
         let change = PlannedChange {
             before: &self.view,
             after: &after,
-            editor: self,
+            caller: &self.caller,
+            loaded: &self.loaded,
+            now_ms: self.now_ms,
             is_stored: false,
         };
         preview.warnings.retain(|one| one.is(Code::TurnsOn));
@@ -188,7 +190,9 @@ impl Editor {
         let change = PlannedChange {
             before: &self.view,
             after: &after,
-            editor: self,
+            caller: &self.caller,
+            loaded: &self.loaded,
+            now_ms: self.now_ms,
             is_stored: true,
         };
         change.plans([earlier, own].concat())

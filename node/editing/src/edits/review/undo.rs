@@ -7,7 +7,7 @@ use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
+use pennon_raft_store::level::{RESTORED_KILL_SWITCHES, SPARED_HISTORY};
 use pennon_raft_store::merge::merge;
 use pennon_raft_store::plan::merge_edit;
 use pennon_raft_store::values::{KillSwitch, PendingState};
@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::Editor;
 use crate::edits::targeting::{initial_policy, refuse};
 use crate::edits::{EditError, Edited, invalid, note};
+use crate::version::UNTIL_UPGRADED;
 use crate::warnings::Naming;
 use crate::{managed, placeholder, rollouts, stored};
 
@@ -104,9 +105,11 @@ impl Editor {
         let object = &change.object;
         self.check_access(object)?;
         if *before == api::Replaced::NotRetained {
-            return Err(invalid(format!(
-                "the previous value of {object} is no longer retained"
-            )));
+            let mut why = format!("the previous value of {object} is no longer retained");
+            if self.view.level() < SPARED_HISTORY {
+                why += &format!("; such values are trimmed {UNTIL_UPGRADED}");
+            }
+            return Err(invalid(why));
         }
         let written = change
             .value

@@ -191,7 +191,7 @@ fn read(
                 continue;
             }
             written.insert(object.clone());
-            let last = changes.spared(object)?.pop().map(|line| line.change);
+            let last = changes.spared(object)?.lines.pop().map(|line| line.change);
             if let Some(last) = last.filter(|last| point.includes(last.version, last.time_ms)) {
                 version = version.max(last.version);
             }

@@ -11,7 +11,7 @@ use std::io;
 use pennon_client::api;
 use pennon_editing::secrets::redact;
 use pennon_evaluator::{Setting, Version};
-use pennon_raft_store::changes::{Changes, Line};
+use pennon_raft_store::changes::{Changes, Line, Spared};
 use pennon_raft_store::command::{Change, ObjectId};
 use pennon_raft_store::history::Extent;
 use pennon_raft_store::machine::{Object, View};
@@ -63,7 +63,7 @@ pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
                     return Ok((
                         items.last().map(|item| item.version.to_string()),
                         items,
-                        Vec::new(),
+                        Default::default(),
                     ));
                 }
                 let older = match lines.peek() {
@@ -78,13 +78,14 @@ pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
             }
         }
     });
-    let (next, items, trimmed) = page.await.map_err(|why| Problem::unread(&why))?;
+    let (next, items, (trimmed, fingerprints)) = page.await.map_err(|why| Problem::unread(&why))?;
     if items.is_empty() && before.is_none() && view.object(&object).is_none() {
         return Err(Problem::missing(&object).decided(decided));
     }
     let body = build!(api::HistoryPage {
         items,
         trimmed: Some(trimmed).filter(|lines| !lines.is_empty()),
+        fingerprints: Some(fingerprints).filter(|all| !all.is_empty()),
         version: decided.version,
         next
     });
@@ -97,8 +98,11 @@ fn trimmed(
     object: &ObjectId,
     end: Option<Version>,
     mut values: Values,
-) -> io::Result<Vec<api::HistoryLine>> {
-    let mut spared = changes.spared(object)?;
+) -> io::Result<(Vec<api::HistoryLine>, Vec<u32>)> {
+    let Spared {
+        lines: mut spared,
+        fingerprints,
+    } = changes.spared(object)?;
     let mut lines = Vec::new();
     while let Some(one) = spared.pop() {
         let older = spared.last().filter(|older| !older.is_large()).cloned();
@@ -107,7 +111,7 @@ fn trimmed(
         values.omits_large = true;
     }
     lines.retain(|line| end.is_none_or(|end| line.version < end));
-    Ok(lines)
+    Ok((lines, fingerprints))
 }
 
 /// Reads the values of one page, and bounds their size.
