@@ -37,7 +37,8 @@ fn policy(segment: &str, countries: impl Iterator<Item = usize>) -> Value {
     rules.extend(countries.map(|n| {
         let country = json!({"attribute": "country", "op": "in", "values": [format!("C{n}")]});
         let plan = json!({"attribute": "plan", "op": "in", "values": ["pro", "team"]});
-        json!({"when": [country, plan], "serve": {"variant": if n % 2 == 0 { "on" } else { "off" }}})
+        let variant = if n % 2 == 0 { "on" } else { "off" };
+        json!({"when": [country, plan], "serve": {"variant": variant}})
     }));
     let weights = json!([{"variant": "on", "weight": 25}, {"variant": "off", "weight": 75}]);
     json!({"enabled": true, "rules": rules, "default": {"rollout": {"weights": weights}}})

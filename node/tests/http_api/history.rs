@@ -289,25 +289,24 @@ async fn what_is_not_kept_any_more_is_no_wrong_answer() {
     api.create("/v1/settings/history", json!({"per_object": 10}))
         .await;
     let mut versions = vec![api.create(path, json!({"tags": ["t0"]})).await.version()];
-    for n in 1..=10 {
+    for n in 1..=11 {
         let value = json!({"tags": [format!("t{n}")]});
         versions.push(write_as(&api, "alice", "PUT", path, Some(value)).await);
     }
-    // One more than are kept: the oldest is gone.
+    // Ten changes and the value before them are kept: the oldest is gone.
     let lost = api.get(&format!("{path}/history?at={}", versions[0])).await;
     let lost = lost.problem(410, "not-retained");
-    assert_eq!(lost.json["oldest_version"], versions[1]);
+    assert_eq!(lost.json["oldest_version"], versions[2]);
     let before_it = api.get(&format!("{path}/history?at=1")).await;
     before_it.problem(410, "not-retained");
     let kept = api.get(&format!("{path}/history?at={}", versions[1])).await;
     assert_eq!(kept.ok().json["value"], json!({"tags": ["t1"]}));
     let history = api.get(&format!("{path}/history")).await.ok();
     let oldest = &items(&history)[9];
-    assert_eq!(oldest["previous_version"], versions[0]);
-    assert!(oldest.get("before").is_none(), "{oldest}");
+    assert_eq!(oldest["previous_version"], versions[1]);
+    assert_eq!(oldest["before"], json!({"tags": ["t1"]}));
     let audit = api.get("/v1/audit?kind=application").await.ok();
-    assert!(items(&audit)[9].get("before").is_none());
-    assert_eq!(items(&audit)[8]["before"], json!({"tags": ["t1"]}));
+    assert_eq!(items(&audit)[9]["before"], json!({"tags": ["t1"]}));
     node.shutdown().await;
 }
 

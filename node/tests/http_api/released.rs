@@ -126,6 +126,11 @@ async fn released_responses_keep_their_fields() {
             Value::String(text) => text,
             body => body.to_string(),
         };
+        if old.status == 410 && path.starts_with("/v1/flags/b/history") {
+            // The value before the oldest retained change is kept too, so losing it takes one more write.
+            let flag = api.get("/v1/flags/b").await.ok().json["value"].take();
+            api.replace("/v1/flags/b", flag).await.ok();
+        }
         let new = api.raw(method, path, &headers, body).await;
         assert_eq!(
             new.status, old.status,

@@ -27,18 +27,29 @@ impl Gate<'_> {
                 .map(|line| moved_percent(flag, line) / 100.0 * line.reads as f64)
                 .sum();
             match flag.general_percent {
-// The rules may match every real subject, which only the reads can show.
-Some(percent) if percent > limit && flag.has_rules == Some(true) => {
-if !exceeds(1.0 - moved / reads.max(1) as f64, reads, 1.0 - limit / 100.0) {
-let text = format!("{percent}% of the subjects outside its rules move");
-object(format!("{text}; the maximum is {limit}%"), self.judged(flag).next().is_none());
-}
-}
+                // The rules may match every real subject, which only the reads can show.
+                Some(percent) if percent > limit && flag.has_rules == Some(true) => {
+                    if !exceeds(
+                        1.0 - moved / reads.max(1) as f64,
+                        reads,
+                        1.0 - limit / 100.0,
+                    ) {
+                        let text = format!("{percent}% of the subjects outside its rules move");
+                        object(
+                            format!("{text}; the maximum is {limit}%"),
+                            self.judged(flag).next().is_none(),
+                        );
+                    }
+                }
                 Some(percent) if percent > limit => {
-                    object(format!("{percent}% of subjects move whatever their attributes; the maximum is {limit}%"), true);
+                    let text = format!("{percent}% of subjects move whatever their attributes");
+                    object(format!("{text}; the maximum is {limit}%"), true);
                 }
                 Some(_) => {}
-                None => object("it cannot be judged; that needs nodes of 0.6.0, and a token for this environment".into(), true),
+                None => {
+                    let needs = "nodes of 0.6.0, and a token for this environment";
+                    object(format!("it cannot be judged; that needs {needs}"), true);
+                }
             }
             let mut lacking = BTreeMap::<_, u64>::new();
             for line in self.judged(flag) {

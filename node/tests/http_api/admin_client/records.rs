@@ -180,12 +180,9 @@ async fn an_object_as_of_a_version_or_what_can_be_asked_instead() {
     admin.put(&setting, &kept, Expected::Absent).await.unwrap();
     let lines = admin.history(&key).items(10).await.unwrap();
     assert_eq!(lines.len(), 2);
-    assert_eq!(lines[1].before, Replaced::NotRetained);
-    assert_eq!(
-        lines[1].op(),
-        Op::Change,
-        "what it replaced is not kept, but was there"
-    );
+    assert_ne!(lines[1].before, Replaced::NotRetained);
+    assert_eq!(lines[1].before, all[1].before);
+    assert_eq!(lines[1].op(), Op::Change);
     let lost = admin.get_at(&key, all[3].version).await.unwrap_err();
     assert!(lost.is_not_retained() && !lost.is_not_found() && !lost.is_retryable());
     assert_eq!(lost.oldest_version(), Some(all[1].version));

@@ -40,7 +40,10 @@ impl Plan {
                     .iter()
                     .for_each(|flag| document.push(&table(flag)));
                 if movers.flags.iter().any(|flag| !flag.groups.is_empty()) {
-                    document.push("A group is the subjects who go from one rule to the other, like its example.");
+                    document.push(
+                        "A group is the subjects who go from one rule to the other, \
+                         like its example.",
+                    );
                 }
                 document.list("Other flags", &movers.notes);
             }
