@@ -37,7 +37,7 @@ def test_without_a_leader_it_passes_only_if_allowed_and_no_voter_goes(folder):
 
         assert "not stored" not in hook(3, True, 0)
         cluster.kill("n2", "n3")
-        until(lambda: cluster.call("cluster")["leader"] is None, True)
+        until(lambda: cluster.call("cluster")["failure_tolerance"] < 0, True)
         assert "the voter target was not stored" in hook(3, True, 0)
         assert "a voter's pod would go" in hook(1, True, 1)
-        assert "has no leader" in hook(3, False, 1)
+        assert "error: the cluster " in hook(3, False, 1)

@@ -49,7 +49,8 @@ keeps_all_voters() {
     done
 }
 
-has_leader() { status '.leader != null'; }
+# A node without a quorum still names the last leader.
+has_leader() { status '.leader != null and .failure_tolerance >= 0'; }
 
 # Argo CD runs this hook before the first installation too. A lookup can also fail for a moment.
 if [[ $HOOK == pre-upgrade ]] && ! has_pods && sleep 3 && ! has_pods; then
