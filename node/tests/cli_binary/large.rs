@@ -64,12 +64,15 @@ fn apply_and_restore_order_several_change_sets_by_dependency() {
         json!({"included": ["u"]}),
     );
     for n in 0..count {
+        // The review of 1,000 flags with targeting would take a debug build most of the timeout.
+        let has_targeting = n % 20 == 0;
         // In the order of keys, a flag comes before its prerequisite.
         let prerequisites = Vec::from_iter(
-            (n + 2_000 < count)
+            (has_targeting && n + 2_000 < count)
                 .then(|| json!({"flag": format!("f{:04}", n + 2_000), "variants": ["on"]})),
         );
-        let rules = json!([{"when": [{"op": "in_segment", "values": ["s"]}], "serve": on}]);
+        let rule = json!({"when": [{"op": "in_segment", "values": ["s"]}], "serve": on});
+        let rules = Vec::from_iter(has_targeting.then_some(rule));
         write(
             format!("files/flags/f{n:04}.json"),
             json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"}),

@@ -351,7 +351,10 @@ mod tests {
     /// Returns the head of the response, which is empty if the connection is closed.
     async fn exchange(io: &mut BoxedIo, text: &str) -> String {
         let mut head = [0; 1_000];
-        io.write_all(text.as_bytes()).await.unwrap();
+        if !text.is_empty() {
+            io.write_all(text.as_bytes()).await.unwrap();
+            io.flush().await.unwrap();
+        }
         let len = io.read(&mut head).await.unwrap_or(0);
         String::from_utf8_lossy(&head[..len]).into()
     }
