@@ -41,9 +41,12 @@ impl Aging {
 
     /// Trims all earlier changes, and returns the version.
     fn age(&self) -> u64 {
-        let write =
-            || self.run("flag disable web/new:ui -e prod -o json").json()["version"].as_u64();
-        (0..3).flat_map(|_| write()).max().unwrap()
+        for _ in 0..3 {
+            self.run("flag disable web/new:ui -e prod");
+        }
+        self.run("audit -o json").json()["items"][0]["version"]
+            .as_u64()
+            .unwrap()
     }
 
     fn commit(&self, file: &str, field: &str, value: Value) -> Said {
