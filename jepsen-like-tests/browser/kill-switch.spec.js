@@ -23,7 +23,7 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await ui.fill('Reason', '<b>INC-7</b>');
   await ui.fill('Your name', 'ana');
   await dialog.getByLabel('Hold').check();
-  await expect(dialog).toContainText('from true to false');
+  await expect(dialog.getByRole('row', { name: 'lose it all default flag off' })).toBeVisible();
   await ui.inspect('turn-off');
   await ui.confirm('Turn off');
   await ui.click('Evaluate');

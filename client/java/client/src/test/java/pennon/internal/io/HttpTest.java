@@ -18,7 +18,8 @@ class HttpTest {
   void refusals() {
     for (Fields one : Kit.read(Kit.CONFORMANCE.resolve("refusals.json")).objects("cases")) {
       Map<String, List<String>> lists = new HashMap<>();
-      one.object("headers").map().forEach((name, text) -> lists.put(name, List.of((String) text)));
+      Map<?, ?> given = one.object("headers").map();
+      given.forEach((name, text) -> lists.put((String) name, List.of((String) text)));
       HttpHeaders headers = HttpHeaders.of(lists, (name, text) -> true);
       byte[] body = one.text("body").getBytes(StandardCharsets.UTF_8);
       String message = Http.explanation((int) one.count("status"), headers, body);
