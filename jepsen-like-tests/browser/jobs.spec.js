@@ -81,7 +81,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await page.getByRole('group', { name: 'Rule 2' }).getByLabel('Serve').selectOption('off');
   await ui.inspect('targeting');
   await ui.click('Review and save');
-  await ui.sees('10% move');
+  await expect(page.getByRole('row', { name: 'gain it 10%' }).first()).toBeVisible();
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Evaluate');
