@@ -116,7 +116,7 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.fill('Name', 'small');
   await ui.click('Review and save');
   await ui.click('Evaluate');
-  await expect(page.locator('dialog td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
+  await expect(page.locator('dialog table', { hasText: 'limits in staging' }).locator('td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
   await ui.confirm();
   expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({ variant: 'small', value: { seats: 3 } });
 

@@ -85,7 +85,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Evaluate');
-  await expect(page.locator('dialog td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'false', 'true']);
+  await expect(page.locator('dialog table', { hasText: 'ada email' }).locator('td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'false', 'true']);
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();
