@@ -168,6 +168,7 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('Jan 5, 2999');
   await ui.inspect('rollout');
   await ui.click('Cancel rollout');
+  await ui.sees('Share of group');
   await ui.confirm('Cancel rollout');
   await ui.sees('0 of 0 connected clients have the rollback');
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });

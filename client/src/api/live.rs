@@ -93,6 +93,8 @@ api_types! {
         missing: bool,
         /// Such as `rule 2` or `segment beta`.
         needed_by: String,
+        /// If no stored rule uses it, a similar attribute that some do.
+        nearest?: String,
         /// The reads that were compared.
         reads: u64,
         /// Their share of the service's reads, corrected for sampling.

@@ -134,7 +134,7 @@ pub struct FlagPlan {
     /// False if it is affected only through a flag that is off afterwards.
     pub is_gated: bool,
     /// By attribute, the new or changed rule that needs it.
-    pub needs: BTreeMap<String, String>,
+    pub needs: BTreeMap<String, needs::AttributeNeed>,
 }
 
 /// The live review of a change in one environment.
@@ -280,6 +280,7 @@ impl PlannedChange<'_> {
             });
         }
         flags.sort_by_key(|key| !gated.contains(key));
+        let attributes = std::cell::OnceCell::new();
         let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
             is_new: !is_served(&key.as_str()),
             is_retired: served_flag(self.after, environment, &key).is_none(),
@@ -292,7 +293,7 @@ impl PlannedChange<'_> {
                     .map(|name| (name, words::label(flag.as_ref(), name)))
                     .into()
             }),
-            needs: needs::added([self.before, self.after], environment, &key),
+            needs: needs::added([self.before, self.after], environment, &key, &attributes),
             key,
         });
         let objects = changed()

@@ -70,20 +70,25 @@ impl Gate<'_> {
                 }
                 for attribute in line.attributes.iter().filter(|one| one.missing) {
                     *lacking
-                        .entry((&attribute.name, &attribute.needed_by))
+                        .entry((&attribute.name, &attribute.needed_by, &attribute.nearest))
                         .or_default() += attribute.reads;
                 }
             }
 
-            for ((name, rule), _) in lacking
-                .into_iter()
-                .filter(|(_, count)| *count >= reads.max(self.reads_min))
-            {
+            for ((name, rule, nearest), count) in lacking {
+                let text = match nearest {
+                    _ if count < self.reads_min => continue,
+                    _ if count >= reads => {
+                        format!("all {reads} reads lack {name}, which {rule} needs")
+                    }
+                    // A read that an earlier rule or condition decides does not tell whether it has the attribute.
+                    Some(nearest) if moved == 0.0 => format!(
+                        "{count} reads lack {name}, which {rule} needs; other rules use {nearest}"
+                    ),
+                    _ => continue,
+                };
                 // A quiet service may still send it.
-                object(
-                    format!("all {reads} reads lack {name}, which {rule} needs"),
-                    self.judged(flag).all(|line| line.reads > 0),
-                );
+                object(text, self.judged(flag).all(|line| line.reads > 0));
             }
         }
         all
@@ -228,6 +233,19 @@ mod tests {
             service("a", 900, 0, 900),
             service("b", 1, 0, 0)
         ]));
+    }
+
+    #[test]
+    fn a_mistyped_attribute_stops_although_earlier_rules_take_some_reads() {
+        for (nearest, moved, expected) in [
+            (Some("plan"), 0, true),
+            (Some("plan"), 1, false),
+            (None, 0, false),
+        ] {
+            let mut line = service("shop", 900, moved, 500);
+            line.attributes[0].nearest = nearest.map(Into::into);
+            assert_eq!(stops(vec![line]), expected);
+        }
     }
 
     #[test]

@@ -1,12 +1,14 @@
 //! The attributes that a change makes a flag need. What unchanged rules lack is no news of the change.
 
-use std::collections::BTreeMap;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Clause, Policy, Rollout, Share};
 use pennon_evaluator::{EnvironmentKey, SUBJECT_KEY};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 
+use crate::present::words;
 use crate::stored;
 
 #[derive(PartialEq)]
@@ -26,12 +28,30 @@ impl AttributeUse {
     }
 }
 
+pub struct AttributeNeed {
+    /// The new or changed rule.
+    pub place: String,
+    /// If no stored rule uses the attribute, a similar one that some do.
+    pub nearest: Option<String>,
+}
+
+/// The attributes that an environment's rules use.
+fn in_use(view: &Machine, environment: &EnvironmentKey) -> BTreeSet<String> {
+    let objects = [Kind::Policy, Kind::Segment]
+        .into_iter()
+        .flat_map(|kind| view.objects_of(kind, Some(environment), None));
+    let uses = objects.flat_map(|(object, _)| uses_in(view, object, ""));
+    uses.map(|(one, _)| one.attribute().into()).collect()
+}
+
 /// By attribute, the first new or changed place that needs it. `views` are the states before and after.
+/// `known` keeps the attributes in use for the next flag.
 pub(super) fn added(
     views: [&Machine; 2],
     environment: &EnvironmentKey,
     flag: &str,
-) -> BTreeMap<String, String> {
+    known: &OnceCell<BTreeSet<String>>,
+) -> BTreeMap<String, AttributeNeed> {
     let [before, after] = views.map(|view| {
         let inputs = stored::inputs(view, environment, flag);
         let own = stored::document::<Policy>(view, &ObjectId::policy(environment.clone(), flag));
@@ -46,7 +66,22 @@ pub(super) fn added(
     let is_new = |(new, _): &(AttributeUse, String)| before.iter().all(|(old, _)| old != new);
     let added = after.into_iter().rev().filter(is_new);
     added
-        .map(|(one, place)| (one.attribute().to_owned(), place))
+        .map(|(one, place)| {
+            let name = one.attribute();
+            let known = known.get_or_init(|| in_use(views[0], environment));
+            let nearest = if known.contains(name) {
+                None
+            } else {
+                words::nearest(name, known.iter().map(String::as_str))
+            };
+            (
+                name.to_owned(),
+                AttributeNeed {
+                    place,
+                    nearest: nearest.map(Into::into),
+                },
+            )
+        })
         .collect()
 }
 

@@ -34,7 +34,8 @@ impl TestSubject<'_> {
         {
             Some(Value::String(key)) => key,
             Some(number) => number.to_string(),
-            None => format!("user-{}", self.number),
+            // It stands for any subject, so it must not look like a key that a list or a rule names.
+            None => format!("anyone-{}", self.number),
         }
     }
 

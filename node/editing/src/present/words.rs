@@ -23,6 +23,16 @@ pub fn cut(text: &str, chars_max: usize) -> String {
     format!("{}…", kept.trim_end())
 }
 
+/// The name that a mistyped one probably means.
+pub fn nearest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let typed = typed.to_lowercase();
+    let most = (typed.len() / 4).max(1);
+    let similar = names.filter(|name| name.len().abs_diff(typed.len()) <= most);
+    let distances = similar.map(|name| (strsim::osa_distance(&typed, &name.to_lowercase()), name));
+    let (distance, name) = distances.min()?;
+    (distance <= most).then_some(name)
+}
+
 /// A name that a user chose. It is quoted if it could be read as several words.
 pub(crate) fn name(text: &str) -> Cow<'_, str> {
     let is_plain = |c: char| c.is_alphanumeric() || "_-.$:/@#=|+".contains(c);
@@ -100,8 +110,32 @@ pub(crate) fn condition(when: &[Clause]) -> String {
     }
 }
 
-pub(crate) fn counted(count: usize, noun: &str) -> String {
+pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Formats an age in milliseconds.
+pub fn age(ms: u64) -> String {
+    match ms {
+        0..1_000 => format!("{ms}ms"),
+        1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
+        60_000..86_400_000 => format!("{}m", ms / 60_000),
+        _ => "-".to_owned(),
+    }
+}
+
+/// The first names, and how many more there are: `a, b and 3 more`.
+pub fn some_of(names: &[String], most: usize) -> String {
+    some_of_total(names, most, names.len())
+}
+
+/// As [`some_of`], if `names` has only some of `total`.
+pub fn some_of_total(names: &[String], most: usize, total: usize) -> String {
+    let shown = &names[..most.min(names.len())];
+    match total.saturating_sub(shown.len()) {
+        0 => shown.join(", "),
+        more => format!("{} and {more} more", shown.join(", ")),
+    }
 }
 
 /// A value as it is typed. Text is quoted if it could be read as something else.

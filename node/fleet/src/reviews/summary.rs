@@ -204,11 +204,12 @@ fn count(plan: &FlagPlan, observed: &[(&Observation, &ObservedReads)]) -> LiveSe
                 reads: count.reads,
                 percent: share(*count)
             })),
-            Some(name) => line.attributes.extend(plan.needs.get(name).map(|place| {
+            Some(name) => line.attributes.extend(plan.needs.get(name).map(|need| {
                 build!(LiveAttribute {
                     name: name.clone(),
                     missing: observation.result == ProposalResult::MissingAttribute,
-                    needed_by: place.clone(),
+                    needed_by: need.place.clone(),
+                    nearest: need.nearest.clone(),
                     reads: count.reads,
                     percent: share(*count)
                 })

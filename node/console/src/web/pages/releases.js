@@ -12,7 +12,7 @@ import { card, heading, hint, live, notice, pagedTable, row, table, watch } from
 import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
 import { openGuards, rolloutView } from '../ui/ramp.js';
 import { moversView } from '../ui/movers.js';
-import { act, diffView } from '../ui/review.js';
+import { act, diffView, presented } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
 /** @import { FlagConfig, PendingChange } from '../openapi.js' */
@@ -72,12 +72,13 @@ function actions(page, entry, lacked) {
   /** @type {(label: string, verb: string, more?: {class: string}) => HTMLElement} */
   const action = (label, verb, more) => button(label, async () => {
     const request = { method: 'POST', where: `${api.path('pending-changes', key)}:${verb}`, at: verb === 'approve' ? version : undefined };
+    const takesBack = verb === 'cancel' && value.step > 0 && value.state !== 'lapsed';
     const about = verb === 'resume' ? becomesAuthor
-      : verb === 'cancel' && value.step > 0 && value.state !== 'lapsed' && h('p', null, 'The flag returns to what it served before the rollout.');
-    const review = ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
+      : takesBack && h('p', null, 'The flag returns to what it served before the rollout.');
+    const review = takesBack ? async () => presented(await api.dryRun(request, '')) : ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
       { view: await reviewOf(key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
     ));
-    await change({ title: `${label} "${title}"?`, about, review, label, request, environments: [], danger: verb === 'cancel' });
+    await change({ title: `${label} "${title}"?`, about, review, label, request, environments: [], danger: verb === 'cancel', urgent: takesBack });
     await page.refresh();
   }, more);
   const [{ key: flag, environment }] = value.writes;

@@ -23,5 +23,6 @@ export function moversView(movers, effects) {
   return h(
     'section', { class: 'movers', 'aria-label': 'Who gains and who loses' }, flags.slice(0, OPEN_MAX).map(flagView),
     rest.length > 0 && h('details', null, h('summary', null, `${rest.length} more`), rest.map(flagView)), notes.map((text) => hint(text)),
+    flags.some(({ groups }) => groups.length > 0) && hint('A group is the subjects who go from one rule to the other, like its example. It may be only a part of either rule.'),
   );
 }

@@ -58,7 +58,7 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
-function presented({ warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
+export function presented({ warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [

@@ -137,8 +137,8 @@ fn a_share_is_exact_and_of_its_group() {
         own(salted),
         &[
             "f in staging",
-            "lose it | 12.5% (50% of those here who have it) | default | country in DE | key=user-",
-            "gain it | 37.5% | default | country in DE | key=user-",
+            "lose it | 12.5% (50% of those here who have it) | default | country in DE | key=anyone-",
+            "gain it | 37.5% | default | country in DE | key=anyone-",
         ],
     );
 }
@@ -241,6 +241,22 @@ fn keys_that_enter_or_leave_a_large_segment_are_counted() {
             "f in staging",
             "lose it | 1 subject | in_segment beta | default | key=c0",
             "gain it | 3 subjects | default | in_segment beta | key=c500",
+        ],
+    );
+}
+
+#[test]
+fn a_member_with_a_common_key_does_not_stand_for_everyone() {
+    check(
+        vec![
+            segment(json!({"included": ["user-1"]})),
+            own(policy(&[(&[in_segment("beta")], 100.0)], 0.0)),
+        ],
+        segment(json!({"included": ["user-2"]})),
+        &[
+            "f in staging",
+            "lose it | 1 subject | in_segment beta | default | key=user-1",
+            "gain it | 1 subject | default | in_segment beta | key=user-2",
         ],
     );
 }

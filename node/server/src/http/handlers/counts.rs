@@ -257,15 +257,10 @@ pub(super) fn mistakes(
 
 /// The key that differs least, if that is about one letter in four or less.
 fn nearest(view: &Machine, typed: &str) -> Option<String> {
-    let typed = typed.to_lowercase();
-    let most = (typed.len() / 4).max(1);
     let keys = view
         .objects_of(Kind::Flag, None, None)
         .map(|(id, _)| id.key());
-    let similar = keys.filter(|key| key.len().abs_diff(typed.len()) <= most);
-    let distances = similar.map(|key| (strsim::osa_distance(&typed, &key.to_lowercase()), key));
-    let (distance, key) = distances.min()?;
-    (distance <= most).then(|| key.into())
+    pennon_editing::present::words::nearest(typed, keys).map(Into::into)
 }
 
 /// This node's own counts, so that Prometheus can sum the nodes and detect their restarts.
