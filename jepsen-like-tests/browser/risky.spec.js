@@ -7,7 +7,7 @@ import { test as base } from './fixtures.js';
 
 const test = base.extend({
   async cluster({ cluster }, use) {
-    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(12);
+    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(14);
     await cluster.furnish();
     await use(cluster);
   },
@@ -15,10 +15,10 @@ const test = base.extend({
 
 test('a rollout with a canary says what it waits for', async ({ page, ui }) => {
   await ui.open('flags/checkout/releases');
-  await ui.fill('Canary hosts', '2');
+  await page.getByLabel('Canary', { exact: true }).selectOption('each');
   await ui.inspect('start-canary');
   await ui.click('Start rollout');
-  await ui.sees('on 2 canary hosts');
+  await ui.sees('on 1 canary host of each service');
   await ui.confirm('Start');
   await expect(page.locator('.ramp [aria-current] span')).toHaveText('Canary');
   await ui.sees('waiting for clients to report which hosts read the flag');

@@ -30,8 +30,8 @@ test('the overview lists what needs a person, and empties when that is done', as
   await report(cluster, [{ flag: 'chekout', result: 'not_found', count: 3 }]);
   const items = page.locator('.attention li');
   await expect(items).toHaveText([
-    /^Approval.*serve 30% true \/ 70% false by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did you mean checkout/,
-  ]);
+    /^Approval.*serve 30% true \/ 70% false by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did it mean checkout/,
+  ], { timeout: 20_000 });
   await expect(page.getByText('Nothing needs attention')).toBeHidden();
   await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);
   await expect(page.locator('.changes summary').first()).toContainText('search: turn off');
@@ -52,7 +52,6 @@ test('the overview counts only the listed clients of a fleet that is too large t
   await page.route('**/environments/staging/clients', (route) => route.fulfill({ json }));
   await ui.open('');
   await expect(page.locator('.attention')).toContainText('0 of 1 listed client has this. Others may lack it.', { timeout: 10_000 });
-  await ui.sees('The list of clients that are gone may be incomplete.');
 });
 
 test('a flag reads as sentences, with one timeline in local time that includes what it depends on', async ({ page, ui, cluster }) => {

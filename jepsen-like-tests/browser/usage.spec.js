@@ -179,7 +179,7 @@ test('a node that is cut off says on every page that it may not know every clien
   await ui.open('clients');
   await ui.sees(incomplete);
   await ui.open('');
-  await expect(page.locator('.attention')).toContainText(incomplete);
+  await expect(page.locator('.attention')).toContainText(/may be incomplete.*cannot reach a leader/, { timeout: 20_000 });
   await ui.inspect('incomplete-overview');
 });
 

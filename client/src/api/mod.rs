@@ -23,6 +23,7 @@ mod events;
 mod experiments;
 mod exposures;
 mod fields;
+mod findings;
 mod history;
 mod import;
 mod live;
@@ -43,7 +44,7 @@ mod values;
 
 pub use self::{
     alerts::*, cluster::*, delivery::*, descriptions::*, edits::*, evaluation::*, events::*,
-    experiments::*, exposures::*, history::*, import::*, live::*, movers::*, objects::*,
-    operation::*, outlines::*, preview::*, problems::*, releases::*, requests::*, usage::*,
-    values::*,
+    experiments::*, exposures::*, findings::*, history::*, import::*, live::*, movers::*,
+    objects::*, operation::*, outlines::*, preview::*, problems::*, releases::*, requests::*,
+    usage::*, values::*,
 };

@@ -214,6 +214,9 @@ operations! {
     /// Moves a change that has not started to the RFC 3339 time `at`.
     MovePending "movePending": Action Post "/v1/pending-changes/{pending}:move"
         new(pending: &str) -> PendingWritten { at: &'a str, reason: &'a str };
+    /// Lists what is wrong, with remedies.
+    ListFindings "listFindings": Read Get "/v1/findings"
+        new() -> FindingList { environment: &'a str };
     /// Lists pending changes in the order of their times, with what each does.
     GetAgenda "getAgenda": Read Get "/v1/agenda"
         new() -> Agenda { environment: &'a str, flag: &'a str };

@@ -70,7 +70,7 @@ api_types! {
     struct GuardStatus {
         /// Its metric, its query, or `canary`.
         guard: String,
-        /// Whether it allows the next step.
+        /// Whether it allows the next step. A canary is `skipped` instead of `safe` if it has not tested a streaming reader.
         verdict: String [extend("enum" = ["safe", "skipped", "waiting", "no_data", "blind", "regression"])],
         /// What is known, and what is missing.
         text: String,

@@ -278,5 +278,7 @@ api_types! {
         token_expires_at?: String,
         /// True if it is out of contact or rejected, but causes no warning, usually because it was replaced.
         excused?: bool,
+        /// Why it is rejected: `token`, or `other-cluster` if it holds a version of another cluster that is not below this one's.
+        cause?: String,
     }
 }

@@ -13,7 +13,7 @@ use jepsen_like_tests::http1::{Call, Connection, Dial};
 use jepsen_like_tests::workloads::evaluations::Observer;
 use jepsen_like_tests::workloads::registers::{self, Plan};
 use jepsen_like_tests::workloads::releases::Releases;
-use jepsen_like_tests::workloads::{Site, ended, exposures, pairs, streams};
+use jepsen_like_tests::workloads::{Site, ended, exposures, pairs, quiet, streams};
 use jepsen_like_tests::{Failure, Result};
 use pennon_client::{Client, ClientBuilder, Connector};
 use rand::RngExt;
@@ -212,6 +212,29 @@ impl Clients {
     pub(crate) fn reckon(&self) {
         self.site.stop.store(true, Ordering::Relaxed);
         self.phase.send_replace(Phase::Reckon);
+    }
+
+    /// Starts the quiet phase on a machine whose workload is done.
+    pub(crate) fn start_quiet_phase(&mut self) -> Result<()> {
+        let universe = self.universe.clone();
+        let wires = Wires {
+            universe: universe.clone(),
+            machine: self.hosts[0].machine,
+        };
+        let site = Site {
+            dial: Dial::by(Arc::new(wires)),
+            ..self.site.clone()
+        };
+        let done = self.done.clone();
+        self.hosts[0].start(|_| async move {
+            let nodes = &site.ways[0];
+            let end = quiet::run(&site, &nodes[0], &nodes[nodes.len() - 1]).await;
+            done.say(end.map(|end| universe.count(&format!("quiet phases with {end:?}"), 1)));
+        })
+    }
+
+    pub(crate) fn is_quiet_phase_done(&self) -> bool {
+        self.done.lock().len() > self.hosts.len()
     }
 
     /// Whether everybody is done.

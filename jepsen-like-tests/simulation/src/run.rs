@@ -4,7 +4,8 @@
 //! 2. For the time that was asked for, faults begin and end.
 //! 3. Everything is healed. Within [`RECOVER_MS`] a write must be acknowledged, and all nodes must be
 //!    in one state behind one leader.
-//! 4. Clients stop; every register is read through every node; the history is judged.
+//! 4. Clients stop; every register is read through every node.
+//! 5. A quiet phase must produce a receipt "to all"; the history is judged.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,6 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use jepsen_like_tests::Result;
 use jepsen_like_tests::checkers::judge::{self, Demand};
 use jepsen_like_tests::history::{Event, Header, History, Outcome, Recorder};
+use jepsen_like_tests::workloads::quiet;
 
 use super::clients::Clients;
 use super::cluster::{Cluster, addresses};
@@ -261,6 +263,12 @@ impl World {
         let end_ms = self.universe.lock().now_ms + LAST_READS_MS;
         if !self.step_until(end_ms, |world| world.clients.are_done())? {
             wrong.push(format!("the last reads took more than {LAST_READS_MS} ms"));
+            return Ok(wrong);
+        }
+        self.clients.start_quiet_phase()?;
+        let end_ms = self.universe.lock().now_ms + 2 * quiet::WAIT_MAX.as_millis() as u64;
+        if !self.step_until(end_ms, |world| world.clients.is_quiet_phase_done())? {
+            wrong.push("the quiet phase did not end".into());
         }
         let end_ms = self.universe.lock().now_ms + CALM_MS;
         if !self.step_until(end_ms, |world| world.cluster.converged())? {

@@ -295,6 +295,19 @@ impl Clients {
         Ok(())
     }
 
+    /// Runs the quiet phase, and says how it ended.
+    pub(super) async fn quiet_phase(&self, fleet: &Fleet) -> Result<String> {
+        let nodes = Vec::from_iter(
+            fleet
+                .alive()
+                .into_iter()
+                .map(|at| fleet.members()[at].api.to_string()),
+        );
+        let end =
+            crate::workloads::quiet::run(&self.site, &nodes[0], &nodes[nodes.len() - 1]).await?;
+        Ok(format!("the quiet phase ended with {end:?}"))
+    }
+
     /// What must not be and no history shows.
     pub(super) fn complaints(&self) -> Vec<String> {
         let complaints = self.site.complaints.lock();

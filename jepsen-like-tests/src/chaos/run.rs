@@ -315,6 +315,10 @@ async fn work(
         if let Err(why) = clients.read_end(fleet).await {
             broken.push(format!("what is there at the end cannot be read: {why}"));
         }
+        match clients.quiet_phase(fleet).await {
+            Ok(end) => notes.push(end),
+            Err(why) => broken.push(format!("the quiet phase: {why}")),
+        }
         let backup = backups::last(&fleet.layout().directory);
         if backup.exists() {
             match restore(fleet, &backup).await {

@@ -8,6 +8,7 @@ pub mod hostile;
 pub mod ofrep;
 pub mod pairs;
 pub mod programs;
+pub mod quiet;
 pub mod registers;
 pub mod releases;
 mod reviews;

@@ -94,6 +94,7 @@ CASES = [
     ("PennonClientsSilent", both('pennon_clients{environment="e",state="out-of-contact"}', "2")),
     ("PennonClientsRejected", both('pennon_clients{environment="e",state="rejected"}', "1")),
     ("PennonClientsRejected", both('pennon_relays{state="rejected"}', "1")),
+    ("PennonServiceRestarting", both('pennon_services_restarting{environment="e"}', "1")),
     (None, both('pennon_clients{environment="e",state="excused"}', "9")),
     ("PennonDiskFull", [{}, {"pennon_disk_free_bytes{}": "99", "pennon_complains{}": "1"}]),
     ("PennonDiskLow", [{}, {"pennon_disk_free_bytes{}": "100"}]),

@@ -147,8 +147,16 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.job }} keeps refusing the tokens of {{ $value }} clients or relays"
+          summary: "{{ $value }} clients or relays of {{ $labels.job }} get no changes; pennon doctor says which need a new token, and which a restart without the cache of another cluster"
           runbook: docs/runbook.md#pennonclientsrejected
+
+      - alert: PennonServiceRestarting
+        expr: max by (job, environment) (pennon_services_restarting) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "A service in {{ $labels.environment }} keeps restarting after a change; pennon doctor names it, and the changes"
+          runbook: docs/runbook.md#pennonservicerestarting
 
       - alert: PennonDiskFull
         expr: pennon_disk_free_bytes < pennon_disk_kept_bytes

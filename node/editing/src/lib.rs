@@ -15,6 +15,7 @@ pub mod compact;
 pub mod duration;
 pub mod earlier;
 pub mod edits;
+pub mod findings;
 pub mod host_values;
 pub mod kinds;
 pub mod lifecycle;

@@ -17,6 +17,14 @@ pub fn in_words(unix_ms: u64) -> String {
     time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
+/// Shows a time to the minute.
+pub fn moment(text: &str) -> String {
+    match text.parse::<jiff::Timestamp>() {
+        Ok(at) => at.strftime("%Y-%m-%d %H:%MZ").to_string(),
+        Err(_) => text.to_owned(),
+    }
+}
+
 /// Parses `2026-11-22T10:00:00Z`, `+7d`, `-2h`, `2h ago`, or a bare duration in the option's own direction.
 pub fn parse(text: &str, now: Timestamp, bare: Direction) -> Result<Timestamp, String> {
     let text = text.trim();

@@ -9,6 +9,7 @@
 extern crate pennon_evaluator;
 
 pub mod context;
+pub mod exits;
 pub mod leases;
 pub mod protocol;
 pub mod reviews;

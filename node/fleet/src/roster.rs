@@ -25,6 +25,7 @@ mod census;
 mod exchange;
 mod excuses;
 mod forget;
+mod processes;
 mod receipt;
 mod relays;
 mod sessions;

@@ -154,3 +154,16 @@ async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
     }
     node.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_environment_leaves_the_unused_flags_listed() {
+    let (node, api) = furnished().await;
+    let admin = admin(&api).await;
+    admin.create("/v1/flags/old", flag()).await;
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+    let before = item(&admin, "70s", "old").await;
+    assert_eq!(before["usage"], "unused");
+    admin.create("/v1/environments/preview", json!({})).await;
+    assert_eq!(item(&admin, "70s", "old").await, before);
+    node.shutdown().await;
+}

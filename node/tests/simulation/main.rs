@@ -18,6 +18,7 @@ mod event_budgets;
 mod event_loss;
 mod exposures;
 mod fencing;
+mod findings;
 mod full_disk;
 mod healed;
 mod history;

@@ -25,6 +25,7 @@ pub fn definitions() -> Map<String, Value> {
     let mut generator = settings.into_generator();
     for register in [
         super::alerts::register,
+        super::findings::register,
         super::cluster::register,
         super::delivery::register,
         super::evaluation::register,

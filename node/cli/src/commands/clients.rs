@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{ClientList, ClientStatus, ForgetTarget, ops};
+use pennon_editing::findings::clients::{client_name, incomplete, is_service, unknown_refused};
 
 use super::objects::lists::{moment, print_rows};
 use crate::failure::{Exit, Failure};
@@ -160,10 +161,17 @@ fn print_clients(asking: &Asking, list: &ClientList) -> Result<(), Failure> {
     Ok(())
 }
 
+pub(super) fn state_name(client: &ClientStatus) -> &str {
+    match client.cause.as_deref() {
+        Some("other-cluster") => "rejected (other cluster)",
+        _ => &client.state,
+    }
+}
+
 fn client_row(client: &ClientStatus) -> Vec<Cell> {
     let state = match (client.state.as_str(), &client.last_seen_at) {
         ("out-of-contact" | "rejected", Some(time)) => absence(
-            format!("{} since {}", client.state, moment(time)),
+            format!("{} since {}", state_name(client), moment(time)),
             client.excused,
         ),
         (state, _) => state.into(),
@@ -196,46 +204,10 @@ fn client_row(client: &ClientStatus) -> Vec<Cell> {
     ]
 }
 
-/// Whether the list may lack clients that are gone, because a node's list was late or the response was truncated.
-pub(super) fn may_omit_absent(list: &ClientList) -> bool {
-    list.others_incomplete == Some(true)
-        || list.missing_members.is_some()
-        || list.others.len() < list.others_total
-}
-
-/// `ID (SERVICE)`.
-pub(super) fn client_name(client: &ClientStatus) -> String {
-    match client
-        .service
-        .as_ref()
-        .filter(|service| **service != client.id)
-    {
-        Some(service) => format!("{} ({service})", client.id),
-        None => client.id.clone(),
-    }
-}
-
-pub(super) fn is_service(client: &ClientStatus) -> bool {
-    matches!(client.state.as_str(), "remote" | "on-demand")
-}
-
 /// The state of a client or relay that is out of contact or rejected.
 pub(super) fn absence(state: String, excused: Option<bool>) -> Cell {
     match excused {
         Some(true) => format!("{state} (excused)").into(),
         _ => Cell::painted(state, Paint::Warn),
-    }
-}
-
-pub(super) fn unknown_refused(count: u64) -> String {
-    let clients = counted(count as usize, "unknown client");
-    format!("{clients} rejected in the last 10 minutes, for a token that is missing or invalid")
-}
-
-pub(super) fn incomplete(list: &ClientList) -> String {
-    let text = super::delivery::INCOMPLETE;
-    match &list.missing_members {
-        Some(names) => format!("{text}: no list from {}", names.join(", ")),
-        None => text.into(),
     }
 }

@@ -10,6 +10,7 @@ use pennon_client::api::{
     AbsentClients, ClientStatus, Delivery, ExposureCount, FlagStatus, Laggard, LaggardState,
     NodePart, WriteDelivery, ops,
 };
+use pennon_editing::findings::clients::INCOMPLETE;
 use pennon_evaluator::Version;
 
 use super::objects::lists::moment;
@@ -177,8 +178,6 @@ fn people(asking: &Asking, delivery: &Delivery) -> Result<(), Failure> {
     }
 }
 
-pub(super) const INCOMPLETE: &str = "the list of clients that are gone may be incomplete";
-
 fn summary(delivery: &Delivery) -> String {
     let connected = usize::try_from(delivery.connected.unwrap_or(0)).unwrap_or(usize::MAX);
     let is_whole = delivery.nodes.iter().all(|node| node.answers);
@@ -254,7 +253,7 @@ fn missed(absent: &AbsentClients) -> Option<String> {
 fn absent_row(client: &ClientStatus) -> Vec<Cell> {
     vec![
         client.id.as_str().into(),
-        super::clients::absence(client.state.clone(), client.excused),
+        super::clients::absence(super::clients::state_name(client).into(), client.excused),
         or_dash(client.service.as_ref()).into(),
         or_dash(Some(client.version).filter(|version| *version > 0)).into(),
         or_dash(client.last_seen_at.as_deref().map(moment)).into(),

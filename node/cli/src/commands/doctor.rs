@@ -6,19 +6,14 @@
 //!
 //! Left out: mending anything.
 
-mod applications;
 mod environments;
-mod events;
 mod finding;
 mod judge;
 mod look;
 mod member;
-mod policies;
-mod recovery;
 mod relay;
-mod releases;
 mod seen;
-mod webhooks;
+mod shared;
 
 use clap::Args;
 use serde_json::json;
@@ -42,22 +37,38 @@ pub struct DoctorCommand {
 /// `pennon doctor`.
 pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let (seen, policies, events, releases, recovery, webhooks) = tokio::join!(
-        look::look(&asking, environment),
-        policies::check(&asking, environment),
-        events::check(&asking, environment),
-        releases::check(&asking, environment),
-        recovery::check(&asking, environment),
-        webhooks::check(&asking)
-    );
-    let seen = seen?;
+    let began = tokio::time::Instant::now();
+    let seen = look::look(&asking, environment).await?;
     let mut found = judge::judge(&seen);
-    if seen.base.is_some() && !seen.is_at_relay() {
-        found.extend(policies);
-        found.extend(events);
-        found.extend(releases);
-        found.extend(recovery);
-        found.extend(webhooks);
+    if let Some(all) = &seen.findings {
+        let rest = all.iter().filter(|one| !environments::is_of_clients(one));
+        found.extend(rest.cloned().map(Finding::from));
+        if seen
+            .access
+            .with
+            .as_ref()
+            .is_err_and(seen::Refusal::is_denied)
+        {
+            found.push(Finding::new(
+                State::Unknown,
+                "webhooks",
+                shared::WEBHOOKS_UNCHECKED,
+            ));
+        }
+    } else if seen.base.is_some() && !seen.is_at_relay() {
+        let within = asking
+            .timeout
+            .saturating_sub(began.elapsed())
+            .max(look::ROUND_MIN);
+        found.extend(
+            shared::SharedChecks {
+                asking: &asking,
+                environment,
+                within,
+            }
+            .run()
+            .await,
+        );
     }
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);

@@ -16,7 +16,8 @@ use serde_json::Value;
 use unicode_width::UnicodeWidthStr;
 
 use crate::failure::Failure;
-pub use pennon_editing::present::words::cut;
+pub(crate) use pennon_editing::present::words::{age, some_of};
+pub use pennon_editing::present::words::{counted, cut};
 
 /// The items of a long list that are printed; `-o json` gives all of them.
 pub const SHOWN_MAX: usize = 50;
@@ -430,25 +431,6 @@ fn wrapped(text: &str, width: usize) -> String {
     out.join("\n")
 }
 
-/// The first names, and how many more there are: `a, b and 3 more`.
-pub(crate) fn some_of(names: &[String], most: usize) -> String {
-    some_of_total(names, most, names.len())
-}
-
-/// As [`some_of`], if `names` has only some of `total`.
-pub(crate) fn some_of_total(names: &[String], most: usize, total: usize) -> String {
-    let shown = &names[..most.min(names.len())];
-    match total.saturating_sub(shown.len()) {
-        0 => shown.join(", "),
-        more => format!("{} and {more} more", shown.join(", ")),
-    }
-}
-
-/// Counts in words: `1 node`, `3 nodes`.
-pub fn counted(n: usize, what: &str) -> String {
-    format!("{n} {what}{}", if n == 1 { "" } else { "s" })
-}
-
 /// Shows a JSON value on one line, a string without its quotes.
 pub(crate) fn brief(value: &Value) -> String {
     match value {
@@ -516,16 +498,6 @@ pub(crate) fn object_name(object: &ObjectName) -> String {
 /// The name that an enum variant has in JSON.
 pub(crate) fn json_name(variant: &impl Serialize) -> String {
     or_dash(serde_json::to_value(variant).unwrap_or_default().as_str())
-}
-
-/// Formats an age in milliseconds.
-pub(crate) fn age(ms: u64) -> String {
-    match ms {
-        0..1_000 => format!("{ms}ms"),
-        1_000..60_000 => format!("{}.{}s", ms / 1_000, ms % 1_000 / 100),
-        60_000..86_400_000 => format!("{}m", ms / 60_000),
-        _ => "-".to_owned(),
-    }
 }
 
 #[cfg(test)]

@@ -34,7 +34,11 @@ pub fn plan(
         duration(ramp.every_seconds)
     )];
     lines.extend(ramp.canary.map(|count| {
-        let hosts = if count == 1 { "host" } else { "hosts" };
+        let hosts = match count {
+            _ if ramp.canary_each => "host of each service",
+            1 => "host",
+            _ => "hosts",
+        };
         let share = if ramp.metrics().is_empty() {
             ""
         } else {
@@ -84,7 +88,9 @@ fn rule(ramp: &Ramp, definitions: &BTreeMap<String, Metric>, guard: &RolloutGuar
         let bounds =
             Vec::from_iter(bounds.filter_map(|(verb, bound)| Some(format!("{verb} {}", bound?))));
         let repeats = ramp.failures.filter(|count| *count > 1);
-        let repeats = repeats.map_or(String::new(), |count| format!(" {count} times in a row"));
+        let repeats = repeats.map_or(String::new(), |count| {
+            format!(" in {count} checks in a row")
+        });
         let query = guard.query.as_deref().unwrap_or_default();
         let when = if ramp.canary.is_some() && guard.names_canaries() {
             ", at the canary step only"

@@ -94,6 +94,9 @@ pub struct Details {
     /// Whether its stream takes part in live reviews. A relay of 0.4.0 does not say.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub takes_proposals: Option<bool>,
+    /// Whether it came with a version of another cluster that is not below this one's. It refuses to go back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_foreign: bool,
 }
 
 impl Details {
@@ -106,6 +109,7 @@ impl Details {
             forgotten_ms: self.forgotten_ms.max(other.forgotten_ms),
             is_on_demand: self.is_on_demand || other.is_on_demand,
             takes_proposals: self.takes_proposals.max(other.takes_proposals),
+            is_foreign: self.is_foreign || other.is_foreign,
         }
     }
 }
@@ -179,6 +183,7 @@ impl Session {
         if !is_same {
             merged.details.serial = later.details.serial;
             merged.details.takes_proposals = later.details.takes_proposals;
+            merged.details.is_foreign = later.details.is_foreign;
         }
         if is_same || has_instance {
             merged.version = later.version.max(earlier.version);

@@ -12,6 +12,9 @@ use super::{RECENT_MS, REFRESH_MS, excuses};
 use crate::protocol::compat::ClientKey;
 use crate::protocol::sessions::{Credential, Key, Mark, Presence, Profile, Run, Session};
 
+/// A client that refuses the cluster closes its stream at once. A proxy may pass that on later.
+const FOREIGN_STREAM_MAX_MS: u64 = 60_000;
+
 /// What the rows of the roster are judged against.
 pub(super) struct Situation<'a> {
     pub(super) now_ms: u64,
@@ -132,6 +135,13 @@ impl Client {
         self.run.as_ref().map_or("", |run| &run.node)
     }
 
+    /// Whether it is rejected because it holds the state of another cluster, and not for its token.
+    pub fn refuses_cluster(&self) -> bool {
+        self.state == ClientState::Rejected
+            && self.session.details.is_foreign
+            && self.refused_ms == Some(self.seen_ms)
+    }
+
     pub fn is_relayed(&self) -> bool {
         self.run.as_ref().is_some_and(|run| run.relay.is_some())
     }
@@ -156,9 +166,14 @@ impl Client {
         let seen_ms = session.seen_ms(run.as_deref());
         let age_ms = situation.now_ms.saturating_sub(seen_ms);
         let details = session.details;
+        // It accepts after all if this cluster's version passes its own before the first message.
+        let refuses_cluster = details.is_foreign
+            && session.version == Version::ZERO
+            && seen_ms < session.began_ms + FOREIGN_STREAM_MAX_MS;
         let refused_ms = details
             .refused_ms
             .max(refused_elsewhere_ms)
+            .max(refuses_cluster.then_some(seen_ms))
             .filter(|ms| *ms >= seen_ms);
         let is_accepted = || (situation.is_accepted)(&session.profile.credential);
         let tally = situation.running.get(&session.run);
@@ -166,6 +181,7 @@ impl Client {
             Presence::Left => ClientState::Left,
             Presence::Remote if details.is_on_demand => ClientState::OnDemand,
             Presence::Remote => ClientState::Remote,
+            _ if refuses_cluster => ClientState::Rejected,
             Presence::Streaming if tally.is_some() && is_accepted() => ClientState::Streaming,
             _ if refused_ms.is_some() => ClientState::Rejected,
             Presence::Closed => ClientState::Closed,

@@ -136,6 +136,15 @@ impl LocalSessions {
         self.refresh(key, self.session(Presence::Polling, version, profile));
     }
 
+    /// Notes that the client of the stream or poll that was just noted will refuse this cluster.
+    pub fn note_foreign(&self, key: Key) {
+        let mut table = self.table();
+        if let Some(mut session) = table.get(&key).cloned() {
+            session.details.is_foreign = true;
+            table.put(key, session);
+        }
+    }
+
     /// Notes a caller that has a node evaluate, or runs on demand. One entry stands for all processes of its service.
     pub fn note_service(&self, environment: &EnvironmentKey, profile: Profile, is_on_demand: bool) {
         let token = profile.credential.token_id().unwrap_or_default();

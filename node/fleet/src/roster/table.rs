@@ -13,7 +13,7 @@ use super::{RECENT_MS, REFRESH_MS};
 use crate::protocol::sessions::{Changes, Details, Key, Mark, Presence, Run, Session};
 
 /// The most that are kept of each: silent sessions, closed ones, other ended ones, and marks.
-const ENDED_MAX: usize = 20_000;
+pub(super) const ENDED_MAX: usize = 20_000;
 /// Anybody can cause a refusal, so fewer of those are kept.
 const REFUSALS_MAX: usize = 1_000;
 /// Rows in one message.

@@ -18,6 +18,7 @@ use self::counts::Counts;
 pub use self::gathered::{Gathered, describe_readers, minute};
 use self::hosts::Hosts;
 use self::last_reads::LastReads;
+pub use self::recent::RecentReaders;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
 use crate::protocol::calls::{HostReadsCall, ProcessReadsCall, UsageCall};
@@ -30,6 +31,7 @@ mod counts;
 mod gathered;
 mod hosts;
 mod last_reads;
+mod recent;
 pub mod retirement;
 mod summary;
 
@@ -57,6 +59,7 @@ struct Record {
     reads: LastReads,
     /// The names of clients that do not report counts. Each one's stream keeps its name alive.
     unreporting: Vec<Weak<str>>,
+    readers: Option<Arc<RecentReaders>>,
 }
 
 /// Limits a name from a client.
@@ -306,8 +309,20 @@ impl Usage {
             .unclosed
             .retain(|head| !open.contains(&head.id));
         gathered.used = self.with(name, |record, _| record.reads.flushed().clone());
+        gathered.used.since_ms = self.recorded_since_ms();
         gathered.add_counted_reads();
         gathered
+    }
+
+    /// Nodes record all environments alike, so a record that begins later is that of an environment that did not exist.
+    fn recorded_since_ms(&self) -> Option<u64> {
+        let mut all = self
+            .environments
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        all.values_mut()
+            .filter_map(|record| record.reads.flushed().since_ms)
+            .min()
     }
 
     /// Who reads the flag of a rollout with a canary, as far as the members answer in time.

@@ -41,6 +41,7 @@ use crate::webhook_queues::WebhookQueues;
 
 mod lost_kill_switches;
 mod peer_handler;
+pub(crate) mod restarts;
 pub(crate) mod results;
 pub(crate) mod results_cache;
 pub(crate) mod results_job;
@@ -67,6 +68,8 @@ pub struct Core {
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) usage: Arc<Usage>,
     pub(crate) roster: Arc<Roster>,
+    pub(crate) restarts: restarts::Restarts,
+    pub(crate) stored_warnings: Arc<tokio::sync::Mutex<pennon_editing::findings::StoredWarnings>>,
     pub(crate) reviews: Arc<Reviews>,
     pub(crate) sinks: Arc<Sinks>,
     pub(crate) webhook_queues: Arc<WebhookQueues>,

@@ -26,10 +26,20 @@ pub(crate) struct FleetSample {
     pub(crate) services: BTreeMap<(EnvironmentKey, String, &'static str), u64>,
     relays: BTreeMap<&'static str, u64>,
     missing_members: u64,
+    restarting: BTreeMap<EnvironmentKey, usize>,
     pub(super) expiring_tokens: u64,
 }
 
 impl FleetSample {
+    /// Adds the number of services in a crash loop.
+    pub(crate) fn with_restarting(
+        mut self,
+        counts: impl Iterator<Item = (EnvironmentKey, usize)>,
+    ) -> Self {
+        self.restarting.extend(counts);
+        self
+    }
+
     pub(crate) fn of(census: &Census, view: &Machine) -> Self {
         let mut sample = Self {
             missing_members: census.missing.len() as u64,
@@ -119,6 +129,15 @@ impl Page {
             .iter()
             .map(|(state, count)| ("state", *state, whole(*count)));
         self.several("pennon_relays", "Relays of the whole cluster", relays);
+        let restarting = sample
+            .restarting
+            .iter()
+            .map(|(key, count)| ("environment", key.as_str(), whole(*count as u64)));
+        self.several(
+            "pennon_services_restarting",
+            "Services that keep restarting since a change of something that they read",
+            restarting,
+        );
         let help = "Members whose list of clients this node has not copied lately";
         self.one(
             "pennon_roster_missing_members",

@@ -1,26 +1,29 @@
 //! Watches the processes that read the flag of a rollout with a canary. `judge` decides, and the planner enforces the limits.
 
 mod fleet;
+mod host;
 mod judge;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
-use pennon_fleet::protocol::readers::Reader;
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::level::CANARY_COVERAGE;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
-    Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState,
+    Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState, Ramp,
 };
 use serde_json::json;
 use tokio::time::sleep;
 
-use self::fleet::{Fleet, Process};
+use self::fleet::Fleet;
 use self::judge::{CanaryVerdict, Situation};
 use super::guard::{GuardVerdict, Reading};
 use super::scheduler::Entry;
@@ -29,6 +32,8 @@ use crate::core::Core;
 const ROUND: Duration = Duration::from_secs(1);
 /// A reason to wait that has only changed its words is rewritten no more often.
 const REWRITE_MS: u64 = 10_000;
+/// A new reader shows in the reports of its hosts at once, so the list of earlier ones can be old.
+const READERS_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// `None` unless the rollout has a canary and has started.
 async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<CanaryVerdict> {
@@ -38,7 +43,12 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
     if !is_enabled || unreached(&view, &policy).is_some() {
         return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
     }
-    let (readers, census) = tokio::join!(core.usage.readers(key, ROUND), core.roster.read());
+    let environment = policy.environment()?;
+    let (readers, known, census) = tokio::join!(
+        core.usage.readers(key, ROUND),
+        core.usage.recent_readers(environment, READERS_AGE_MAX),
+        core.roster.read()
+    );
     // The sessions of fewer missing members grow old, which makes the fleet unsure of just their hosts.
     if census.is_incomplete {
         return Some(CanaryVerdict::Unsure(format!(
@@ -46,45 +56,88 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
             census.missing.join(", ")
         )));
     }
-    let processes = census
-        .processes_in(policy.environment()?)
-        .filter_map(|client| {
-            let profile = Some(client.profile()).filter(|profile| profile.reports_counts)?;
-            let reader = Reader {
-                service: profile.service.clone()?,
-                host: profile.host.clone()?,
-            };
-            let process = Process {
-                id: client.client_key().process_id(),
-                started_ms: client.session.started_ms(),
-                began_ms: client.session.began_ms,
-                seen_ms: client.seen_ms,
-                presence: client.session.presence,
-            };
-            Some((reader, process))
-        });
+    let stored = canary.services.iter().chain(canary.tested.iter().flatten());
+    let known = known.of(policy.key()).chain(stored).cloned();
     let every_ms = u64::from(ramp.every_seconds) * 1_000;
     let fleet = Fleet::new(
         core.sharing.time_ms(),
         change.timeline.first()?.at_ms,
         every_ms,
     )
-    .with(readers, processes);
+    .with(known, readers, census.processes_by_host(environment));
     let situation = Situation {
         canary,
-        count: ramp.canary? as usize,
-        every_ms,
+        count: host_count(ramp),
+        percentages_ms: percentages_ms(change).unwrap_or(canary.since_ms),
         due_ms: change.due_ms,
         is_canary_step: change.is_at_canary(),
         fleet: &fleet,
     };
-    Some(situation.judge())
+    Some(match situation.judge() {
+        CanaryVerdict::Act(CanaryAction::Cover {
+            hosts, failures, ..
+        }) if view.level() < CANARY_COVERAGE => {
+            CanaryVerdict::Act(CanaryAction::Serve { hosts, failures })
+        }
+        verdict => verdict,
+    })
+}
+
+fn host_count(ramp: &Ramp) -> Option<usize> {
+    if ramp.canary_each {
+        None
+    } else {
+        ramp.canary.map(|count| count as usize)
+    }
+}
+
+/// When the first percentage began, or a person last resumed the rollout.
+fn percentages_ms(change: &PendingChange) -> Option<u64> {
+    let first = change
+        .timeline
+        .iter()
+        .filter(|one| one.event == "step")
+        .nth(1)?;
+    let resumed_ms = change.latest("resumed").map_or(0, |one| one.at_ms);
+    Some(
+        first
+            .at_ms
+            .max(resumed_ms)
+            .min(change.canary.as_ref()?.since_ms),
+    )
+}
+
+/// Names the readers that a new rollout's canary will probably not test.
+pub(crate) async fn forecast(core: &Core, policy: &ObjectId, ramp: &Ramp) -> Option<String> {
+    ramp.canary?;
+    let environment = policy.environment()?;
+    core.view().compiled(environment)?;
+    let (known, census) = tokio::join!(
+        core.usage.recent_readers(environment, Duration::ZERO),
+        core.roster.read()
+    );
+    let now_ms = census.now_ms;
+    let fleet = Fleet::new(now_ms, now_ms, u64::from(ramp.every_seconds) * 1_000).with(
+        known.of(policy.key()).cloned(),
+        BTreeMap::new(),
+        census.processes_by_host(environment),
+    );
+    let situation = Situation {
+        canary: &Canary::default(),
+        count: host_count(ramp),
+        due_ms: now_ms,
+        is_canary_step: true,
+        percentages_ms: now_ms,
+        fleet: &fleet,
+    };
+    situation.forecast()
 }
 
 /// The canary among the guards. It is read before every step, so that no step passes an exit that the watcher has not seen yet.
 pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Option<Reading> {
     let (verdict, text) = match judge_now(core, key, change).await? {
         CanaryVerdict::Quiet(text) => (GuardVerdict::Safe, text),
+        CanaryVerdict::Untested(text) => (GuardVerdict::Skipped, text),
         CanaryVerdict::Running(text) => (GuardVerdict::Running, text),
         CanaryVerdict::Unsure(text) => (GuardVerdict::Waiting, text),
         CanaryVerdict::Harm(text) => (GuardVerdict::Harm, text),
@@ -131,7 +184,10 @@ fn action_for(
     may_rewrite: bool,
 ) -> Option<PendingAction> {
     let action = match verdict {
-        CanaryVerdict::Quiet(_) | CanaryVerdict::Running(_) | CanaryVerdict::Unsure(_) => {
+        CanaryVerdict::Quiet(_)
+        | CanaryVerdict::Untested(_)
+        | CanaryVerdict::Running(_)
+        | CanaryVerdict::Unsure(_) => {
             return None;
         }
         CanaryVerdict::Harm(why) => {

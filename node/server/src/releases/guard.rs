@@ -21,7 +21,7 @@ const FAILING_WAIT: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum GuardVerdict {
     Safe,
-    /// It does not apply at this step.
+    /// It does not apply at this step, or it is a canary that leaves a streaming reader untested.
     Skipped,
     /// It needs more time, as expected. The step goes on, and is not held.
     Running,

@@ -1,6 +1,6 @@
 //! What the leader does for pending changes, and webhooks. The store decides each transition; this module only asks.
 
-mod canary;
+pub(crate) mod canary;
 pub(crate) mod finalizer;
 pub(crate) mod guard;
 mod prometheus;

@@ -582,6 +582,7 @@ impl Shared {
         self.spawn(core.sinks.clone().run());
         self.spawn(core.webhook_queues.clone().run());
         let (core, integrations) = (Arc::new(core), &self.app.integrations);
+        self.spawn(core.clone().watch_restarts());
         self.spawn(scheduler::run(core.clone(), integrations.clone()));
         self.spawn(webhooks::run(core.clone(), integrations.clone()));
         self.spawn(finalizer::run(core.clone()));
@@ -694,6 +695,8 @@ impl Shared {
             recorder,
             sinks: Arc::new(Sinks::new(sharing.clone(), self.sinks.clone())),
             indexes: Arc::default(),
+            restarts: Default::default(),
+            stored_warnings: Arc::default(),
             results: crate::core::results_cache::ResultsCache::new(stop()),
             webhook_queues: Arc::new(WebhookQueues::open(
                 sharing.clone(),

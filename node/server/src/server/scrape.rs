@@ -58,7 +58,11 @@ impl Source for Arc<App> {
                 skew_ms: core.sharing.clock.skew_ms(),
                 voter_target: autopilot::config(&core.view()).voters,
                 streams: core.hub().streams(),
-                fleet: FleetSample::of(&core.roster.read_cached(), &core.view()),
+                fleet: FleetSample::of(&core.roster.read_cached(), &core.view()).with_restarting(
+                    core.view()
+                        .environments()
+                        .map(|key| (key.clone(), core.restarts.of(key).len())),
+                ),
                 events: core.exposures().store().map_or(Vec::new(), |store| {
                     core.view()
                         .environments()

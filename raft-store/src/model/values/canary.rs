@@ -36,6 +36,10 @@ pub struct Canary {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_ms: Option<u64>,
+    /// The services that have a canary. It is empty if the canary was skipped, and absent below feature level 14.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tested: Option<Vec<String>>,
 }
 
 /// What the leader does about a canary.
@@ -55,11 +59,21 @@ pub enum CanaryAction {
     Proceed(String),
     /// Leaves the decision to a person, for this reason.
     Suspend(String),
+    /// As `Serve`, with the services that these hosts test. During an attempt, it replaces the hosts.
+    #[doc(hidden)]
+    Cover {
+        hosts: Vec<String>,
+        services: Vec<String>,
+        failures: u32,
+    },
 }
 
 impl Canary {
     /// The name under which it is reported among the guards.
     pub const GUARD: &str = "canary";
+    /// The most hosts at once, if each service has a canary.
+    #[doc(hidden)]
+    pub const SERVICES_MAX: u32 = 3_000;
 
     /// Begins a step. The canary step waits for its hosts first.
     pub fn begin_step(&mut self, is_canary_step: bool, now_ms: u64) {
@@ -72,6 +86,9 @@ impl Canary {
     /// Forgets what happened before a person resumed a suspended rollout.
     pub fn start_over(&mut self, is_canary_step: bool, now_ms: u64) {
         self.exposed.clone_from(&self.hosts);
+        if is_canary_step && !self.is_serving {
+            self.tested.iter_mut().for_each(Vec::clear);
+        }
         self.attempts = u32::from(self.is_serving);
         self.failures = 0;
         self.is_waiting = is_canary_step;
@@ -86,7 +103,10 @@ impl Canary {
     pub fn take(&mut self, action: &CanaryAction, count: u32, now_ms: u64) -> Result<(), Fault> {
         match action {
             CanaryAction::Watch(services) => extend(&mut self.services, services),
-            CanaryAction::Serve { hosts, failures } => {
+            CanaryAction::Serve { hosts, failures }
+            | CanaryAction::Cover {
+                hosts, failures, ..
+            } => {
                 let count = count as usize;
                 extend(&mut self.exposed, hosts);
                 require(
@@ -95,7 +115,12 @@ impl Canary {
                     format!("at most {count} hosts at once, and {} in all", 2 * count),
                 )?;
                 self.hosts.clone_from(hosts);
-                self.attempts += 1;
+                let mut is_extension = false;
+                if let CanaryAction::Cover { services, .. } = action {
+                    self.tested = Some(services.clone());
+                    is_extension = self.is_serving;
+                }
+                self.attempts += u32::from(!is_extension);
                 self.failures = *failures;
                 self.is_serving = true;
                 self.is_waiting = true;

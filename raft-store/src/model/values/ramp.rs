@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{RolloutGuard, StoredValue, require};
-use crate::model::level::{CANARIES, CANARY_GUARDS, GUARDS, RELEASES};
+use crate::model::level::{CANARIES, CANARY_COVERAGE, CANARY_GUARDS, GUARDS, RELEASES};
 
 const STEPS_MAX: usize = 20;
 const GUARDS_MAX: usize = 10;
@@ -62,6 +62,10 @@ pub struct Ramp {
     /// Serves the variant on this many hosts first, and watches the processes that read the flag at every step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<u32>,
+    /// With a `canary` of 1, takes one host of every service that reads the flag.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub canary_each: bool,
 }
 
 impl StoredValue for Ramp {
@@ -74,6 +78,11 @@ impl StoredValue for Ramp {
                 .is_none_or(|count| (1..=CANARY_HOSTS_MAX).contains(&count)),
             "/canary",
             format!("must be 1 to {CANARY_HOSTS_MAX} hosts"),
+        )?;
+        require(
+            !self.canary_each || self.canary == Some(1),
+            "/canary_each",
+            "needs a canary of 1",
         )?;
         let steps = self.percentages();
         require(
@@ -187,6 +196,9 @@ impl Ramp {
 
     /// The feature level at which all nodes can read it.
     pub fn level(&self) -> u32 {
+        if self.canary_each {
+            return CANARY_COVERAGE;
+        }
         if self.canary.is_some() {
             let names_canaries = self.all_guards().any(|guard| guard.names_canaries());
             return if names_canaries {

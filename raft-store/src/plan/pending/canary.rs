@@ -4,7 +4,7 @@ use pennon_evaluator::document::{Document, Policy};
 
 use super::steps::{explained, new_experiment};
 use super::{Decision, Transition, invalid, put};
-use crate::model::values::{CanaryAction, PendingChange, PendingState};
+use crate::model::values::{Canary, CanaryAction, PendingChange, PendingState};
 use crate::plan::approvals::Approved;
 use crate::plan::forecast::Forecast;
 
@@ -13,10 +13,19 @@ impl Transition<'_> {
         let is_allowed = match action {
             CanaryAction::Watch(_) => true,
             CanaryAction::Withdraw(_) => self.change.is_at_canary(),
-            CanaryAction::Serve { .. } if !self.change.is_at_canary() => false,
+            CanaryAction::Serve { .. } | CanaryAction::Cover { .. }
+                if !self.change.is_at_canary() =>
+            {
+                false
+            }
             _ => self.change.state == PendingState::Active,
         };
-        if is_allowed && matches!(action, CanaryAction::Serve { .. }) {
+        if is_allowed
+            && matches!(
+                action,
+                CanaryAction::Serve { .. } | CanaryAction::Cover { .. }
+            )
+        {
             self.check_permission(&[]);
             if self.change.state != PendingState::Active {
                 return self.save();
@@ -33,9 +42,12 @@ impl Transition<'_> {
             u64::from(ramp.every_seconds) * 1_000,
             now_ms,
         );
-        canary
-            .take(&action, ramp.canary.unwrap_or(0), now_ms)
-            .map_err(invalid)?;
+        let count = if ramp.canary_each {
+            Canary::SERVICES_MAX
+        } else {
+            ramp.canary.unwrap_or(0)
+        };
+        canary.take(&action, count, now_ms).map_err(invalid)?;
         match action {
             CanaryAction::Watch(_) => {}
             CanaryAction::Wait(why) => self.hold(why),
@@ -50,7 +62,7 @@ impl Transition<'_> {
                 };
                 self.record(event, why);
             }
-            CanaryAction::Serve { hosts, .. } => {
+            CanaryAction::Serve { hosts, .. } | CanaryAction::Cover { hosts, .. } => {
                 self.record("served", hosts.join(", "));
                 self.change.held = None;
                 return self.rewrite_rule(earlier);

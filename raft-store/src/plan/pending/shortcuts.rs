@@ -79,6 +79,11 @@ impl Transition<'_> {
     pub(in crate::plan) fn take_shortcut(&mut self, shortcut: &Shortcut) {
         let was = self.change.state;
         if !shortcut.keeps {
+            if self.change.is_at_canary()
+                && let Some(canary) = &mut self.change.canary
+            {
+                canary.tested.iter_mut().for_each(Vec::clear);
+            }
             self.advance(Vec::new());
             if self.change.state.is_open() {
                 self.change.state = was;

@@ -2,19 +2,13 @@
 //!
 //! What must hold: whoever is connected and lacks it is named, some of them at least.
 
-use pennon_client::admin::{EnvironmentStatus, Laggard, LaggardState};
+use jiff::Timestamp;
+use pennon_editing::findings::clients;
 
-use super::applications::applications;
 use super::finding::{Finding, State};
 use super::judge::unseen;
-use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
-use crate::output::terminal::{age, counted, cut, some_of_total};
-
-/// So many of those who lack a version are named.
-const NAMED_MAX: usize = 5;
-
-/// The longest name of an application that is shown, in characters.
-const NAME_CHARS_MAX: usize = 60;
+use super::seen::{Access, ClientsSeen, EnvironmentSeen, Refusal, Seen};
+use crate::output::terminal::counted;
 
 pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
     const CHECK: &str = "environments";
@@ -35,10 +29,7 @@ pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
         let none = Finding::new(State::Warning, CHECK, "no environments exist yet");
         return vec![none.todo("pennon env create production")];
     }
-    let each = all.iter().flat_map(|one| {
-        let served = std::iter::once(environment(one, &seen.access));
-        served.chain(applications(one, seen.now))
-    });
+    let each = all.iter().flat_map(|one| environment(one, seen));
     let left = (seen.environments_left > 0).then(|| {
         let left = counted(seen.environments_left, "environment");
         let text = format!("{left} skipped: too many to check at once");
@@ -65,24 +56,70 @@ pub(super) fn at_relay(seen: &Seen) -> impl Iterator<Item = Finding> {
     })
 }
 
-fn environment(seen: &EnvironmentSeen, access: &Access) -> Finding {
-    let (state, text, todo) = match (&seen.served, &seen.status) {
-        (Err(refusal), _) => unserved(&seen.name, refusal, access),
-        (Ok(()), Ok(status)) => who_has_it(status),
-        (Ok(()), Err(refusal)) if refusal.is_denied() => {
-            let text = "this token can fetch flags but cannot read delivery status";
-            (State::Good, text.to_owned(), None)
-        }
-        (Ok(()), Err(refusal)) => {
-            let text = format!("could not read delivery status: {}", refusal.why);
-            (State::Unknown, text, None)
+/// What keeps this token from fetching flags takes the place of the delivery status.
+fn environment(one: &EnvironmentSeen, seen: &Seen) -> Vec<Finding> {
+    let name = &one.name;
+    let mut found = match &one.details {
+        Some(details) => of_clients(name, details, seen.now),
+        None => {
+            let all = seen
+                .findings
+                .iter()
+                .flatten()
+                .filter(|finding| is_of_clients(finding));
+            let own = all.filter(|finding| finding.environment.as_ref() == Some(name));
+            own.cloned().map(Finding::from).collect()
         }
     };
-    let text = format!("environment {}: {text}", seen.name);
-    Finding {
-        todo,
-        ..Finding::new(state, "environment", text)
+    if let Err(refusal) = &one.served {
+        let (state, text, todo) = unserved(name, refusal, &seen.access);
+        found.retain(|finding| finding.check != "environment");
+        found.insert(
+            0,
+            Finding {
+                todo,
+                ..Finding::new(state, "environment", format!("environment {name}: {text}"))
+            },
+        );
     }
+    found
+}
+
+/// Whether a node's finding is listed under its environment.
+pub(super) fn is_of_clients(finding: &pennon_client::api::Finding) -> bool {
+    matches!(
+        finding.check.as_str(),
+        "environment" | "clients" | "token-expiry" | "evaluations"
+    )
+}
+
+fn of_clients(name: &str, seen: &ClientsSeen, now: Timestamp) -> Vec<Finding> {
+    let mut found = vec![match &seen.status {
+        Ok(status) => clients::delivery(name, &status.delivery, status.changed_at),
+        Err(refusal) if refusal.is_denied() => {
+            let text = format!(
+                "environment {name}: this token can fetch flags but cannot read delivery status"
+            );
+            State::Good.finding("environment", text)
+        }
+        Err(Refusal { why, .. }) => State::Unknown.finding(
+            "environment",
+            format!("environment {name}: could not read delivery status: {why}"),
+        ),
+    }];
+    if let Ok(list) = &seen.clients {
+        found.extend(clients::of_list(name, list, now));
+    }
+    if let Ok(list) = &seen.usage {
+        found.extend(clients::mistakes(name, &list.mistakes, list.mistakes_total));
+    }
+    // What keeps the status from being read is reported with it.
+    let failure = seen.clients.as_ref().err().or(seen.usage.as_ref().err());
+    if let (Some(Refusal { why, .. }), Ok(_)) = (failure, &seen.status) {
+        let text = format!("environment {name}: could not read its clients or their usage: {why}");
+        found.push(State::Unknown.finding("clients", text));
+    }
+    found.into_iter().map(Finding::from).collect()
 }
 
 /// What was found of an environment, and what to do.
@@ -124,62 +161,4 @@ fn unserved(name: &str, refusal: &Refusal, access: &Access) -> Found {
         }
     };
     (state, text, Some(todo))
-}
-
-fn who_has_it(status: &EnvironmentStatus) -> Found {
-    let (delivery, version) = (&status.delivery, status.changed_at);
-    let counts = |one: &&Laggard| one.state != LaggardState::Disconnected;
-    let missing: Vec<_> = delivery.laggards.iter().filter(counts).collect();
-    if missing.is_empty() {
-        let text = match delivery.connected {
-            0 => "no named client is connected".to_owned(),
-            1 => format!("the connected client has version {version}"),
-            n => format!("all {n} connected clients have version {version}"),
-        };
-        let unnamed = match delivery.unnamed {
-            0 => String::new(),
-            n => format!("; {n} unnamed (status unknown)"),
-        };
-        return (State::Good, text + &unnamed, None);
-    }
-    let named = Vec::from_iter(missing.iter().map(|one| named(one)));
-    // A response names only some of a large fleet.
-    let lagging = delivery.connected.saturating_sub(delivery.acknowledged) as usize;
-    let named = some_of_total(&named, NAMED_MAX, lagging.max(named.len()));
-    // Who was connected to a node that is gone has perhaps found another one.
-    let is_known = |one: &&Laggard| one.state != LaggardState::NodeUnreachable;
-    let state = match missing.iter().any(is_known) {
-        true => State::Bad,
-        false => State::Warning,
-    };
-    let text = format!("version {version} has not reached {named}");
-    let all = format!("Details: pennon status --env {}", status.environment);
-    let todo = format!("Check their logs or restart them. {all}");
-    (state, text, Some(todo))
-}
-
-/// Who lacks a version, what he has, and when he was heard of.
-fn named(laggard: &Laggard) -> String {
-    let seen = laggard.last_seen.map(|seen| {
-        let ms = u64::try_from(seen.as_millis()).unwrap_or(u64::MAX);
-        format!(", last seen {} ago", age(ms))
-    });
-    let (name, seen) = (cut(&laggard.id, NAME_CHARS_MAX), seen.unwrap_or_default());
-    format!("{name} (at {}{seen})", laggard.version)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    #[test]
-    fn laggards_that_a_response_does_not_name_are_counted() {
-        let laggard = json!({"id": "shop", "environment": "e", "node": "n1", "version": 6, "state": "connected", "last_seen_ms": null});
-        let status = json!({
-            "environment": "e", "version": 7, "changed_at": 7, "digest": "", "staleness_bound_ms": 10_000,
-            "connected": 4_000, "acknowledged": 0, "laggards": vec![laggard; 1_000], "laggards_total": 4_000,
-        });
-        let (_, text, _) = super::who_has_it(&serde_json::from_value(status).unwrap());
-        assert!(text.ends_with("shop (at 6) and 3995 more"), "{text}");
-    }
 }

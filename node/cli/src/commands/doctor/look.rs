@@ -11,20 +11,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join_all, join4};
 use http::header::{DATE, IF_NONE_MATCH};
 use http::{HeaderMap, HeaderValue, Method};
 use jiff::Timestamp;
 use pennon_client::admin::{Admin, Collection};
-use pennon_client::api::{Operation, ops};
+use pennon_client::api::{Finding, Operation, ops};
 use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector, compat};
 use pennon_evaluator::Code;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
 
+use super::finding::State;
 use super::seen::{
-    Access, Advertised, Clock, EnvironmentSeen, Given, Node, Numbers, Place, Reached, Ready,
-    Refusal, Seen, Silence, TokenGiven,
+    Access, Advertised, ClientsSeen, Clock, EnvironmentSeen, Given, Node, Numbers, Place, Reached,
+    Ready, Refusal, Seen, Silence, TokenGiven,
 };
 use crate::failure::Failure;
 use crate::remote::connection::Asking;
@@ -34,7 +35,7 @@ use crate::remote::connection::Asking;
 const ROUNDS: u32 = 3;
 
 /// A round takes at least so long where it has to: nodes themselves wait a second for each other.
-const ROUND_MIN: Duration = Duration::from_millis(1_500);
+pub(super) const ROUND_MIN: Duration = Duration::from_millis(1_500);
 
 /// So many environments are looked at: each costs every member a question.
 const ENVIRONMENTS_MAX: usize = 20;
@@ -60,22 +61,33 @@ pub(super) async fn look(asking: &Asking, environment: Option<&str>) -> Result<S
         id: member.id,
         place: asker.advertised(&place.url, &member.api).await,
     });
-    let (advertised, access, environments) = join3(
+    let (advertised, access, environments, findings) = join4(
         join_all(advertised),
         asker.access(&place.url),
         asker.environments(&place.url, environment),
+        asker.findings(&place.url, environment),
     )
     .await;
-    let (environments, environments_left) = match environments? {
+    let (mut environments, environments_left) = match environments? {
         Ok((all, left)) => (Ok(all), left),
         Err(refusal) => (Err(refusal), 0),
     };
+    let findings = findings?;
+    if let (None, Ok(all)) = (&findings, &mut environments) {
+        let admin = asker.with_token(&place.url)?.with_stale_reads();
+        join_all(
+            all.iter_mut()
+                .map(async |one| one.details = Some(clients(&admin, &one.name).await)),
+        )
+        .await;
+    }
     Ok(Seen {
         now: Timestamp::now(),
         access: access?,
         advertised,
         environments,
         environments_left,
+        findings,
         base: Some(at),
         given,
     })
@@ -99,6 +111,7 @@ fn nobody(given: Vec<Given>) -> Seen {
         advertised: Vec::new(),
         environments: Err(refusal()),
         environments_left: 0,
+        findings: None,
     }
 }
 
@@ -216,6 +229,28 @@ impl Asker<'_> {
         })
     }
 
+    /// `None` if the request is refused. It has the time of the last two rounds.
+    async fn findings(
+        &self,
+        url: &str,
+        environment: Option<&str>,
+    ) -> Result<Option<Vec<Finding>>, Failure> {
+        let admin = self.with_token(url)?.with_timeout(2 * self.within);
+        Ok(
+            match admin
+                .call(ops::ListFindings::new().environment(environment))
+                .await
+            {
+                Ok(list) => Some(list.into_inner().items),
+                Err(error) if error.status().is_some() => None,
+                Err(error) => Some(vec![State::Unknown.finding(
+                    "findings",
+                    format!("could not read the node's findings: {}", said(&error)),
+                )]),
+            },
+        )
+    }
+
     /// Looks at one environment, or at all that the token may see; says how many are left out.
     async fn environments(
         &self,
@@ -246,8 +281,6 @@ async fn names(admin: &Admin) -> Result<(Vec<String>, usize), Error> {
 }
 
 async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
-    let stale = admin.clone().with_stale_reads();
-
     // Whoever has any needs none: what is asked is whether there would be one.
     let any = ops::GetSnapshot::new(&name).header(IF_NONE_MATCH, HeaderValue::from_static("*"));
     // It evaluates nothing, so receipts need not allow for it.
@@ -255,22 +288,34 @@ async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
         http::HeaderName::from_static("pennon-usage"),
         HeaderValue::from(0),
     );
-    let (served, status, clients, usage) = tokio::join!(
-        admin.call(any),
-        stale.environment_status(&name),
-        stale.call(ops::ListClients::new(&name)),
-        stale.call(ops::ListUsage::new(&name).period(Duration::from_hours(1))),
-    );
+    let served = admin
+        .call(any)
+        .await
+        .map(drop)
+        .map_err(|error| refusal(&error));
     EnvironmentSeen {
+        name,
+        served,
+        details: None,
+    }
+}
+
+async fn clients(admin: &Admin, name: &str) -> ClientsSeen {
+    let (status, clients, usage) = tokio::join!(
+        admin.call(ops::GetStatus::new(name)),
+        admin.call(ops::ListClients::new(name)),
+        admin.call(ops::ListUsage::new(name).period(Duration::from_hours(1))),
+    );
+    ClientsSeen {
         clients: clients
             .map(|list| list.into_inner())
             .map_err(|error| refusal(&error)),
         usage: usage
             .map(|list| list.into_inner())
             .map_err(|error| refusal(&error)),
-        served: served.map(drop).map_err(|error| refusal(&error)),
-        status: status.map_err(|error| refusal(&error)),
-        name,
+        status: status
+            .map(|status| status.into_inner())
+            .map_err(|error| refusal(&error)),
     }
 }
 

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use pennon_client::admin::{Cluster, EnvironmentStatus};
-use pennon_client::api::{ClientList, UsageList};
+use pennon_client::admin::Cluster;
+use pennon_client::api::{ClientList, EnvironmentStatus, Finding, UsageList};
 use pennon_evaluator::Code;
 
 /// `Date` tells whole seconds, of a clock that may have been looked at a second ago.
@@ -29,6 +29,8 @@ pub(super) struct Seen {
     pub(super) environments: Result<Vec<EnvironmentSeen>, Refusal>,
     /// How many more there are.
     pub(super) environments_left: usize,
+    /// The node's own findings, unless it is older or refuses the token.
+    pub(super) findings: Option<Vec<Finding>>,
 }
 
 /// An address that was given.
@@ -131,6 +133,12 @@ pub(super) struct EnvironmentSeen {
     pub(super) name: String,
     /// Whether an application with this token would get its flags.
     pub(super) served: Result<(), Refusal>,
+    /// Read only without the node's findings.
+    pub(super) details: Option<ClientsSeen>,
+}
+
+#[derive(Debug)]
+pub(super) struct ClientsSeen {
     /// Who has the last change.
     pub(super) status: Result<EnvironmentStatus, Refusal>,
     pub(super) clients: Result<ClientList, Refusal>,

@@ -8,6 +8,7 @@ use pennon_client::api::{
 };
 use pennon_editing::edits::list;
 use pennon_editing::present::diff;
+pub(crate) use pennon_editing::time::moment;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch};
@@ -387,14 +388,6 @@ pub(crate) fn token_roles(token: &Token) -> Vec<String> {
 fn updated(item: &Object) -> Cell {
     let time = item.updated_at.as_deref().unwrap_or_default();
     Cell::painted(moment(time), Paint::Dim)
-}
-
-/// Shows a time to the minute.
-pub(crate) fn moment(text: &str) -> String {
-    match text.parse::<jiff::Timestamp>() {
-        Ok(at) => at.strftime("%Y-%m-%d %H:%MZ").to_string(),
-        Err(_) => text.to_owned(),
-    }
 }
 
 /// Who gets the feature. An older node says only whether the flag is on.

@@ -94,67 +94,6 @@ pub struct Named {
     key: String,
 }
 
-/// Something that is wrong with a webhook.
-pub(crate) struct WebhookProblem {
-    pub(crate) text: String,
-    pub(crate) remedy: String,
-    /// Whether it can end without an admin.
-    pub(crate) is_retried: bool,
-}
-
-pub(crate) fn problems(key: &str, status: &WebhookStatus) -> Vec<WebhookProblem> {
-    let events = |count: u64| counted(count as usize, "event");
-    let mut found = Vec::new();
-    if status.old_leader == Some(true) {
-        found.push(WebhookProblem {
-            text: "failures are unknown, because the leader runs an older release".into(),
-            remedy: format!("Ask the leader: pennon webhook status {key} --url LEADER"),
-            is_retried: true,
-        });
-    } else if status.disabled {
-        found.push(WebhookProblem {
-            text: format!(
-                "disabled after 410 Gone; {} waiting",
-                events(status.waiting)
-            ),
-            remedy: format!(
-                "Delete it, or repair the receiver and run: pennon webhook enable {key}"
-            ),
-            is_retried: false,
-        });
-    } else if let Some(error) = &status.error {
-        found.push(WebhookProblem {
-            text: format!("retrying: {error}"),
-            remedy: format!("See: pennon webhook deliveries {key}"),
-            is_retried: true,
-        });
-    }
-    if status.failed > 0 {
-        found.push(WebhookProblem {
-            text: format!("gave up on {}", events(status.failed)),
-            remedy: format!(
-                "Run: pennon webhook redeliver {key}, or: pennon webhook discard {key}"
-            ),
-            is_retried: false,
-        });
-    }
-    if status.dropped > 0 || status.history_gaps > 0 {
-        found.push(WebhookProblem {
-            text: format!(
-                "lost events after version {}: {} dropped, {} in the history",
-                status.delivered_version,
-                status.dropped,
-                counted(status.history_gaps as usize, "gap")
-            ),
-            remedy: format!(
-                "Bring the receiver up to date, then run: pennon webhook discard {key}"
-            ),
-            is_retried: false,
-        });
-    }
-    found
-}
-
 impl WebhookVerb {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
@@ -267,7 +206,7 @@ async fn status(asking: &Asking, key: &str) -> Result<(), Failure> {
         "delivered up to version {} of {}",
         status.delivered_version, status.version
     );
-    for problem in problems(key, &status) {
+    for problem in pennon_editing::findings::webhook_problems(key, &status) {
         text += &format!("; {}", problem.text);
     }
     asking.print(&status, shown(&text))

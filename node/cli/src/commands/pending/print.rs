@@ -100,10 +100,14 @@ fn reasons(change: &PendingChange, guards: Option<GuardStatuses>) -> Vec<String>
         && !change.is_idle
         && items.iter().any(|one| one.verdict != "safe");
     let lines = items.iter().map(|one| {
+        let verdict = match (one.guard.as_str(), one.verdict.as_str()) {
+            ("canary", "skipped") => "incomplete",
+            (_, verdict) => verdict,
+        };
         format!(
             "Guard {} ({}): {}",
             one.guard,
-            one.verdict.replace('_', " "),
+            verdict.replace('_', " "),
             one.text
         )
     });

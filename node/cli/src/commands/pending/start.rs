@@ -27,9 +27,9 @@ pub struct StartArgs {
     /// Variant to roll out [default: the other one of two]
     #[arg(long)]
     variant: Option<String>,
-    /// Serve the variant on this many hosts first, and roll back if the processes that read the flag crash or hang. In --guard-query, $canaries stands for those hosts
-    #[arg(long, value_name = "N", conflicts_with = "rule")]
-    canary: Option<u32>,
+    /// Serve the variant first on one host of each service that reads the flag, or on N hosts in all, and roll back if processes crash or hang. In --guard-query, $canaries stands for those hosts
+    #[arg(long, value_name = "each|N", conflicts_with = "rule", value_parser = canary_hosts)]
+    canary: Option<CanaryHosts>,
     /// Attribute to hash, so that subjects with the same value get the same variant [default: the subject key]
     #[arg(long, value_name = "ATTRIBUTE")]
     bucket_by: Option<String>,
@@ -48,7 +48,7 @@ pub struct StartArgs {
     min_subjects: Option<u64>,
     #[command(flatten)]
     queries: Queries,
-    /// Consecutive failures of a query that roll back [default: 1]
+    /// Consecutive failed checks of a query that roll back; several checks can see the same scrape [default: 1]
     #[arg(long, value_name = "N", requires = "guard_query")]
     failures: Option<u32>,
     /// Roll back if a step waits for this long [default: never]
@@ -62,6 +62,22 @@ pub struct StartArgs {
 
     #[command(flatten)]
     live: LiveWaitArgs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum CanaryHosts {
+    Each,
+    Count(u32),
+}
+
+fn canary_hosts(text: &str) -> Result<CanaryHosts, &'static str> {
+    match text {
+        "each" => Ok(CanaryHosts::Each),
+        _ => text
+            .parse()
+            .map(CanaryHosts::Count)
+            .map_err(|_| "expected each, or a number of hosts"),
+    }
 }
 
 #[derive(Args)]
@@ -187,7 +203,11 @@ impl StartArgs {
             hold_max_seconds: self.hold_max,
             bucket_by: self.bucket_by.clone(),
             rule: self.rule.clone(),
-            canary: self.canary
+            canary: self.canary.map(|hosts| match hosts {
+                CanaryHosts::Each => 1,
+                CanaryHosts::Count(count) => count,
+            }),
+            canary_each: self.canary == Some(CanaryHosts::Each)
         });
         match &self.guards()?[..] {
             // Nodes of release 0.2.0 know only the short form.
@@ -207,6 +227,7 @@ impl StartArgs {
             "" => None,
             "every_seconds" => Some("--every".into()),
             "hold_max_seconds" => Some("--hold-max".into()),
+            "canary_each" => Some("--canary each".into()),
             "guards" => Some("--guard".into()),
             "tolerate_percent" | "tolerate_absolute" => Some("--tolerate".into()),
             name @ ("query" | "max" | "min") => Some(format!("--guard-{name}")),

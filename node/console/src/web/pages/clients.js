@@ -42,6 +42,7 @@ const clientTable = (clients, position) => pagedTable(['Client', 'Service', 'Lib
   tokenCell(one),
   [
     ABSENT_STATES.has(one.state) ? badge(ABSENT_STATES.get(one.state) ?? '', one.excused ? '' : 'warn') : one.state,
+    one.cause === 'other-cluster' && hint('It has a higher version from another cluster. Restart it without its cache file.'),
     one.excused && hint('Excused: it causes no warning'),
     hint(`Node ${one.node}`, one.last_seen_at && [', seen ', moment(one.last_seen_at)]),
   ],

@@ -3,8 +3,9 @@
 
 import { h, zonedTime } from '../dom.js';
 import { mayCreate, mayEdit, ownProjects } from '../session.js';
-import { button, form, select, submit, timeField } from '../ui/controls.js';
+import { button, explained, form, option, select, submit, timeField } from '../ui/controls.js';
 import { Filters, labelsIn } from '../ui/filters.js';
+import { findingList } from '../ui/findings.js';
 import { card, environmentBadge, heading, hint, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
@@ -36,13 +37,15 @@ export async function incidentPage(page) {
   };
   const projects = labelsIn([...flags.values(), ...segments.values()].map(({ value }) => value), 'project');
   const isInProject = (/** @type {Json} */ { kind, key }) => !project || (kind === 'segment' ? segments : flags).get(key)?.value.project === project;
+  const options = {};
   const undo = reviewButton(page, 'Undo these changes', () => {
     if (typed.since !== since || typed.project !== project) throw new Error('You changed the time or the project. Choose Show changes first.');
-    return { undo_since: { environment: page.env, time: since, project: project || undefined, all: true } };
+    return { undo_since: { environment: page.env, time: since, project: project || undefined, all: true, ...options } };
   });
   return [
     heading('Incident', environmentBadge(page, page.env)),
     hint('Pick the time before the problem began. The fastest way to stop one flag is its switch, under ', h('a', { href: page.link('flags') }, 'Flags'), '.'),
+    h('div', { class: 'attention' }, findingList(page, 'restarts')),
     form(show, h('div', { class: 'filters' }, row(
       timeField('Since', typed, 'since'),
       projects.length > 0 && select('Project', project, [['', 'All projects'], ...projects], (name) => { typed.project = name; }),
@@ -52,7 +55,7 @@ export async function incidentPage(page) {
       `Go back to ${zonedTime(since)}`,
       hint('One review restores the targeting, the segments and the values of flags that no other environment serves, and cancels the rollouts that began '
         + 'since. It keeps flags off that were turned off, and names what it leaves alone. To undo one change, open it below.'),
-      mayCreate(page.env) ? row(undo) : lackNotice(lackedCreator(page.env), 'Undoing'),
+      mayCreate(page.env) ? row(undo, explained(option('Partial', options, 'partial'), 'Where the history is no longer retained, undo the rest.')) : lackNotice(lackedCreator(page.env), 'Undoing'),
     ),
     h('h2', null, 'Changes since then'),
     await changeList(page, { environment: page.env, from: since }, (line) => affectsFlags(line) && isInProject(line)),

@@ -3,13 +3,13 @@
 
 import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
-import { ABSENT_STATES, INCOMPLETE, unknownRefusedText } from '../receipts.js';
+import { ABSENT_STATES } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
-import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
+import { findingList, item, setItems, unknownItem } from '../ui/findings.js';
+import { card, createLink, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
 import { affectsFlags, changeList } from './history.js';
-import { mistakeText } from './usage.js';
-/** @import { ClientList, KillSwitch, UsageList } from '../openapi.js' */
+/** @import { ClientList, KillSwitch } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Entry } from '../ui/agenda.js' */
 /** @import { Watched } from '../ui/layout.js' */
@@ -18,28 +18,19 @@ import { mistakeText } from './usage.js';
 const SHOWN_MAX = 5;
 const CHANGES_MAX = 12;
 const CLIENTS_EVERY_MS = 5000;
-const MISTAKES_EVERY_MS = 15_000;
 /** How long a rollback or a disable needs attention. */
 const RECENT_MS = 86_400_000;
 
-/** @type {(label: string, tone: string, title: unknown, ...detail: unknown[]) => HTMLElement} */
-const item = (label, tone, title, ...detail) => h('li', null, badge(label, tone), h('div', null, title, hint(detail)));
-
-/** The first items, and a link to the rest. @type {<T>(all: T[], draw: (one: T) => unknown, href: string, total?: number) => unknown[]} */
-const some = (all, draw, href, total = all.length) => [
-  ...all.slice(0, SHOWN_MAX).map(draw), ...total > SHOWN_MAX ? [h('li', null, h('a', { href }, `… and ${total - SHOWN_MAX} more`))] : [],
+/** The first items, and a link to the rest. @type {<T>(all: T[], draw: (one: T) => unknown, href: string) => unknown[]} */
+const some = (all, draw, href) => [
+  ...all.slice(0, SHOWN_MAX).map(draw), ...all.length > SHOWN_MAX ? [h('li', null, h('a', { href }, `… and ${all.length - SHOWN_MAX} more`))] : [],
 ];
 
-/** The label, tone and cause of a pending change that needs a person. @param {Entry} entry @returns {[string, string, unknown] | undefined} */
-function obstacle({ value: { state, held, blind, evidence, timeline, authors, reason }, at }) {
+/** The label, tone and cause of an open request or a recent rollback. What is stuck is among the findings. @param {Entry} entry @returns {[string, string, unknown] | undefined} */
+function obstacle({ value: { state, evidence, authors, reason }, at }) {
   if (state === 'awaiting_approval') return ['Approval', 'warn', [`Requested by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)]];
-  if (state === 'rolled_back') return Date.parse(at) > Date.now() - RECENT_MS ? ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]] : undefined;
-  const cause = [...timeline].findLast(({ event }) => event === state)?.detail;
-  if (state === 'suspended') return ['Suspended', 'warn', cause];
-  if (state === 'lapsed') return ['Lapsed', 'no', cause];
-  if (state !== 'active' && state !== 'paused') return undefined;
-  if (blind) return ['Guard is blind', 'no', blind];
-  return held ? ['Waiting', 'warn', held] : undefined;
+  if (state !== 'rolled_back' || Date.parse(at) < Date.now() - RECENT_MS) return undefined;
+  return ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]];
 }
 
 /** @param {Page} page @param {Entry[]} entries */
@@ -88,65 +79,21 @@ const killSwitchItems = (page, records, clients) => some(
   `${page.link('flags')}?state=off`,
 );
 
-/** @param {Page} page @param {ClientList} clients */
-function clientItems(page, clients) {
-  const { others = [], unknown_refused: unknown } = clients;
-  const href = page.link('clients');
-  const items = [...ABSENT_STATES].flatMap(([state, text]) => {
-    const services = Map.groupBy(others.filter((one) => one.state === state && !one.excused), ({ service, id }) => service ?? id);
-    return some([...services], ([service, own]) => {
-      const behind = own.filter(({ lag }) => lag > 0).length;
-      const title = h('a', { href }, `${counted(own.length, own[0].language === 'relay' ? 'relay' : 'client')} ${text}: ${service}`);
-      return item('Clients', 'warn', title, behind > 0 && `${behind} may serve old values.`);
-    }, href);
-  });
-  if (unknown) items.push(item('Clients', 'warn', h('a', { href }, unknownRefusedText(unknown)), 'A token is missing or invalid.'));
-  const silent = clients.missing_members?.join(', ');
-  if (silent) return [...items, item('Cluster', 'warn', h('a', { href: page.link('cluster') }, `No response from ${silent}`), INCOMPLETE)];
-  return mayOmitAbsent(clients) ? [...items, item('Unknown', 'warn', h('a', { href: page.link('clients') }, 'Clients'), INCOMPLETE)] : items;
-}
-
-/** @param {Page} page @param {UsageList} usage */
-const mistakeItems = (page, { mistakes = [], mistakes_total: total }) => some(mistakes, (one) => item(
-  'Mistake', 'warn', [one.reads.service, ' reads ', one.exists ? linkTo(page, 'flags', one.flag) : h('code', null, one.flag)], mistakeText(page, one),
-), page.link('clients'), total);
-
-/** @type {(what: string, error: Error) => HTMLElement} */
-const unknownItem = (what, error) => item('Unknown', 'warn', `Cannot load ${what}`, error.message);
-
-/** Replaces the items of a list only if their text differs, which keeps the focus. @param {HTMLElement} element @param {unknown} items */
-function setItems(element, items) {
-  const next = h('ul', null, items);
-  if (next.textContent !== element.textContent) element.replaceChildren(...next.children);
-}
-
-/**
- * A list of items that a repeated request fills.
- * @type {<T>(page: Page, what: string, everyMs: number, request: () => Promise<T>, draw: (found: T) => unknown[]) => HTMLElement}
- */
-const polledItems = (page, what, everyMs, request, draw) => {
-  const element = h('ul', null, h('li', { class: 'about' }, `Checking ${what} …`));
-  poll(page.signal, everyMs, request, (found) => setItems(element, found instanceof Error ? unknownItem(what, found) : draw(found)));
-  return element;
-};
-
-/** The kill switches with their receipts, and the clients that are gone. @param {Watched<{items: Item<KillSwitch>[]}>} page @param {Map<string, Item>} flags */
+/** The kill switches with their receipts. @param {Watched<{items: Item<KillSwitch>[]}>} page @param {Map<string, Item>} flags */
 function deliveryItems(page, flags) {
   const switches = h('ul');
   /** @type {ClientList | undefined} */
   let clients;
   const records = () => (page.result?.items ?? []).filter((one) => needsAttention(one, flags, clients));
   const draw = () => setItems(switches, page.error ? unknownItem('kill switches', page.error) : killSwitchItems(page, records(), clients));
-  const request = async () => {
+  poll(page.signal, CLIENTS_EVERY_MS, () => ask(path('environments', page.env, 'clients'), {}, page.signal), (found) => {
     // Receipts must not outlast a failed request.
-    const found = await ask(path('environments', page.env, 'clients'), {}, page.signal).catch((why) => why);
     clients = found instanceof Error ? undefined : found;
     draw();
-    return found;
-  };
+  });
   page.onChange(draw);
   draw();
-  return [switches, polledItems(page, 'clients', CLIENTS_EVERY_MS, request, (found) => clientItems(page, found))];
+  return switches;
 }
 
 /** @param {Page} page @param {Entry[]} entries */
@@ -184,7 +131,7 @@ export async function overviewPage(page) {
     'div', { class: 'attention' },
     agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
     deliveryItems(switches, flags),
-    polledItems(page, 'mistakes', MISTAKES_EVERY_MS, () => ask(path('environments', env, 'usage'), { period: '1h' }, signal), (found) => mistakeItems(page, found)),
+    findingList(page),
     h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
   );
   return [

@@ -16,6 +16,9 @@ import { act } from '../ui/review.js';
 /** @typedef {RolloutGuard & {loss?: number, unit?: string}} Guard As the form holds it. */
 /** @typedef {Map<string, Item<Metric>>} Metrics */
 
+/** @type {[string, string][]} */
+const CANARY_CHOICES = [['', 'None'], ['each', 'One host of each service'], ['number', 'A number of hosts']];
+
 const STEP = String.raw`\s*\d*\.?\d+\s*%?\s*`;
 
 const UNITS = [['percent', '% of the metric'], ['points', 'percentage points'], ['amount', 'per subject']];
@@ -56,9 +59,10 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
   /** @type {Guard[]} */
   const guards = typed.guards;
   const start = async () => {
-    const { steps, minutes, hours, ...rest } = typed;
+    const { steps, minutes, hours, hosts, ...rest } = typed;
     const body = {
       ...rest,
+      ...hosts === 'each' ? { canary: 1, canary_each: true } : { canary: hosts === 'number' ? rest.canary ?? 1 : undefined },
       steps: steps.split(',').map(parseFloat),
       every_seconds: Math.round(minutes * 60),
       hold_max_seconds: hours && Math.round(hours * 3600),
@@ -69,6 +73,12 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     });
     if (written) reset();
   };
+  const hostCount = numberField('Canary hosts', typed, 'canary', { min: 1, max: 100, step: 1, placeholder: '1' });
+  hostCount.hidden = typed.hosts !== 'number';
+  const chooseHosts = (/** @type {string} */ choice) => {
+    typed.hosts = choice || undefined;
+    hostCount.hidden = choice !== 'number';
+  };
   const hasMore = ['bucket_by', 'rule', 'failures', 'hours'].some((name) => typed[name] !== undefined);
   return form(
     start,
@@ -76,7 +86,8 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
       select('Variant', typed.variant, variants, (name) => { typed.variant = name; }),
       field('Steps (%)', typed, 'steps', { required: true, pattern: `${STEP}(,${STEP})*`, title: 'Enter percentages with commas, such as 5, 25, 100.' }),
       numberField('Minutes between steps', typed, 'minutes', { required: true }),
-      explained(numberField('Canary hosts', typed, 'canary', { min: 1, max: 100, step: 1, placeholder: 'None' }), 'This many hosts go first. Repeated crashes or hangs there roll back.'),
+      explained(select('Canary', typed.hosts ?? '', CANARY_CHOICES, chooseHosts), 'These hosts go first. Repeated crashes or hangs there roll back.'),
+      hostCount,
     ),
     hint('Each step is the percentage of subjects who get the variant. A flag that already has a split continues from there.'),
     hint('A guard watches a metric or a query. It must allow each step, and rolls back on a regression.'),
@@ -84,7 +95,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     h('details', { open: hasMore }, h('summary', null, 'More options'), row(
       explained(field('Bucket by', typed, 'bucket_by'), 'Subjects that share this attribute get the same variant.'),
       explained(field('Continue rule', typed, 'rule'), 'The name or position of a rule whose split to continue.'),
-      explained(numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), 'How often a query guard must fail to roll back.'),
+      explained(numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), 'How many checks must fail to roll back. Several can see the same scrape.'),
       explained(numberField('Longest wait (hours)', typed, 'hours', { min: 0 }), 'Rolls back if a step is still waiting after this long.'),
     )),
     row(submit('Start rollout'), button('Discard', reset)),

@@ -130,7 +130,7 @@ export function flagUsage(page, key, flag, createdAt) {
 }
 
 /** @param {Page} page @param {Mistake} mistake */
-export function mistakeText(page, { exists, nearest, reads }) {
+function mistakeText(page, { exists, nearest, reads }) {
   if (reads.result !== 'not_found') return resultText(reads);
   if (exists) return `The flag is archived, has no targeting in ${page.env}, or is not sent to this service.`;
   return ['No such flag.', nearest && [' Did you mean ', linkTo(page, 'flags', nearest), '?']];

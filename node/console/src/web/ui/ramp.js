@@ -78,7 +78,7 @@ function gaugeView({ value, min, max, unit }, tone) {
 /** @param {GuardStatus} reading */
 const guardView = ({ guard, verdict, text, gauge }) => h(
   'div', { class: 'guard' },
-  guard === 'canary' && verdict === 'waiting' ? h('p', null, 'Canary ', badge('in progress'))
+  guard === 'canary' && ['waiting', 'skipped'].includes(verdict) ? h('p', null, 'Canary ', verdict === 'waiting' ? badge('in progress') : badge('incomplete', 'warn'))
     : h('p', null, 'Guard ', h('code', null, guard), ' ', badge(words(verdict), GUARD_TONES[verdict])),
   gauge && gaugeView(withPlainNumbers(gauge), GUARD_TONES[verdict] ?? ''), hint(text),
 );

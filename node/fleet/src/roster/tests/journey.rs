@@ -197,6 +197,23 @@ fn in_an_ordinary_week_no_warning_lasts_and_clean_up_can_call_a_flag_unused() {
         };
         assert!(streak <= 12, "minute {}: {warnings:?}", fleet.minute);
         warned += u64::from(streak > 0) * STEP;
+        let mut services = BTreeMap::<_, Vec<_>>::new();
+        for (reader, processes) in census.processes_by_host(&production()) {
+            services
+                .entry(reader.service)
+                .or_default()
+                .extend(processes);
+        }
+        assert!(services.contains_key("shop"));
+        for (service, processes) in services {
+            let lifetimes = crate::exits::Lifetimes::new(&processes, census.now_ms);
+            let found = lifetimes.crash_loop(census.now_ms.saturating_sub(600_000)..census.now_ms);
+            assert!(
+                found.is_none(),
+                "minute {}: {service} restarts",
+                fleet.minute
+            );
+        }
         // A flag without reads is unused exactly if there is no blind spot.
         let blind_spots = Gathered::since(began_ms)
             .with_roster(&census, &production())

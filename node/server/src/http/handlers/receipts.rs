@@ -276,7 +276,11 @@ fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
         .collect()
 }
 
-async fn look(core: &Core, environment: &EnvironmentKey, version: Version) -> api::Delivery {
+pub(super) async fn look(
+    core: &Core,
+    environment: &EnvironmentKey,
+    version: Version,
+) -> api::Delivery {
     let scope = std::slice::from_ref(environment);
     let found = core.tracker.delivery(scope, version, LOOK_TIME).await;
     shown(core, scope, found, version).await

@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::StatusCode;
 use pennon_client::api;
 use pennon_editing::stored;
-use pennon_evaluator::Version;
+use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_fleet::roster::{Client, ClientState, Credential, ForgetTarget, Profile};
 use pennon_fleet::streams::delivery::Lag;
 use pennon_raft_store::command::ObjectId;
@@ -15,6 +15,7 @@ use pennon_raft_store::machine::Machine;
 use super::objects::time;
 use super::preview::invalid;
 use super::receipts::LOOK_TIME;
+use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::{Call, LIMIT_MAX};
 use crate::http::framework::problem::{Problem, Slug};
@@ -54,6 +55,11 @@ pub(super) fn shown(view: &Machine, client: &Client, changed_at: Version) -> api
         language: library.map(|(language, _)| language.into()),
         library_version: library.map(|(_, version)| version.into()),
         reports_counts: Some(*reports_counts),
+        cause: match client.state {
+            _ if client.refuses_cluster() => Some("other-cluster".into()),
+            ClientState::Rejected => Some("token".into()),
+            _ => None,
+        },
         excused: (client.is_excused && client.state != ClientState::Closed).then_some(true),
         token,
         token_name,
@@ -64,8 +70,19 @@ pub(super) fn shown(view: &Machine, client: &Client, changed_at: Version) -> api
 pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let core = call.core()?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
-    let scope = std::slice::from_ref(&read.key);
-    let compiled = read.view.compiled(&read.key);
+    Ok(Answer::json(
+        read.decided,
+        json::text(&clients(core, &read.view, &read.key).await),
+    ))
+}
+
+pub(super) async fn clients(
+    core: &Core,
+    view: &Machine,
+    environment: &EnvironmentKey,
+) -> api::ClientList {
+    let scope = std::slice::from_ref(environment);
+    let compiled = view.compiled(environment);
     let changed_at = compiled.map_or(Version::ZERO, |here| here.changed_at());
     // The first call asks for current receipts. The second names every client, since all lag behind that version.
     core.delivery(scope, changed_at, LOOK_TIME).await;
@@ -82,7 +99,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let mut untallied = Vec::new();
     let mut others = Vec::new();
     for client in census
-        .clients_in(&read.key)
+        .clients_in(environment)
         .filter(|client| !client.is_forgotten)
     {
         let is_tallied = ids.contains(client.id());
@@ -103,7 +120,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         }
     }
     others.sort_by_key(|client| (!client.warns(), client.state));
-    let show = |client: &&Client| shown(&read.view, client, changed_at);
+    let show = |client: &&Client| shown(view, client, changed_at);
     let with_version = |mut status: api::ClientStatus, version: u64| {
         status.version = version;
         status.lag = changed_at.get().saturating_sub(version);
@@ -140,8 +157,8 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 .get(),
         )
     });
-    let unknown = census.unknown_clients(&read.key) + census.unknown_relays();
-    let body = build!(api::ClientList {
+    let unknown = census.unknown_clients(environment) + census.unknown_relays();
+    build!(api::ClientList {
         items: items.chain(more).take(LIMIT_MAX).collect(),
         total: tallied.len() + untallied.len(),
         changed_at: changed_at.get(),
@@ -150,8 +167,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         others_incomplete: census.may_omit_absent().then_some(true),
         missing_members: Some(census.missing.clone()).filter(|names| !names.is_empty()),
         unknown_refused: (unknown > 0).then_some(unknown)
-    });
-    Ok(Answer::json(read.decided, json::text(&body)))
+    })
 }
 
 pub(crate) async fn forget(call: Call) -> Result<Answer, Problem> {

@@ -79,7 +79,10 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
         let key = (read.key.clone(), client);
         plane
             .sessions
-            .note_poll(key, since.unwrap_or(Version::ZERO), profile);
+            .note_poll(key.clone(), since.unwrap_or(Version::ZERO), profile);
+        if stream::refuses_cluster(&call, version)? {
+            plane.sessions.note_foreign(key);
+        }
     } else if is_on_demand {
         plane.sessions.note_service(&read.key, profile, true);
     }

@@ -127,15 +127,19 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         streaming.set_on_demand();
         plane.sessions.note_service(&environment, profile, true);
     } else if let Some(client) = client {
+        let key = (environment, client);
         let version = since.unwrap_or(Version::ZERO);
         let breakage = call.breakage.clone().unwrap_or_default();
         streaming.session = Some(plane.sessions.note_stream(
-            (environment, client),
+            key.clone(),
             version,
             profile,
             streaming.participant.is_some(),
             breakage,
         ));
+        if refuses_cluster(&call, decided.version)? {
+            plane.sessions.note_foreign(key);
+        }
     }
     if let (Some(switch), Encoding::Frames) = (&call.switch, encoding) {
         switch.to(streaming);
@@ -212,6 +216,11 @@ fn since(call: &Call, plane: &DataPlane) -> Result<Option<Version>, Problem> {
 pub(super) fn is_foreign(call: &Call, plane: &DataPlane) -> bool {
     let cluster = call.param("cluster");
     cluster.is_some_and(|cluster| cluster != plane.cluster().to_string())
+}
+
+/// Whether the caller has another cluster's state at this version or above. Its versions never decrease (I6).
+pub(super) fn refuses_cluster(call: &Call, version: Version) -> Result<bool, Problem> {
+    Ok(is_foreign(call, call.plane()?) && call.version("since")? >= Some(version))
 }
 
 /// The key of the evaluator that the query names, unless it runs on demand. The route has checked the length of the id.

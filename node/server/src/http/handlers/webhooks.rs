@@ -2,7 +2,7 @@
 
 use pennon_client::api;
 use pennon_editing::secrets;
-use pennon_evaluator::Fault;
+use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::command::{Kind, Refusal};
 use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::pending::find;
 use super::{history, preview, write};
+use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -52,13 +53,22 @@ pub(super) async fn restore_secrets(
 
 pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let (read, object, _, webhook) = find::<Webhook>(&call).await?;
-    let core = call.core()?;
-    let id = QueueId::new(object.key(), &webhook);
+    let body = status_of(call.core()?, object.key(), &webhook, read.decided.version).await;
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+pub(super) async fn status_of(
+    core: &Core,
+    key: &str,
+    webhook: &Webhook,
+    version: Version,
+) -> api::WebhookStatus {
+    let id = QueueId::new(key, webhook);
     let queue = core.webhook_queues.latest(&id).await;
     let health = queue.health(core.sharing.time_ms());
-    let body = build!(api::WebhookStatus {
-        delivered_version: queue.delivered_version().min(read.decided.version.get()),
-        version: read.decided.version,
+    build!(api::WebhookStatus {
+        delivered_version: queue.delivered_version().min(version.get()),
+        version,
         error: health.error,
         old_leader: core.webhook_queues.has_old_leader().then_some(true),
         disabled: health.is_disabled,
@@ -67,8 +77,7 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
         failed: health.failed,
         dropped: health.missed.dropped,
         history_gaps: health.missed.history_gaps,
-    });
-    Ok(Answer::json(read.decided, json::text(&body)))
+    })
 }
 
 pub(crate) async fn deliveries(call: Call) -> Result<Answer, Problem> {

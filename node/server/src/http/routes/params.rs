@@ -189,6 +189,12 @@ pub(super) const AGENDA: &[Param] = &[
     INPUTS_OF_FLAG,
 ];
 
+pub(super) const FINDINGS: &[Param] = &[param(
+    "environment",
+    ParamKind::Text { max: 256 },
+    "Leave out the other environments.",
+)];
+
 pub(super) const HISTORY_ERRORS: &[Slug] = &[
     Slug::NotFound,
     Slug::NotReady,

@@ -4,11 +4,11 @@ use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
-use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, NEW_TIME, READ};
+use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, NEW_TIME, READ};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
-use crate::http::handlers::{agenda, live, pending, sign_in};
+use crate::http::handlers::{agenda, findings, live, pending, sign_in};
 
 const BODY_LEN_MAX: usize = 64 << 10;
 
@@ -30,7 +30,7 @@ fn sign_in_step(spec: Spec, summary: &'static str, handler: Handler) -> Route {
     }
 }
 
-pub(super) fn routes() -> [Route; 17] {
+pub(super) fn routes() -> [Route; 18] {
     let kind = Some(KindSpec::of(Kind::Pending));
     let action = |spec, summary| Route {
         permission: Permission::WriteEach,
@@ -129,6 +129,16 @@ pub(super) fn routes() -> [Route; 17] {
                 ops::GetAgenda::SPEC,
                 "List pending changes in the order of their times, with what each does.",
                 |call| Box::pin(agenda::get(call)),
+            )
+        },
+        Route {
+            tag: "cluster",
+            query: &[READ, FINDINGS],
+            conditions: Conditions::Nothing,
+            ..derived(
+                ops::ListFindings::SPEC,
+                "List what is wrong, as far as the caller's role shows it. It needs no leader.",
+                |call| Box::pin(findings::list(call)),
             )
         },
         Route {

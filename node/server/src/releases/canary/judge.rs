@@ -4,22 +4,23 @@
 //! later, when it is known whether the process came back and what happened to the other hosts.
 
 mod choice;
+mod crashes;
 mod later;
 
 use std::collections::BTreeSet;
 
+use pennon_fleet::exits::Process;
 use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::{Canary, CanaryAction};
 
-use super::fleet::{Fleet, Host, Hosts, Process};
+use super::fleet::{Fleet, Hosts};
+use super::host::{Host, RESTART_MIN_MS};
 
 const MINUTE_MS: u64 = 60_000;
-/// A supervisor gets at least this long to restart a canary, before another host is exposed.
-const RESTART_MIN_MS: u64 = MINUTE_MS;
-/// How far back routine recycling is looked for: three intervals, within these bounds.
-const HISTORY_MS: (u64, u64) = (5 * MINUTE_MS, 360 * MINUTE_MS);
+/// A long step takes restarts for a routine after this time, because the roster may have lost the earlier ones.
+const RECYCLING_MEMORY_MS: u64 = 120 * MINUTE_MS;
 const FAILURES_MAX: u32 = 2;
-/// Including the attempts whose processes only lost contact.
+/// Including the attempts that a deploy or a lost connection interrupted.
 const ATTEMPTS_MAX: u32 = 5;
 const NAMED_MAX: usize = 5;
 
@@ -27,6 +28,8 @@ const NAMED_MAX: usize = 5;
 pub(super) enum CanaryVerdict {
     /// The step may end at its time.
     Quiet(String),
+    /// The same, but a service that streams the flag was not tested.
+    Untested(String),
     /// It may not end yet, and all goes as expected.
     Running(String),
     /// It may not end at this moment, but there is nothing to do.
@@ -37,12 +40,13 @@ pub(super) enum CanaryVerdict {
 
 pub(super) struct Situation<'a> {
     pub(super) canary: &'a Canary,
-    /// The number of hosts that the rollout asks for.
-    pub(super) count: usize,
-    pub(super) every_ms: u64,
+    /// The number of hosts that the rollout asks for; `None` for one of each service.
+    pub(super) count: Option<usize>,
     /// When the interval ends.
     pub(super) due_ms: u64,
     pub(super) is_canary_step: bool,
+    /// When the first step after the canary began.
+    pub(super) percentages_ms: u64,
     pub(super) fleet: &'a Fleet,
 }
 
@@ -84,39 +88,81 @@ impl Situation<'_> {
         self.fleet.now_ms.saturating_sub(ms)
     }
 
-    fn is_recycled(&self, host: &Host) -> bool {
-        let history_ms = (3 * self.every_ms).clamp(HISTORY_MS.0, HISTORY_MS.1);
-        host.is_recycled(self.ago(history_ms), self.fleet.now_ms)
+    /// Whether a service replaces its workers as a routine. Its hosts count by their uptime, because new ones show nothing yet.
+    fn is_recycling(&self, hosts: &Hosts) -> bool {
+        let mut uptimes_ms = [0, 0];
+        for (name, host) in hosts {
+            // Exits that the variant may have caused are no routine.
+            let at_ms = match self.is_canary_step && !self.canary.hosts.contains(name) {
+                true => self.fleet.now_ms,
+                false => self.canary.since_ms.max(self.ago(RECYCLING_MEMORY_MS)),
+            };
+            uptimes_ms[usize::from(host.is_recycled_at(at_ms))] += host.recent_uptime_ms(at_ms);
+        }
+        let [steady_ms, recycled_ms] = uptimes_ms;
+        recycled_ms > steady_ms
     }
 
-    /// The readers that are not watched yet, unless they are jobs or recycle their workers, whose exits mean nothing.
+    /// The steady readers that are not watched yet.
     fn new_services(&self) -> Vec<String> {
-        let is_watchable = |hosts: &Hosts| {
-            let up = Vec::from_iter(hosts.values().filter(|host| host.is_up()));
-            let recycled = up.iter().filter(|host| self.is_recycled(host)).count();
-            // After a skipped canary, a service that has just started is better than none.
-            let is_needed = !self.is_canary_step && self.canary.services.is_empty();
-            let from_ms = self.ago(if is_needed { 0 } else { self.fleet.calm_ms });
-            let is_steady = |host: &&Host| host.is_steady_since(from_ms);
-            hosts.values().any(|host| host.is_reader())
-                && up.iter().any(is_steady)
-                && 2 * recycled <= up.len()
-                && recycled < up.len()
-        };
-        let services = self.fleet.services.iter();
-        let new = services
-            .filter(|(name, hosts)| !self.canary.services.contains(name) && is_watchable(hosts));
+        // After a skipped canary, a service that has just started is better than none.
+        let is_needed = !self.is_canary_step && self.canary.services.is_empty();
+        let from_ms = self.ago(if is_needed { 0 } else { self.fleet.calm_ms });
+        let new = self.fleet.services.iter().filter(|(name, hosts)| {
+            !self.canary.services.contains(name)
+                && hosts.values().any(Host::is_reader)
+                && hosts.values().any(|host| host.is_steady_since(from_ms))
+                && !self.is_recycling(hosts)
+                && !self.fleet.is_job(hosts)
+        });
         new.map(|(name, _)| name.clone()).collect()
     }
 
+    /// The services in which any wave of exits is unusual.
     fn watched(&self) -> impl Iterator<Item = (&String, &Hosts)> {
         let services = self.fleet.services.iter();
-        services.filter(|(name, _)| self.canary.services.contains(name))
+        services.filter(|(name, hosts)| {
+            self.canary.services.contains(name) && !self.is_recycling(hosts)
+        })
     }
 
-    /// The watched services on one host.
+    /// The services that have canaries.  Below feature level 14, there is no record of them.
+    fn tested(&self) -> impl Iterator<Item = (&String, &Hosts)> {
+        self.fleet
+            .services
+            .iter()
+            .filter(|(name, hosts)| match &self.canary.tested {
+                Some(tested) => tested.contains(name),
+                None => {
+                    self.canaries(hosts)
+                        .any(|(_, host)| host.is_reader() || self.canary.services.contains(name))
+                        && !self.fleet.is_job(hosts)
+                }
+            })
+    }
+
+    fn is_tested(&self, service: &str) -> bool {
+        self.tested().any(|(name, _)| name == service)
+    }
+
+    /// The hosts of a service in the latest attempt.
+    fn canaries<'h>(&self, hosts: &'h Hosts) -> impl Iterator<Item = (&'h String, &'h Host)> {
+        let own = self
+            .canary
+            .hosts
+            .iter()
+            .filter_map(|name| hosts.get_key_value(name));
+        let from_ms = if self.is_canary_step {
+            self.canary.since_ms
+        } else {
+            self.fleet.tracked_ms
+        };
+        own.filter(move |(_, host)| host.is_present(from_ms))
+    }
+
+    /// The tested services on one host.
     fn on<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Host> {
-        self.watched().filter_map(move |(_, hosts)| hosts.get(name))
+        self.tested().filter_map(move |(_, hosts)| hosts.get(name))
     }
 
     fn canaries_where(&self, holds: impl Fn(&str) -> bool) -> Option<String> {
@@ -131,39 +177,45 @@ impl Situation<'_> {
     }
 
     /// The exits on a canary host during the latest attempt, which lasted until then.
-    fn exits_on<'s>(&'s self, name: &'s str, until_ms: u64) -> impl Iterator<Item = &'s Process> {
-        let exits = self
-            .on(name)
-            .flat_map(|host| host.exits_since(self.canary.since_ms));
+    fn exits_on<'h>(&self, host: &'h Host, until_ms: u64) -> impl Iterator<Item = &'h Process> {
+        let exits = host.exits_since(self.canary.since_ms).iter();
         exits.filter(move |exit| exit.seen_ms <= until_ms)
     }
 
-    /// What went wrong in the latest attempt, which lasted until then.
-    fn failure(&self, until_ms: u64) -> Option<String> {
-        let ended = self.canaries_where(|name| {
-            self.exits_on(name, until_ms).next().is_some() || !self.on(name).any(Host::is_up)
+    /// What went wrong in the latest attempt. `has_exits` says which exits on a canary of a service count.
+    fn failure(&self, has_exits: impl Fn(&Hosts, &Host) -> bool, until_ms: u64) -> Option<String> {
+        let ended = self.tested().find_map(|(service, hosts)| {
+            let hit = self
+                .canaries(hosts)
+                .filter(|(_, host)| has_exits(hosts, host));
+            let hit = listed(hit.map(|(name, _)| name.as_str()));
+            (!hit.is_empty())
+                .then(|| format!("a process ended or lost contact on {hit} ({service})"))
         });
         let mistyped = self.canaries_where(|name| {
             self.on(name)
                 .any(|host| host.reads.times.wrong_type_ms >= self.canary.since_ms)
         });
         let hung = self.canaries_where(|name| self.hangs(name, until_ms));
-        let ended = ended.map(|hosts| format!("a process ended or lost contact on {hosts}"));
+
         ended
             .or(mistyped.map(|hosts| format!("the flag was read with the wrong type on {hosts}")))
             .or(hung.map(|hosts| format!("reads of the flag stopped on {hosts}")))
     }
 
+    fn hangs(&self, name: &str, at_ms: u64) -> bool {
+        self.tested()
+            .any(|(_, hosts)| self.hangs_in(hosts, name, at_ms))
+    }
+
     /// Whether a canary was silent at a time, and most other hosts of its service were not. Otherwise traffic may have
     /// stopped, or come in bursts.
-    fn hangs(&self, name: &str, at_ms: u64) -> bool {
-        self.watched().any(|(_, hosts)| {
-            let peers = self.steady_peers(hosts, at_ms.saturating_sub(2 * REPORT_DELAY_MS));
-            hosts
-                .get(name)
-                .zip(peers)
-                .is_some_and(|(host, peers)| host.is_silent_at(at_ms, &peers))
-        })
+    fn hangs_in(&self, hosts: &Hosts, name: &str, at_ms: u64) -> bool {
+        let Some(host) = hosts.get(name) else {
+            return false;
+        };
+        let peers = self.steady_peers(hosts, at_ms.saturating_sub(2 * REPORT_DELAY_MS));
+        peers.is_some_and(|peers| host.is_silent_at(at_ms, &peers))
     }
 
     /// The unexposed hosts that have read steadily since a time, unless they are fewer than half.
@@ -188,17 +240,21 @@ impl Situation<'_> {
             .filter(|(name, _)| !self.canary.exposed.contains(name));
         others
             .map(|(_, host)| host)
-            .filter(|host| host.has_run_since(self.ago(2 * REPORT_DELAY_MS)))
+            .filter(|host| host.is_up() && host.up_since_ms() <= self.ago(2 * REPORT_DELAY_MS))
             .collect()
     }
 
     fn attempt(&self) -> CanaryVerdict {
-        if let Some(why) = self.failure(self.fleet.now_ms) {
+        if let Some(why) = self.failure(
+            |hosts, host| self.is_interrupted(hosts, host),
+            self.fleet.now_ms,
+        ) {
             return CanaryVerdict::Act(CanaryAction::Withdraw(why));
         }
-        if let Some(hosts) = self.canaries_where(|name| self.on(name).any(|host| host.is_unsure)) {
-            return CanaryVerdict::Unsure(format!("a process on {hosts} is not connected"));
-        }
+        let awaited = match self.extension() {
+            Some(verdict @ CanaryVerdict::Act(_)) => return verdict,
+            other => other,
+        };
         let all = self.canaries_with_shares();
         let Canary {
             since_ms,
@@ -218,38 +274,55 @@ impl Situation<'_> {
                 .filter(|ms| *ms > since_ms);
             served.min().is_none_or(|ms| ms <= from_ms)
         });
+        // On a shared host, one service's report says nothing of another.
+        let unreported = unreported.or_else(|| {
+            self.canary.tested.as_ref()?;
+            let (service, _) = self.tested().find(|(_, hosts)| {
+                self.canaries(hosts)
+                    .all(|(_, host)| host.reads.times.served_ms <= from_ms)
+            })?;
+            Some(service.clone())
+        });
         let is_overdue = from_ms < self.ago(2 * REPORT_DELAY_MS);
         match (unreported, is_waiting) {
             (None, true) => {
                 CanaryVerdict::Act(CanaryAction::Proceed(format!("{all} served the variant")))
             }
-            (None, false) => {
-                CanaryVerdict::Quiet(format!("{all} still served the variant after the interval"))
-            }
+            (None, false) => awaited.or_else(|| self.disconnected()).unwrap_or_else(|| {
+                self.quiet(format!("{all} still served the variant after the interval"))
+            }),
             (Some(hosts), true) if is_overdue => wait(format!(
                 "waiting for {hosts} to report serving the variant; traffic is low, earlier rules match it all, or the variant hangs"
             )),
             (Some(hosts), false) if is_overdue => CanaryVerdict::Unsure(format!(
                 "no read of the variant was reported by {hosts} after the interval; traffic is low, or the variant hangs"
             )),
-            (Some(_), true) => {
-                CanaryVerdict::Running(format!("waiting for {all} to report serving the variant"))
-            }
+            (Some(_), true) => CanaryVerdict::Running(format!(
+                "waiting for {all} to report serving the variant{}",
+                self.left_out()
+            )),
             (Some(_), false) => CanaryVerdict::Running(format!(
-                "no process has ended on {all}; it passes with a report of the variant after the interval"
+                "no crash on {all}; it passes with a report of the variant after the interval{}",
+                self.left_out()
             )),
         }
     }
 
+    /// A canary of a steady service does not pass while it may just have crashed.
+    fn disconnected(&self) -> Option<CanaryVerdict> {
+        let mut canaries = self.watched().flat_map(|(_, hosts)| self.canaries(hosts));
+        let (name, _) = canaries.find(|(_, host)| host.unsure_ms.is_some())?;
+        Some(CanaryVerdict::Running(format!(
+            "a process on {name} is not connected"
+        )))
+    }
+
     /// Such as `web-1, web-2 (2 of 8 hosts of shop)`.
     fn canaries_with_shares(&self) -> String {
-        let readers = self
-            .fleet
-            .services
-            .iter()
-            .filter(|(_, hosts)| hosts.values().any(Host::is_reader));
-        let shares = Vec::from_iter(readers.map(|(service, hosts)| {
-            let up = hosts.iter().filter(|(_, host)| host.is_up());
+        let shares = Vec::from_iter(self.tested().map(|(service, hosts)| {
+            let up = hosts
+                .iter()
+                .filter(|(_, host)| host.is_present(self.fleet.now_ms));
             let own = up
                 .clone()
                 .filter(|(name, _)| self.canary.hosts.contains(name));
@@ -260,20 +333,13 @@ impl Situation<'_> {
         format!("{hosts} ({shares})")
     }
 
-    /// Every reader reports within the delay. A short interval does not wait that long once there are enough hosts.
+    /// Every reader reports within the delay.
     fn first_attempt(&self) -> CanaryVerdict {
-        let verdict = self.serve(0);
-        let is_full = matches!(&verdict, CanaryVerdict::Act(CanaryAction::Serve { hosts, .. }) if hosts.len() == self.count);
-        let wait_ms = if is_full {
-            self.every_ms.min(REPORT_DELAY_MS)
-        } else {
-            REPORT_DELAY_MS
-        };
-        match self.ago(wait_ms) < self.canary.since_ms {
+        match self.ago(REPORT_DELAY_MS) < self.canary.since_ms {
             true => CanaryVerdict::Running(
                 "waiting for clients to report which hosts read the flag".into(),
             ),
-            false => verdict,
+            false => self.serve(0),
         }
     }
 
@@ -284,8 +350,10 @@ impl Situation<'_> {
             ..
         } = *self.canary;
         let calm_from_ms = self.ago(self.fleet.calm_ms);
-        let failure = self.failure(withdrawn_ms);
-        let cause = failure.as_deref().unwrap_or("a canary lost contact");
+        let failure = self.failure(|hosts, host| self.has_crashed(hosts, host), withdrawn_ms);
+        let cause = failure
+            .as_deref()
+            .unwrap_or("a canary was restarted or lost contact");
         let pause = || {
             wait(format!(
                 "the variant is withdrawn until the service is calm: {cause}"
@@ -315,16 +383,16 @@ impl Situation<'_> {
         if attempts >= ATTEMPTS_MAX {
             return suspend("it is not known why");
         }
-        let is_restarting = self.canaries_where(|name| {
-            !self
-                .on(name)
-                .any(|host| host.is_steady_since(calm_from_ms) && !self.may_hang(name, host))
+        let is_restarting = self.tested().any(|(_, hosts)| {
+            let recycles = self.is_recycling(hosts);
+            self.canaries(hosts)
+                .any(|(name, host)| self.obstacle(name, host, recycles).is_some())
         });
         let may_return = self.ago((2 * self.fleet.calm_ms).max(RESTART_MIN_MS)) < withdrawn_ms;
         let has_wave = self
             .watched()
             .any(|(_, hosts)| self.fleet.wave(hosts.values(), calm_from_ms).is_some());
-        match has_wave || is_restarting.is_some() && may_return {
+        match has_wave || is_restarting && may_return {
             true => pause(),
             false => self.serve(failures),
         }
@@ -337,38 +405,41 @@ impl Situation<'_> {
             withdrawn_ms,
             ..
         } = self.canary;
-        let exits = Vec::from_iter(
-            own.iter()
-                .flat_map(|name| self.exits_on(name, *withdrawn_ms)),
-        );
-        if exits.is_empty() {
-            let is_alone = self
-                .watched()
-                .all(|(_, hosts)| self.unexposed(hosts).is_empty());
-            let is_silent = own.iter().any(|name| self.hangs(name, *withdrawn_ms));
-            return (is_alone && is_silent)
-                .then(|| "no other host shows that traffic went on".into());
+        let Some((service, hosts)) = self.tested().find(|(_, hosts)| {
+            self.canaries(hosts)
+                .any(|(_, host)| self.has_crashed(hosts, host))
+        }) else {
+            let mut silent = self
+                .tested()
+                .filter(|(_, hosts)| {
+                    own.iter()
+                        .any(|name| self.hangs_in(hosts, name, *withdrawn_ms))
+                })
+                .peekable();
+            let is_alone = silent.peek().is_some()
+                && silent.all(|(_, hosts)| self.unexposed(hosts).is_empty());
+            return is_alone.then(|| "no other host shows that traffic went on".into());
+        };
+        if self.is_recycling(hosts) {
+            return None;
         }
-        if exits.iter().all(|exit| exit.is_node_lost()) {
+        let mut exits = self
+            .canaries(hosts)
+            .flat_map(|(_, host)| self.exits_on(host, *withdrawn_ms));
+        if exits.all(Process::is_node_lost) {
             return Some("its node failed too".into());
         }
         // With few reads, a canary lasts for hours, on whichever hosts have read. Some are then removed by chance.
-        let is_gone = own.iter().any(|name| !self.on(name).any(Host::is_up));
-        if is_gone
-            && self
-                .watched()
-                .all(|(_, hosts)| self.steady_peers(hosts, self.fleet.now_ms).is_none())
-        {
+        let is_gone = self.canaries(hosts).any(|(_, host)| !host.is_up());
+        if is_gone && self.steady_peers(hosts, self.fleet.now_ms).is_none() {
             return Some("traffic is low, and the host may only have been removed".into());
         }
         let from_ms = withdrawn_ms.saturating_sub(self.fleet.calm_ms);
-        self.watched().find_map(|(service, hosts)| {
-            let others = hosts.iter().filter(|(name, _)| !own.contains(name));
-            let hit = self.fleet.wave(others.map(|(_, host)| host), from_ms)?;
-            Some(format!(
-                "processes of {service} ended on {} besides",
-                counted(hit)
-            ))
-        })
+        let others = hosts.iter().filter(|(name, _)| !own.contains(name));
+        let hit = self.fleet.wave(others.map(|(_, host)| host), from_ms)?;
+        Some(format!(
+            "processes of {service} ended on {} besides",
+            counted(hit)
+        ))
     }
 }

@@ -1,8 +1,9 @@
+use pennon_fleet::exits::Process;
 use pennon_fleet::protocol::readers::{HostReads, ProcessReads, Reader};
 use pennon_fleet::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
 use pennon_raft_store::values::{Canary, CanaryAction};
 
-use super::fleet::{Fleet, Process};
+use super::fleet::Fleet;
 use super::judge::{CanaryVerdict, Situation};
 
 const MINUTE: u64 = 60_000;
@@ -47,13 +48,12 @@ fn judge_reports(
     for (id, row @ &(name, began_ms, seen_ms, presence)) in (0..).zip(rows) {
         processes.push((
             reader(name),
-            Process {
+            vec![Process {
                 id,
                 started_ms: began_ms,
-                began_ms,
                 seen_ms,
                 presence,
-            },
+            }],
         ));
         if let Some((times, count)) = report(row) {
             let reads = readers.entry(reader(name)).or_default();
@@ -69,13 +69,13 @@ fn judge_reports(
             }
         }
     }
-    let fleet = Fleet::new(NOW, START, HOUR).with(readers, processes);
+    let fleet = Fleet::new(NOW, START, HOUR).with([], readers, processes);
     let mut canary = canary.clone();
     loop {
         let situation = Situation {
             canary: &canary,
-            count: 2,
-            every_ms: HOUR,
+            count: Some(2),
+            percentages_ms: START,
             due_ms: DUE,
             is_canary_step,
             fleet: &fleet,
@@ -115,7 +115,15 @@ fn serving(failures: u32) -> Canary {
         .take(&CanaryAction::Watch(vec!["shop".into()]), 2, START)
         .unwrap();
     canary
-        .take(&CanaryAction::Serve { hosts, failures }, 2, START)
+        .take(
+            &CanaryAction::Cover {
+                hosts,
+                services: vec!["shop".into()],
+                failures,
+            },
+            2,
+            START,
+        )
         .unwrap();
     canary
 }
@@ -165,20 +173,17 @@ fn canaries_cover_services_and_leave_each_one_a_host() {
 }
 
 #[test]
-fn pollers_recycled_workers_and_new_processes_are_no_canaries() {
-    let recycled = [
-        ("shop/a", 0, START - HOUR, Closed),
-        ("shop/a", START - HOUR, START, Left),
-        up("shop/a"),
-    ];
+fn pollers_and_new_processes_are_no_canaries() {
     for (rows, expected) in [
-        (&[("shop/a", 0, NOW, Polling), up("shop/a")][..], "polls: a"),
-        (&recycled, "restarts its processes often: a"),
+        (
+            &[("shop/a", 0, NOW, Polling), up("shop/a")][..],
+            "shop (polls)",
+        ),
         (
             &[("shop/a", NOW - MINUTE, NOW, Streaming)],
-            "not been up for long enough: a",
+            "waiting for shop, whose hosts have not been up",
         ),
-        (&[up("shop/localhost")], "its own PENNON_HOST: localhost"),
+        (&[up("shop/localhost")], "its own PENNON_HOST"),
         (&[up("shop/169.254.8.1")], "its own PENNON_HOST"),
         (&[], "nothing has been tested"),
         (&[], "no host has reported"),
@@ -228,14 +233,17 @@ fn any_exit_or_a_wrong_type_withdraws_the_variant() {
     for (seen_ms, presence, expected) in [
         (NOW, Left, "Withdraw"),
         (NOW - 3_000, Closed, "Withdraw"),
-        (NOW - 2_000, Closed, "Unsure"),
-        (NOW - 5_000, Streaming, "Unsure"),
+        (NOW - 2_000, Closed, "is not connected"),
+        (NOW - 5_000, Streaming, "is not connected"),
         (NOW - 10_000, Streaming, "Withdraw"),
     ] {
-        expect(
-            &serving(0),
-            true,
-            &[("shop/a", 0, seen_ms, presence), up("shop/a")],
+        contains(
+            judge_with(
+                &confirmed(),
+                true,
+                &[("shop/a", 0, seen_ms, presence), up("shop/a")],
+                served_at(NOW),
+            ),
             expected,
         );
     }
@@ -253,13 +261,23 @@ fn any_exit_or_a_wrong_type_withdraws_the_variant() {
 fn the_second_attempt_keeps_its_hosts_and_lost_contact_is_no_failure() {
     let others = [up("shop/b"), up("shop/c"), up("shop/d")];
     let crashed = [&restarted("shop/a")[..], &others].concat();
-    expect(&withdrawn(0), true, &crashed, r#"["a", "b"], failures: 1"#);
+    expect(
+        &withdrawn(0),
+        true,
+        &crashed,
+        r#"["a", "b"], services: ["shop"], failures: 1"#,
+    );
     let back = [
         &[("shop/a", START + 3 * MINUTE, NOW, Streaming)][..],
         &others,
     ]
     .concat();
-    expect(&withdrawn(1), true, &back, r#"["a", "b"], failures: 1"#);
+    expect(
+        &withdrawn(1),
+        true,
+        &back,
+        r#"["a", "b"], services: ["shop"], failures: 1"#,
+    );
 }
 
 #[test]
@@ -267,14 +285,25 @@ fn a_second_failure_rolls_back_unless_other_hosts_or_the_node_failed_too() {
     let alone = [&restarted("shop/a")[..], &[up("shop/b"), up("shop/c")]].concat();
     expect(&withdrawn(1), true, &alone, "Harm");
     let deploy = ["shop/a", "shop/b", "shop/c"].map(restarted).concat();
+    expect(&withdrawn(1), true, &deploy, "failures: 1");
+    let lost = [("shop/a", 0, START + MINUTE, Streaming), up("shop/b")];
+    expect(&withdrawn(1), true, &lost, "its node failed too; resume");
+    let later = |name| {
+        [
+            (name, 0, START + 3 * MINUTE, Closed),
+            (name, START + 3 * MINUTE, NOW, Streaming),
+        ]
+    };
+    let at_once = [
+        ("shop/a", 0, START + 1_000, Closed),
+        ("shop/a", START + 3 * MINUTE, NOW, Streaming),
+    ];
     expect(
         &withdrawn(1),
         true,
-        &deploy,
+        &[at_once, later("shop/b"), later("shop/c")].concat(),
         "ended on 2 hosts besides; resume",
     );
-    let lost = [("shop/a", 0, START + MINUTE, Streaming), up("shop/b")];
-    expect(&withdrawn(1), true, &lost, "its node failed too; resume");
 }
 
 #[track_caller]
@@ -436,7 +465,7 @@ fn a_crash_loop_rolls_back_whatever_the_names_of_the_replacements() {
     };
     for (loops, expected) in [
         (&[["shop/a"; 3]][..], "Quiet"),
-        (&[["jobs/a"; 3], ["jobs/b"; 3]], "Quiet"),
+        (&[["mail/a"; 3], ["mail/b"; 3]], "mail, which had no canary"),
         (&[["shop/a"; 3], ["shop/b"; 3]], "keep restarting on a, b"),
         (
             &[
@@ -506,7 +535,7 @@ fn a_new_service_is_watched_after_a_skipped_canary() {
         &begun(false),
         false,
         &[("shop/a", NOW - MINUTE, NOW, Streaming)],
-        "no wave of exits in shop",
+        "Untested(\"no crash loop in shop",
     );
 }
 
@@ -523,4 +552,72 @@ fn at_low_traffic_a_host_that_is_gone_proves_no_harm() {
             expected,
         );
     }
+}
+
+/// A worker that is replaced every minute.
+fn recycled(name: &'static str) -> Vec<Row> {
+    (1..60)
+        .map(|minutes| brief(name, minutes))
+        .chain([(name, NOW - MINUTE, NOW, Streaming)])
+        .collect()
+}
+
+#[test]
+fn a_service_that_recycles_its_workers_gets_a_canary() {
+    let rows = [recycled("shop/a"), recycled("shop/b"), vec![up("admin/c")]].concat();
+    expect(
+        &begun(true),
+        true,
+        &rows,
+        r#"["a", "c"], services: ["admin", "shop"]"#,
+    );
+}
+
+#[test]
+fn recycled_workers_fail_a_canary_only_if_they_end_early() {
+    let mut rows = [recycled("shop/a"), recycled("shop/b")].concat();
+    let mut canary = confirmed();
+    contains(judge_with(&canary, true, &rows, served_at(NOW)), "Quiet");
+    canary.since_ms = NOW - 20_000;
+    rows.extend((5..15).map(|ago| ("shop/a", NOW - ago * 1_000 - 100, NOW - ago * 1_000, Left)));
+    contains(judge_with(&canary, true, &rows, served_at(NOW)), "Withdraw");
+}
+
+#[test]
+fn a_service_that_was_just_deployed_is_awaited_and_a_job_is_not() {
+    let deployed = [up("admin/c"), ("shop/a", NOW - MINUTE, NOW, Streaming)];
+    expect(&begun(true), true, &deployed, "waiting for shop");
+    let job = [
+        up("admin/c"),
+        brief("mail/x", 20),
+        brief("mail/y", 10),
+        ("mail/z", NOW - MINUTE, NOW, Streaming),
+    ];
+    expect(&begun(true), true, &job, r#"["c"], services: ["admin"]"#);
+}
+
+#[test]
+fn a_late_reader_joins_the_attempt_unless_an_earlier_release_chose_the_hosts() {
+    let rows = [up("shop/a"), up("shop/b"), up("admin/c")];
+    let mut canary = confirmed();
+    contains(
+        judge_with(&canary, true, &rows, served_at(NOW)),
+        r#"["a", "c"]"#,
+    );
+    canary.tested = None;
+    contains(
+        judge_with(&canary, true, &rows, served_at(NOW)),
+        "Untested(\"a (1 of 2 hosts of shop)",
+    );
+}
+
+#[test]
+fn a_retry_does_not_leave_out_the_service_that_crashed() {
+    let rows = [("shop/a", 0, START + MINUTE, Closed), up("admin/c")];
+    expect(
+        &withdrawn(0),
+        true,
+        &rows,
+        "no host can be a canary yet; not tested: shop",
+    );
 }

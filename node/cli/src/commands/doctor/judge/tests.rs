@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::super::seen::{
-    Advertised, Clock, EnvironmentSeen, Node, Numbers, Place, Ready, TokenGiven,
+    Advertised, ClientsSeen, Clock, EnvironmentSeen, Node, Numbers, Place, Ready, TokenGiven,
 };
 use super::*;
 
@@ -82,13 +82,16 @@ fn well() -> Seen {
             })
             .collect(),
         environments: Ok(vec![EnvironmentSeen {
-            clients: Ok(Default::default()),
-            usage: Ok(Default::default()),
             name: "prod".to_owned(),
             served: Ok(()),
-            status: Ok(serde_json::from_value(status(json!([]))).unwrap()),
+            details: Some(ClientsSeen {
+                clients: Ok(Default::default()),
+                usage: Ok(Default::default()),
+                status: Ok(serde_json::from_value(status(json!([]))).unwrap()),
+            }),
         }]),
         environments_left: 0,
+        findings: None,
     }
 }
 
@@ -538,7 +541,11 @@ fn applications_that_lack_a_version_are_named() {
     let with = |laggards: Value| {
         move |seen: &mut Seen| {
             let status = serde_json::from_value(status(laggards)).unwrap();
-            seen.environments.as_mut().unwrap()[0].status = Ok(status);
+            seen.environments.as_mut().unwrap()[0]
+                .details
+                .as_mut()
+                .unwrap()
+                .status = Ok(status);
         }
     };
     let laggard = |id: &str, state: &str| json!({"id": id, "state": state, "version": 70, "last_seen_ms": 900});
@@ -612,7 +619,14 @@ fn an_environment_that_is_not_served_says_why() {
 fn an_incomplete_list_of_clients_is_not_good() {
     let found = one_after(|seen| {
         let environment = &mut seen.environments.as_mut().unwrap()[0];
-        environment.clients.as_mut().unwrap().others_incomplete = Some(true);
+        environment
+            .details
+            .as_mut()
+            .unwrap()
+            .clients
+            .as_mut()
+            .unwrap()
+            .others_incomplete = Some(true);
     });
     assert_eq!(
         found,
@@ -624,7 +638,14 @@ fn an_incomplete_list_of_clients_is_not_good() {
 fn a_truncated_list_of_clients_is_not_good() {
     let found = one_after(|seen| {
         let environment = &mut seen.environments.as_mut().unwrap()[0];
-        environment.clients.as_mut().unwrap().others_total = 1;
+        environment
+            .details
+            .as_mut()
+            .unwrap()
+            .clients
+            .as_mut()
+            .unwrap()
+            .others_total = 1;
     });
     assert!(found.starts_with("clients unknown"), "{found}");
 }

@@ -1,13 +1,16 @@
-//! Chooses the hosts of a canary, or says why there is none.
+//! Chooses the hosts of a canary, and names the readers that have none.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::CanaryAction;
 
-use super::{CanaryVerdict, Host, Situation, listed, wait};
+use super::{CanaryVerdict, Host, Hosts, Situation, listed, wait};
 
+/// A report within this time of a start may have only the reads of the startup.
+const STARTUP_MS: u64 = 20_000;
 const NO_READER: &str = "no host has reported reading the flag since the rollout began. Reads of all flags, \
     reads as a prerequisite, and clients that run on demand or are older than 0.4.0 do not count. \
     Advancing the rollout skips the canary, and nothing has been tested then";
@@ -24,32 +27,130 @@ fn is_ambiguous(host: &str) -> bool {
     }
 }
 
+/// Why a host cannot be a canary. The later ones are closer to being one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum HostObstacle {
+    Gone,
+    Job,
+    Polls,
+    NoReads,
+    AmbiguousName,
+    StartupReads,
+    Mistyped,
+    MayHang,
+    New,
+}
+
+impl HostObstacle {
+    fn text(self) -> &'static str {
+        match self {
+            Self::Gone => "has no open stream",
+            Self::Job => "runs as a job",
+            Self::Polls => "polls",
+            Self::NoReads => "has not read the flag since the rollout began",
+            Self::AmbiguousName => {
+                "the name does not tell machines apart, so give each its own PENNON_HOST"
+            }
+            Self::StartupReads => "has read the flag only at startup",
+            Self::Mistyped => "reads the wrong type",
+            Self::MayHang => "has not read the flag since it had the variant",
+            Self::New => "has not been up for long enough",
+        }
+    }
+}
+
+/// By service, its hosts with what keeps each from being a canary.
+type Candidates<'a> = BTreeMap<&'a str, Vec<(&'a str, Option<HostObstacle>)>>;
+
+#[derive(Default)]
+struct Choice<'a> {
+    hosts: BTreeSet<&'a str>,
+    services: BTreeSet<&'a str>,
+}
+
+impl Choice<'_> {
+    fn served(self, failures: u32) -> CanaryVerdict {
+        CanaryVerdict::Act(CanaryAction::Cover {
+            hosts: self.hosts.into_iter().map(Into::into).collect(),
+            services: self.services.into_iter().map(Into::into).collect(),
+            failures,
+        })
+    }
+}
+
 impl Situation<'_> {
-    /// Whether a host can show what the variant does. The restarts that an earlier attempt caused do not count against it.
-    fn is_fit(&self, name: &str) -> bool {
+    pub(super) fn obstacle(&self, name: &str, host: &Host, recycles: bool) -> Option<HostObstacle> {
         let calm_from_ms = self.ago(self.fleet.calm_ms);
         let was_canary = self.canary.hosts.iter().any(|one| one == name);
-        let polls = |host: &Host| host.polled_ms > Some(self.ago(REPORT_DELAY_MS));
-        let has_history = |host: &Host| self.is_recycled(host) || host.is_mistyped();
-        let is_reader = |host: &Host| {
-            host.is_reader() && host.is_steady_since(calm_from_ms) && !self.may_hang(name, host)
-        };
-        // `$host` also reaches the readers there that are not watched.
-        let mut readers = self
+        // `$host` also reaches the other readers there.
+        let mut neighbors = self
             .fleet
             .services
             .values()
             .filter_map(|hosts| hosts.get(name));
-        self.on(name).any(is_reader)
-            && !is_ambiguous(name)
-            && !readers.any(|host| host.is_reader() && polls(host))
-            && (was_canary || !self.on(name).any(has_history))
+        let polls =
+            |host: &Host| host.is_reader() && host.polled_ms > Some(self.ago(REPORT_DELAY_MS));
+        let reads_after_startup = match recycles {
+            true => host.is_reader(),
+            false => {
+                host.has_run_since(host.reads.times.read_ms.saturating_sub(STARTUP_MS))
+                    && host.is_reader()
+            }
+        };
+        let has_settled = |from_ms| match recycles {
+            true => host.is_up() && host.up_since_ms() <= from_ms,
+            false => host.is_steady_since(from_ms),
+        };
+        let was_brief = host
+            .uptimes
+            .last()
+            .is_none_or(|up| up.end < up.start + self.fleet.calm_ms);
+        Some(match host {
+            _ if was_canary && self.canary.is_serving && host.is_reader() && !was_brief => {
+                return None;
+            }
+            _ if neighbors.any(polls) => HostObstacle::Polls,
+            _ if !host.is_present(self.fleet.now_ms) || was_brief && !host.is_up() => {
+                HostObstacle::Gone
+            }
+            _ if is_ambiguous(name) => HostObstacle::AmbiguousName,
+            _ if self.may_hang(name, host) => HostObstacle::MayHang,
+            _ if host.is_mistyped() && !was_canary => HostObstacle::Mistyped,
+            _ if reads_after_startup && has_settled(calm_from_ms) => return None,
+            _ if reads_after_startup || !has_settled(self.ago(STARTUP_MS + REPORT_DELAY_MS)) => {
+                HostObstacle::New
+            }
+            _ if host.is_reader() => HostObstacle::StartupReads,
+            _ => HostObstacle::NoReads,
+        })
+    }
+
+    /// The earlier canaries come first, and then the oldest hosts, because autoscalers remove the newest.
+    fn candidates(&self) -> Candidates<'_> {
+        let mut all = Candidates::new();
+        for (service, hosts) in &self.fleet.services {
+            let is_job = !self.is_tested(service) && self.fleet.is_job(hosts);
+            let recycles = self.is_recycling(hosts);
+            let mut hosts = Vec::from_iter(hosts);
+            hosts.sort_by_key(|(name, host)| {
+                (!self.canary.hosts.contains(name), host.up_since_ms())
+            });
+            let hosts = hosts.into_iter().map(|(name, host)| match is_job {
+                true => (name.as_str(), Some(HostObstacle::Job)),
+                false => (name.as_str(), self.obstacle(name, host, recycles)),
+            });
+            all.insert(service, hosts.collect());
+        }
+        all
     }
 
     /// Whether every reading service with several hosts keeps a working one without the variant.
     fn spares_one(&self, chosen: &BTreeSet<&str>) -> bool {
-        let readers = self.fleet.services.values();
-        let mut readers = readers.filter(|hosts| hosts.values().any(|host| host.is_reader()));
+        let mut readers = self
+            .fleet
+            .services
+            .values()
+            .filter(|hosts| chosen.iter().any(|name| hosts.contains_key(*name)));
         readers.all(|hosts| {
             let up = Vec::from_iter(hosts.iter().filter(|(_, host)| host.is_up()));
             up.len() < 2
@@ -59,71 +160,186 @@ impl Situation<'_> {
         })
     }
 
-    /// Chooses the earlier canaries, then a host of each service in turn, the only host of a service last. The oldest hosts
-    /// come first, because autoscalers remove the newest.
-    pub(super) fn serve(&self, failures: u32) -> CanaryVerdict {
+    /// Chooses a host of each service, and further ones up to the number. Hosts with a `tolerated` obstacle qualify too.
+    fn choose<'c>(&self, candidates: &Candidates<'c>, tolerated: &[HostObstacle]) -> Choice<'c> {
+        let mut readers_on = BTreeMap::<_, Vec<_>>::new();
         let mut ranked = Vec::new();
-        for (_, hosts) in self.watched() {
-            let mut fit = Vec::from_iter(hosts.iter().filter(|(name, _)| self.is_fit(name)));
-            fit.sort_by_key(|(_, host)| {
-                host.running.iter().map(|process| process.started_ms).min()
-            });
-            let is_alone = hosts.values().filter(|host| host.is_up()).count() == 1;
-            let turns = fit.into_iter().enumerate();
-            ranked.extend(turns.map(|(turn, (name, _))| {
-                (!self.canary.hosts.contains(name), is_alone, turn, name)
-            }));
-        }
-        ranked.sort();
-        let mut chosen = BTreeSet::new();
-        let mut exposed = BTreeSet::from_iter(&self.canary.exposed);
-        for (.., name) in ranked {
-            let has_room = exposed.len() < 2 * self.count || exposed.contains(name);
-            if chosen.len() < self.count && has_room && chosen.insert(name.as_str()) {
-                match self.spares_one(&chosen) {
-                    true => exposed.insert(name),
-                    false => chosen.remove(name.as_str()),
-                };
+        for (&service, hosts) in candidates {
+            let size = up_hosts(&self.fleet.services[service]);
+            let is_new = !self.is_tested(service);
+            let fit = hosts
+                .iter()
+                .filter(|(_, obstacle)| obstacle.is_none_or(|one| tolerated.contains(&one)));
+            for (turn, &(name, _)) in fit.enumerate() {
+                readers_on.entry(name).or_default().push(service);
+                ranked.push((is_new, size, turn, name, service));
             }
         }
-        if chosen.is_empty() {
-            return wait(self.why_no_host());
+        // A retry tests the same services. Otherwise the hosts with the most readers come first, and then the largest services.
+        let was_canary = |name: &str| self.canary.hosts.iter().any(|one| one == name);
+        ranked.sort_by_key(|&(is_new, size, turn, name, _)| {
+            (
+                is_new,
+                !was_canary(name),
+                Reverse(readers_on[name].len()),
+                turn,
+                Reverse(size),
+                name,
+            )
+        });
+        let mut choice = Choice::default();
+        let mut exposed = BTreeSet::from_iter(self.canary.exposed.iter().map(String::as_str));
+        for is_first_round in [true, false] {
+            for &(.., name, service) in &ranked {
+                let is_wanted = match is_first_round {
+                    true => {
+                        !choice.services.contains(service)
+                            || self.keeps_choice() && was_canary(name)
+                    }
+                    false => self.count.is_some(),
+                };
+                let has_room = self.count.is_none_or(|count| {
+                    choice.hosts.len() < count
+                        && (exposed.len() < 2 * count || exposed.contains(name))
+                });
+                if !(is_wanted && has_room && choice.hosts.insert(name)) {
+                    continue;
+                }
+                if self.spares_one(&choice.hosts) {
+                    exposed.insert(name);
+                    choice.services.extend(&readers_on[name]);
+                } else {
+                    choice.hosts.remove(name);
+                }
+            }
         }
-        let hosts = chosen.into_iter().map(Into::into).collect();
-        CanaryVerdict::Act(CanaryAction::Serve { hosts, failures })
+        choice
     }
 
-    fn why_no_host(&self) -> String {
-        let mut reasons = BTreeMap::<_, Vec<_>>::new();
-        for (name, host) in self.fleet.services.values().flatten() {
-            let reason = match host {
-                _ if !host.is_reader() => continue,
-                _ if is_ambiguous(name) => {
-                    "the name does not tell machines apart, so give each its own PENNON_HOST"
-                }
-                _ if host.polled_ms > Some(self.ago(REPORT_DELAY_MS)) => "polls",
-                _ if !host.is_up() => "is not connected",
-                _ if self.may_hang(name, host) => "has not read the flag since it had the variant",
-                _ if host.is_mistyped() => "reads the wrong type",
-                _ if self.is_recycled(host) => "restarts its processes often",
-                _ if !host.is_steady_since(self.ago(self.fleet.calm_ms)) => {
-                    "has not been up for long enough"
-                }
-                _ => {
-                    "is the last working host, or its service restarts often or has had enough canaries"
-                }
-            };
-            reasons.entry(reason).or_default().push(name.as_str());
-        }
-        if reasons.is_empty() {
-            return NO_READER.into();
-        }
-        let reasons = reasons
-            .into_iter()
-            .map(|(reason, hosts)| format!("{reason}: {}", listed(hosts)));
-        format!(
-            "no host can be a canary yet ({})",
-            Vec::from_iter(reasons).join("; ")
-        )
+    /// Whether the hosts were chosen below feature level 14.
+    fn keeps_choice(&self) -> bool {
+        self.canary.attempts > 0 && self.canary.tested.is_none()
     }
+
+    /// Names the services that were just deployed, if waiting for them lets the canary test more than `covered`.
+    fn awaited(&self, candidates: &Candidates<'_>, covered: &BTreeSet<&str>) -> Option<String> {
+        let later = self.choose(candidates, &[HostObstacle::New]).services;
+        if self.keeps_choice() || later.len() <= covered.len() {
+            return None;
+        }
+        let names = listed(later.difference(covered).copied());
+        Some(format!(
+            "waiting for {names}, whose hosts have not been up for long enough"
+        ))
+    }
+
+    pub(super) fn serve(&self, failures: u32) -> CanaryVerdict {
+        let candidates = self.candidates();
+        let choice = self.choose(&candidates, &[]);
+        if let Some(why) = self.awaited(&candidates, &choice.services) {
+            return wait(why);
+        }
+        // Otherwise a service that the variant has brought down would be left out, and the retry would pass.
+        let lost = self.tested().map(|(name, _)| name.as_str());
+        let lost = Vec::from_iter(lost.filter(|name| !choice.services.contains(name)));
+        if lost.is_empty() && !choice.hosts.is_empty() {
+            return choice.served(failures);
+        }
+        let has_host = |name: &&str| {
+            candidates[name]
+                .iter()
+                .any(|(_, obstacle)| obstacle.is_none())
+        };
+        if !lost.is_empty() && lost.iter().all(has_host) {
+            return CanaryVerdict::Act(CanaryAction::Suspend(format!(
+                "the canaries of {} are gone, and no further host may get the variant; resume to try again",
+                listed(lost)
+            )));
+        }
+        if candidates.is_empty() {
+            return wait(NO_READER);
+        }
+        let (reasons, _) = self.describe_left_out(&candidates, &choice.services, &[]);
+        wait(format!(
+            "no host can be a canary yet{reasons}. Advancing the rollout skips the canary"
+        ))
+    }
+
+    /// During an attempt, adds a service that has begun to read the flag, or waits for it.
+    pub(super) fn extension(&self) -> Option<CanaryVerdict> {
+        let tested = BTreeSet::from_iter(self.canary.tested.as_ref()?.iter().map(String::as_str));
+        let candidates = self.candidates();
+        let choice = self.choose(&candidates, &[]);
+        if choice.services.len() > tested.len() && choice.services.is_superset(&tested) {
+            return Some(choice.served(self.canary.failures));
+        }
+        self.awaited(&candidates, &tested)
+            .map(CanaryVerdict::Unsure)
+    }
+
+    /// Before the start: the readers that will probably get no canary.
+    pub(in crate::releases::canary) fn forecast(&self) -> Option<String> {
+        let tolerated = [HostObstacle::New, HostObstacle::NoReads];
+        let candidates = self.candidates();
+        let covered = self.choose(&candidates, &tolerated).services;
+        let (text, _) = self.describe_left_out(&candidates, &covered, &tolerated);
+        (!text.is_empty())
+            .then(|| format!("the canary does not cover every reader of the flag{text}"))
+    }
+
+    /// The verdict when no exit or report speaks against the step.
+    pub(super) fn quiet(&self, text: String) -> CanaryVerdict {
+        let tested = BTreeSet::from_iter(self.tested().map(|(name, _)| name.as_str()));
+        let (left_out, is_streaming) = self.describe_left_out(&self.candidates(), &tested, &[]);
+        match is_streaming || tested.is_empty() {
+            true => CanaryVerdict::Untested(text + &left_out),
+            false => CanaryVerdict::Quiet(text + &left_out),
+        }
+    }
+
+    pub(super) fn left_out(&self) -> String {
+        let tested = BTreeSet::from_iter(self.tested().map(|(name, _)| name.as_str()));
+        self.describe_left_out(&self.candidates(), &tested, &[]).0
+    }
+
+    /// Such as `; not tested: mail (polls)`, and whether any of those services streams.
+    fn describe_left_out(
+        &self,
+        candidates: &Candidates<'_>,
+        covered: &BTreeSet<&str>,
+        tolerated: &[HostObstacle],
+    ) -> (String, bool) {
+        let mut by_reason = BTreeMap::<_, Vec<_>>::new();
+        let mut is_streaming = false;
+        for (service, hosts) in candidates
+            .iter()
+            .filter(|(name, _)| !covered.contains(*name))
+        {
+            let obstacles = hosts
+                .iter()
+                .map(|(_, obstacle)| obstacle.filter(|one| !tolerated.contains(one)));
+            let closest = obstacles
+                .collect::<Option<Vec<_>>>()
+                .map(|all| all.into_iter().max().unwrap_or(HostObstacle::Gone));
+            is_streaming |=
+                closest != Some(HostObstacle::Job) && up_hosts(&self.fleet.services[*service]) > 0;
+            let reason = match closest {
+                None | Some(HostObstacle::New) if !self.is_canary_step => "had no canary",
+                Some(obstacle) => obstacle.text(),
+                None if self.count.is_some() => {
+                    "the number of hosts is too low; a canary in each service would test it"
+                }
+                None => "its hosts are the last ones of another service",
+            };
+            by_reason.entry(reason).or_default().push(*service);
+        }
+        let parts = by_reason
+            .into_iter()
+            .map(|(reason, names)| format!("; not tested: {} ({reason})", names.join(", ")));
+        (parts.collect(), is_streaming)
+    }
+}
+
+fn up_hosts(hosts: &Hosts) -> usize {
+    hosts.values().filter(|host| host.is_up()).count()
 }

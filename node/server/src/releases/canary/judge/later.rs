@@ -1,10 +1,14 @@
 //! The steps after the canary. They judge each service as a whole, because a replacement may have another host name.
 
+use pennon_fleet::exits::{Exits, LOOP_FACTOR, Lifetimes};
 use pennon_fleet::protocol::sessions::Presence;
 use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::CanaryAction;
 
-use super::{CanaryVerdict, Host, Hosts, MINUTE_MS, Process, Situation, counted, listed, wait};
+use super::{
+    CanaryVerdict, Host, Hosts, MINUTE_MS, Process, RESTART_MIN_MS, Situation, counted, listed,
+    wait,
+};
 
 /// In a crash loop, so many replacements end for each process that the service has lost within this time.
 const LOOP_REPLACEMENTS: usize = 2;
@@ -12,11 +16,21 @@ const LOOP_MS: u64 = 30 * MINUTE_MS;
 
 impl Situation<'_> {
     pub(super) fn later_step(&self) -> CanaryVerdict {
-        for (service, hosts) in self.watched() {
-            if let Some(names) = self.crash_loop(hosts) {
+        let mut suspicion = None;
+        for (service, hosts) in &self.fleet.services {
+            let lifetimes = self.fleet.lifetimes(hosts.values());
+            let is_watched = self.watched().any(|(name, _)| name == service);
+            let names = match self.turnover(hosts, &lifetimes) {
+                None if is_watched => self.crash_loop(hosts),
+                names => names,
+            };
+            if let Some(names) = names {
                 return CanaryVerdict::Harm(format!(
                     "the processes of {service} keep restarting on {names}"
                 ));
+            }
+            if !self.is_tested(service) {
+                suspicion = suspicion.or_else(|| self.suspicion(service, hosts, &lifetimes));
             }
         }
         if let Some(why) = self
@@ -44,22 +58,74 @@ impl Situation<'_> {
         if self
             .watched()
             .flat_map(|(_, hosts)| hosts.values())
-            .any(|host| host.is_unsure && host.is_reader())
+            .any(|host| host.unsure_ms.is_some_and(|ms| ms <= self.due_ms) && host.is_reader())
         {
-            return CanaryVerdict::Unsure("a process is not connected".into());
+            return CanaryVerdict::Running("a process is not connected".into());
         }
-        CanaryVerdict::Quiet(match self.canary.services.is_empty() {
-            true => {
-                "nothing is tested, because no steady service has reported reading the flag".into()
-            }
-            false => format!(
-                "no wave of exits in {}",
-                listed(self.canary.services.iter().map(String::as_str))
-            ),
+        if let Some(why) = suspicion {
+            return CanaryVerdict::Unsure(why);
+        }
+        let readers = self
+            .fleet
+            .services
+            .iter()
+            .filter(|(_, hosts)| hosts.values().any(Host::is_up));
+        let readers = listed(readers.map(|(name, _)| name.as_str()));
+        self.quiet(match readers.is_empty() {
+            true => "nothing is tested, because no streaming service has reported reading the flag"
+                .into(),
+            false => format!("no crash loop in {readers}"),
         })
     }
 
-    /// The hosts on which replacements keep ending. A crash loop first takes processes that had been running, which jobs
+    /// The hosts of a crash loop that began at the step's start, or at any minute of the last half hour. With short steps,
+    /// that can be in an earlier one.
+    fn turnover(&self, hosts: &Hosts, lifetimes: &Lifetimes) -> Option<String> {
+        let from_ms = self.percentages_ms.max(self.ago(LOOP_MS));
+        let starts = (from_ms..self.fleet.now_ms).step_by(MINUTE_MS as usize);
+        let mut starts = starts.chain([self.canary.since_ms.max(from_ms)]);
+        let found =
+            starts.find_map(|start_ms| lifetimes.crash_loop(start_ms..self.fleet.now_ms))?;
+        let is_hit = |process: &Process| {
+            process.started_ms >= found.since_ms && process.has_ended(self.fleet.now_ms)
+        };
+        let hit = hosts
+            .iter()
+            .filter(|(_, host)| host.processes.iter().any(is_hit));
+        Some(listed(hit.map(|(name, _)| name.as_str())))
+    }
+
+    /// Why a service without a canary may be in a loop that cannot be proven yet. A supervisor's back-off can outlast the steps.
+    fn suspicion(&self, service: &str, hosts: &Hosts, lifetimes: &Lifetimes) -> Option<String> {
+        let start_ms = self.percentages_ms;
+        let mut uptimes = hosts.values().flat_map(|host| &host.uptimes);
+        // A deploy may have had it down at that moment.
+        let was_running =
+            uptimes.any(|up| up.start < start_ms && start_ms < up.end + RESTART_MIN_MS);
+        if !was_running || self.fleet.is_job(hosts) {
+            return None;
+        }
+        // The recent past is the time in which its processes last ran, however long ago that is.
+        let ends = hosts.values().filter_map(|host| host.uptimes.last());
+        let last_ms = ends.map(|uptime| uptime.end).max()?;
+        let recent = last_ms
+            .saturating_sub(self.fleet.calm_ms)
+            .max(self.canary.since_ms.min(last_ms))..self.fleet.now_ms;
+        let is_unusual = Exits::BOTH.into_iter().any(|kind| {
+            let usual = lifetimes.rate_before(kind, start_ms);
+            lifetimes
+                .rate(kind, recent.clone())
+                .clearly_exceeds(LOOP_FACTOR, usual)
+        });
+        let settled_ms = self.ago(self.fleet.calm_ms.min(RESTART_MIN_MS));
+        let is_down = !hosts
+            .values()
+            .any(|host| host.is_up() && host.up_since_ms() <= settled_ms);
+        (is_unusual || is_down).then(|| format!("processes of {service}, which had no canary, ended unusually early; waiting until they stay up"))
+    }
+
+    /// The hosts of a steady service on which replacements keep ending, also if they are too few for the turnover rule.
+    /// A crash loop first takes processes that had been running, which jobs
     /// and autoscaling do not do, and a deploy does only once.
     fn crash_loop(&self, hosts: &Hosts) -> Option<String> {
         let calm_ms = self.fleet.calm_ms;

@@ -1,0 +1,290 @@
+//! Says what is wrong and what to do. A node runs these checks, and the CLI does so for a node of an earlier release.
+
+pub mod clients;
+mod webhooks;
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::{EventStatus, Finding, PrecedingChange};
+use pennon_evaluator::document::Policy;
+use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_raft_store::command::{Change, Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::{KillSwitch, LostKillSwitch, Obstacle, PendingChange};
+
+pub use self::webhooks::{webhook_problems, webhooks};
+use crate::kinds::KINDS;
+use crate::lint::{Objects, Write};
+use crate::present::words::counted;
+use crate::time::in_words;
+
+const CHANGES_MAX: usize = 10;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    Good,
+    /// The check could not be made.
+    Unknown,
+    Warning,
+    /// It makes `pennon doctor` fail, so a new finding is at most a warning.
+    Bad,
+}
+
+impl Severity {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Unknown => "unknown",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+        }
+    }
+
+    pub fn of(finding: &Finding) -> Self {
+        let mut known = [Self::Good, Self::Warning, Self::Bad].into_iter();
+        known
+            .find(|one| one.word() == finding.severity)
+            .unwrap_or(Self::Unknown)
+    }
+
+    pub fn finding(self, check: &str, text: impl Into<String>) -> Finding {
+        build!(Finding {
+            check: check.into(),
+            severity: self.word().into(),
+            text: text.into()
+        })
+    }
+}
+
+fn or_good(found: Vec<Finding>, check: &str, text: String) -> Vec<Finding> {
+    if found.is_empty() {
+        vec![Severity::Good.finding(check, text)]
+    } else {
+        found
+    }
+}
+
+/// The probable mistakes in a stored object.
+pub fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
+    let write = stored.text(object).map(|value| Write {
+        object,
+        value,
+        previous: Some(value),
+        rollout: None,
+    });
+    let warnings = write.iter().flat_map(|write| write.warnings(stored));
+    let findings = warnings.map(
+        |Warning {
+             code,
+             pointer,
+             message,
+             ..
+         }| {
+            let separator = if pointer.is_empty() { "" } else { ": " };
+            let mut finding = Severity::Warning.finding(
+                "policies",
+                format!("{object} {pointer}{separator}{message} [{code}]"),
+            );
+            finding.environment = object.environment().map(ToString::to_string);
+            finding.flag = matches!(object.stored_kind(), Kind::Flag | Kind::Policy)
+                .then(|| object.key().into());
+            finding
+        },
+    );
+    findings.collect()
+}
+
+/// Completes the results of [`of_object`].
+pub fn policies(found: Vec<Finding>) -> Vec<Finding> {
+    or_good(found, "policies", "no warnings in stored policies".into())
+}
+
+/// The results of [`of_object`] at one version.
+#[derive(Default)]
+pub struct StoredWarnings {
+    version: Version,
+    by_scope: BTreeMap<Option<EnvironmentKey>, Vec<Finding>>,
+}
+
+impl StoredWarnings {
+    /// Those of an environment's objects, or of the shared ones that every writer may see.
+    pub fn of(&mut self, view: &Machine, scope: Option<EnvironmentKey>) -> &[Finding] {
+        if std::mem::replace(&mut self.version, view.version()) != view.version() {
+            self.by_scope.clear();
+        }
+        self.by_scope.entry(scope).or_insert_with_key(|scope| {
+            let kinds = KINDS.iter().filter(|spec| {
+                spec.exported && !spec.is_admin_only() && spec.kind.is_scoped() == scope.is_some()
+            });
+            let objects = kinds.flat_map(|spec| view.objects_of(spec.kind, scope.as_ref(), None));
+            let own = scope
+                .as_ref()
+                .map(|key| ObjectId::environment_object(key.shared()));
+            let ids = objects
+                .map(|(id, _)| id)
+                .filter(|id| id.stored_kind() != Kind::Environment);
+            ids.chain(&own).flat_map(|id| of_object(view, id)).collect()
+        })
+    }
+}
+
+/// Evicted events and stalled sinks, by environment.
+pub fn events(all: &[(&str, EventStatus)]) -> Vec<Finding> {
+    let mut found = Vec::new();
+    for (environment, status) in all {
+        for text in &status.warnings {
+            let mut finding = Severity::Warning.finding("events", format!("{environment}: {text}"));
+            finding.environment = Some(environment.to_string());
+            found.push(finding);
+        }
+    }
+    let retained: u64 = all.iter().map(|(_, status)| status.retained).sum();
+    let evicted: u64 = all.iter().map(|(_, status)| status.evicted).sum();
+    or_good(
+        found,
+        "events",
+        format!("events: {retained} stored, {evicted} expired"),
+    )
+}
+
+/// The pending changes that do not go ahead by themselves.
+pub fn releases(
+    mut all: Vec<(&str, PendingChange)>,
+    environment: Option<&str>,
+    now_ms: u64,
+) -> Vec<Finding> {
+    if let Some(wanted) = environment {
+        all.retain(|(_, one)| {
+            one.environments.is_empty() || one.environments.iter().any(|name| name == wanted)
+        });
+    }
+    let found = all.iter().filter_map(|(key, change)| {
+        let (obstacle, why) = change.obstacle(now_ms)?;
+        let (severity, remedy) = match obstacle {
+            Obstacle::Blind => (
+                Severity::Bad,
+                format!("Repair the guard's source, or: pennon pending cancel {key}"),
+            ),
+            Obstacle::Suspended => (
+                Severity::Warning,
+                format!("Resume or cancel it: pennon pending resume {key}"),
+            ),
+            Obstacle::Lapsed => (
+                Severity::Warning,
+                format!("Request it again if it is needed, then: pennon pending cancel {key}"),
+            ),
+            _ => (Severity::Warning, format!("See: pennon pending get {key}")),
+        };
+        let text = format!(
+            "{key} ({}) is {}: {why}",
+            change.summary(),
+            obstacle.as_str()
+        );
+
+        let mut finding = severity.finding("releases", text).with_remedy(remedy);
+        finding.pending = Some(key.to_string());
+        Some(finding)
+    });
+    let open = all
+        .iter()
+        .filter(|(_, change)| change.state.is_open())
+        .count();
+    or_good(
+        found.collect(),
+        "releases",
+        format!("pending changes: {open} open, none stuck"),
+    )
+}
+
+/// A kill switch that a recovery has lost, unless its policy was written since.
+pub fn lost_kill_switch(
+    lost: &LostKillSwitch,
+    policy: &Policy,
+    version: Version,
+    current: Option<KillSwitch>,
+) -> Option<Finding> {
+    let LostKillSwitch {
+        environment,
+        flag,
+        record,
+        ..
+    } = lost;
+    let lacks_hold = lost.hold && current.is_none_or(|current| !current.hold);
+    if version.get() > lost.reported_at || !(policy.enabled || lacks_hold) {
+        return None;
+    }
+    let state = if policy.enabled { "on" } else { "not held" };
+    let text =
+        format!("{flag} is {state} in {environment}, but in the replaced cluster it was {record}");
+    let hold = if lost.hold { " --hold" } else { "" };
+    let mut finding = Severity::Warning.finding("recovery", text);
+    finding.environment = Some(environment.clone());
+    finding.flag = Some(flag.clone());
+    Some(finding.with_remedy(format!(
+        "Repeat it: pennon flag disable {flag} --env {environment}{hold} --reason TEXT"
+    )))
+}
+
+/// Exits cannot tell a bad flag from a bad deploy, so this blames none of the changes.
+pub fn restarting(
+    view: &Machine,
+    environment: &EnvironmentKey,
+    service: &str,
+    since_ms: u64,
+    changes: &[Change],
+) -> Finding {
+    let text = format!(
+        "environment {environment}: {service} keeps restarting since {}, after {} to what it reads",
+        in_words(since_ms),
+        counted(changes.len(), "change")
+    );
+    let listed = changes.iter().take(CHANGES_MAX).map(|change| {
+        build!(PrecedingChange {
+            version: change.version.get(),
+            text: format!(
+                "{}, by {} at {}",
+                change.object,
+                change.origin.actor,
+                in_words(change.time_ms)
+            ),
+            undo: undo_command(view, change)
+        })
+    });
+    let mut finding = Severity::Warning.finding("restarts", text);
+    finding.environment = Some(environment.to_string());
+    finding.changes = Some(listed.collect());
+    finding.with_remedy(format!(
+        "A deploy or a failed dependency looks the same, so check its logs first. All changes: pennon audit --env {environment}"
+    ))
+}
+
+fn undo_command(view: &Machine, change: &Change) -> String {
+    let version = change.version.get();
+    let mut rollouts = view
+        .pending_on(&change.object)
+        .filter(|(_, one)| one.started_rollout().is_some());
+    if let Some((key, _)) =
+        rollouts.find(|(_, one)| one.timeline.iter().any(|event| event.version == version))
+    {
+        return format!("pennon pending cancel {key}");
+    }
+    let scope = change
+        .object
+        .environment()
+        .map_or(String::new(), |key| format!(" --env {key}"));
+    format!(
+        "pennon undo {version} --key {}{scope}",
+        shell_word(change.object.key())
+    )
+}
+
+fn shell_word(text: &str) -> String {
+    match text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "_-./:@".contains(c))
+    {
+        true => text.into(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}

@@ -1,0 +1,282 @@
+//! The one list of what is wrong. It needs no leader, and a check that takes too long is reported as unknown.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_client::api::{self, Finding};
+use pennon_editing::findings::{self, Severity, clients};
+use pennon_editing::lint::Objects;
+use pennon_editing::stored;
+use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_fleet::exits::BASELINE_MS;
+use pennon_fleet::roster::Census;
+use pennon_fleet::usage::Selection;
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::View;
+use pennon_raft_store::values::{KillSwitch, PendingChange, Predecessor, StoredValue};
+
+use super::{agenda, counts, receipts, roster, webhooks};
+use crate::core::Core;
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency, Read};
+
+const CHECK_MAX: Duration = Duration::from_secs(10);
+/// How long the other members are awaited.
+const PEERS_MAX: Duration = Duration::from_secs(1);
+const MISTAKES_PERIOD_MS: u64 = 3_600_000;
+
+/// The error says why a check could not be made.
+type Checked = Result<Vec<Finding>, Box<dyn std::error::Error + Send + Sync>>;
+
+pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
+    let core = call.core()?;
+    // The rest of the caller's time is for the response.
+    let deadline = tokio::time::Instant::now() + call.patience(CHECK_MAX)? * 9 / 10;
+    let has_leader = call.plane()?.confirmed(PEERS_MAX).await.is_ok();
+    let Read { view, decided } = read::global(&call, Consistency::Stale).await?;
+    let only = agenda::environment(&call)?;
+    if let Some(key) = only.as_ref().filter(|key| view.compiled(key).is_none()) {
+        return Err(Problem::missing(&ObjectId::environment_object(
+            key.shared(),
+        )));
+    }
+    let environments = view.environments().filter(|key| {
+        let is_visible = call
+            .caller
+            .may_see(&ObjectId::environment_object(key.shared())); // I12
+        is_visible && only.as_ref().is_none_or(|only| only == *key)
+    });
+    let checks = Checks {
+        call: &call,
+        core,
+        environments: environments.cloned().collect(),
+        view,
+        deadline,
+    };
+    let (environments, restarts, policies, events, releases, recovery, webhooks) = tokio::join!(
+        join_all(
+            checks
+                .environments
+                .iter()
+                .map(|key| checks.environment(key))
+        ),
+        checks.run("restarts", checks.restarts()),
+        checks.run("policies", checks.policies()),
+        checks.run("events", checks.events()),
+        checks.run("releases", async { checks.releases() }),
+        checks.run("recovery", async { checks.recovery() }),
+        checks.run("webhooks", checks.webhooks()),
+    );
+    let mut items = [
+        environments.concat(),
+        restarts,
+        policies,
+        events,
+        releases,
+        recovery,
+        webhooks,
+    ]
+    .concat();
+    if !has_leader {
+        let text = format!(
+            "node {} cannot reach a leader, so its findings may be out of date",
+            core.name()
+        );
+        items.push(
+            Severity::Unknown
+                .finding("freshness", text)
+                .with_remedy("See: pennon cluster status"),
+        );
+    }
+    Ok(Answer::json(
+        decided,
+        json::text(&build!(api::FindingList { items })),
+    ))
+}
+
+struct Checks<'a> {
+    call: &'a Call,
+    core: &'a Core,
+    view: View,
+    /// Those that the caller asks for and may see.
+    environments: Vec<EnvironmentKey>,
+    deadline: tokio::time::Instant,
+}
+
+impl Checks<'_> {
+    async fn run(&self, check: &str, findings: impl Future<Output = Checked>) -> Vec<Finding> {
+        let result = tokio::time::timeout_at(self.deadline, findings).await;
+        let result = result.unwrap_or_else(|_| Err("it took too long".into()));
+        result.unwrap_or_else(|why| {
+            vec![
+                Severity::Unknown
+                    .finding(check, format!("the {check} check could not be made: {why}")),
+            ]
+        })
+    }
+
+    fn covers(&self, environment: &str) -> bool {
+        self.environments
+            .iter()
+            .any(|key| key.as_str() == environment)
+    }
+
+    /// The objects of a kind that the caller may see.
+    fn visible<T: StoredValue>(&self, kind: Kind) -> Result<Vec<(&str, T)>, String> {
+        let all = self.view.objects_of(kind, None, None);
+        let visible =
+            all.filter(|(id, object)| self.call.caller.may_see_value(id, Some(&object.value))); // I12
+        visible
+            .map(|(id, object)| Ok((id.key(), parsed(id, &object.value)?)))
+            .collect()
+    }
+
+    async fn environment(&self, key: &EnvironmentKey) -> Vec<Finding> {
+        let Self { core, view, .. } = self;
+        let name = key.as_str();
+        let now_ms = core.sharing.time_ms();
+        let (delivery, absent, mistakes) = tokio::join!(
+            self.run("environment", async {
+                let version = view
+                    .compiled(key)
+                    .map_or(Version::ZERO, |here| here.changed_at());
+                Ok(vec![clients::delivery(
+                    name,
+                    &receipts::look(core, key, version).await,
+                    version,
+                )])
+            }),
+            self.run("clients", async {
+                let now = jiff::Timestamp::from_millisecond(now_ms as i64)?;
+                Ok(clients::of_list(
+                    name,
+                    &roster::clients(core, view, key).await,
+                    now,
+                ))
+            }),
+            self.run("evaluations", async {
+                let selection = Selection::since(now_ms.saturating_sub(MISTAKES_PERIOD_MS));
+                let usage = core.usage.gather(key, selection, PEERS_MAX).await;
+                let (mistakes, total) = counts::mistakes(view, key, &usage.summary, now_ms);
+                Ok(clients::mistakes(name, &mistakes, total).collect())
+            }),
+        );
+        let mut all = [delivery, absent, mistakes].concat();
+        all.iter_mut()
+            .for_each(|finding| finding.environment = Some(name.into()));
+        all
+    }
+
+    async fn restarts(&self) -> Checked {
+        let census = self.core.roster.read().await;
+        if census.is_incomplete {
+            return Err(format!("the clients of {} are unknown", census.missing.join(", ")).into());
+        }
+        let mut found = Vec::new();
+        for key in &self.environments {
+            self.core.update_restarts(&census, key).await?;
+            for (service, one) in self.core.restarts.of(key) {
+                found.push(findings::restarting(
+                    &self.view,
+                    key,
+                    &service,
+                    one.crash_loop.since_ms,
+                    &one.changes,
+                ));
+            }
+        }
+        found.extend(too_many_exits(&census));
+        Ok(found)
+    }
+
+    /// Every open console asks often, so the result is kept until the next write.
+    async fn policies(&self) -> Checked {
+        let mut found = Vec::new();
+        for scope in [None]
+            .into_iter()
+            .chain(self.environments.iter().cloned().map(Some))
+        {
+            let mut cache = self.core.stored_warnings.clone().lock_owned().await;
+            let view = self.view.clone();
+            let own = self.core.compute(move || cache.of(&view, scope).to_vec());
+            found.extend(own.await?);
+        }
+        Ok(findings::policies(found))
+    }
+
+    async fn events(&self) -> Checked {
+        let mut all = Vec::new();
+        for name in self.environments.iter().map(EnvironmentKey::as_str) {
+            let store = self.core.sharing.store_of(name).await?;
+            all.push((name, self.core.event_status(&store, name)));
+        }
+        Ok(findings::events(&all))
+    }
+
+    fn releases(&self) -> Checked {
+        let mut all = self.visible::<PendingChange>(Kind::Pending)?;
+        all.sort_by_key(|(_, change)| change.created());
+        Ok(findings::releases(
+            all,
+            self.call.param("environment"),
+            self.core.sharing.time_ms(),
+        ))
+    }
+
+    fn recovery(&self) -> Checked {
+        let predecessors = self.visible::<Predecessor>(Kind::Predecessor)?;
+        let all = predecessors
+            .iter()
+            .flat_map(|(_, one)| &one.lost_kill_switches);
+        let mut found = Vec::new();
+        for lost in all.filter(|lost| self.covers(&lost.environment)) {
+            let id = ObjectId::policy(lost.environment.parse()?, lost.flag.as_str());
+            let Some((object, policy)) =
+                self.view.object(&id).zip(stored::document(&self.view, &id))
+            else {
+                continue;
+            };
+            let id = id.sibling(Kind::KillSwitch);
+            let record = self
+                .view
+                .text(&id)
+                .map(|text| parsed::<KillSwitch>(&id, text))
+                .transpose()?;
+            found.extend(findings::lost_kill_switch(
+                lost,
+                &policy,
+                object.version,
+                record,
+            ));
+        }
+        Ok(found)
+    }
+
+    async fn webhooks(&self) -> Checked {
+        let all = self.visible(Kind::Webhook)?;
+        let version = self.view.version();
+        let statuses = join_all(
+            all.iter()
+                .map(|(key, webhook)| webhooks::status_of(self.core, key, webhook, version)),
+        )
+        .await;
+        Ok(findings::webhooks(&Vec::from_iter(
+            all.iter().map(|(key, _)| *key).zip(statuses),
+        )))
+    }
+}
+
+fn parsed<T: StoredValue>(id: &ObjectId, text: &str) -> Result<T, String> {
+    T::parse(text).map_err(|_| format!("the {id} cannot be read"))
+}
+
+fn too_many_exits(census: &Census) -> Option<Finding> {
+    let text = "processes end so often that the cluster remembers less than 30 minutes of them, and may miss a crash loop";
+    let finding = Severity::Unknown.finding("restarts", text).with_remedy(
+        "See which service ends most often with pennon status, and let its workers run for longer.",
+    );
+    (census.exits_known_since_ms() > census.now_ms.saturating_sub(BASELINE_MS)).then_some(finding)
+}

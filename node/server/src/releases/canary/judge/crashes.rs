@@ -1,0 +1,80 @@
+//! Compares the exits on a canary with those on the other hosts of its service.
+
+use pennon_fleet::exits::{BASELINE_MS, ExitRate, Exits, Process};
+
+use super::{Host, Hosts, Situation};
+
+/// A canary fails if its processes clearly end more than so many times as often as usual.
+const CANARY_FACTOR: f64 = 3.0;
+/// A worker that has run for this share of the usual time was recycled. Without jitter, a host's workers all are at once.
+const FULL_LIFE: f64 = 0.8;
+
+impl Situation<'_> {
+    /// Whether the attempt must end now. That is cheap, so in a steady service any exit is enough.
+    pub(super) fn is_interrupted(&self, hosts: &Hosts, canary: &Host) -> bool {
+        let now_ms = self.fleet.now_ms;
+        if !canary.is_present(now_ms) {
+            return true;
+        }
+        if self.is_recycling(hosts) {
+            return self.exits_stand_out(hosts, canary, now_ms);
+        }
+        self.exits_on(canary, now_ms).next().is_some()
+    }
+
+    /// Whether the exits before the withdrawal count against the variant, now that the other hosts' exits are known.
+    pub(super) fn has_crashed(&self, hosts: &Hosts, canary: &Host) -> bool {
+        let withdrawn_ms = self.canary.withdrawn_ms;
+        let from_ms = self.canary.since_ms.saturating_sub(BASELINE_MS);
+        let peers = hosts
+            .iter()
+            .filter(|(name, _)| !self.canary.exposed.contains(name));
+        let peers = peers.map(|(_, host)| host);
+        // Jobs, and hosts that an autoscaler removed long before, explain no exit.
+        let has_other_exits = self.is_recycling(hosts)
+            || peers
+                .clone()
+                .any(|host| host.is_up() && !host.exits_since(from_ms).is_empty())
+            || self
+                .fleet
+                .wave(peers, withdrawn_ms.saturating_sub(self.fleet.calm_ms))
+                .is_some();
+        if has_other_exits {
+            return self.exits_stand_out(hosts, canary, withdrawn_ms);
+        }
+        self.exits_on(canary, withdrawn_ms).next().is_some()
+    }
+
+    fn exits_stand_out(&self, hosts: &Hosts, canary: &Host, until_ms: u64) -> bool {
+        let since_ms = self.canary.since_ms;
+        let now_ms = self.fleet.now_ms;
+        let own = self.fleet.lifetimes([canary]);
+        let peers = hosts
+            .iter()
+            .filter(|(name, _)| !self.canary.exposed.contains(name));
+        let peers = self.fleet.lifetimes(peers.map(|(_, host)| host));
+        Exits::BOTH.into_iter().any(|kind| {
+            let past = own.rate_before(kind, since_ms);
+            let is_early = |exit: &&Process| {
+                (since_ms..=until_ms).contains(&exit.seen_ms)
+                    && kind.include(exit, now_ms)
+                    && !(canary.is_recycled_at(since_ms)
+                        && exit.has_lived((FULL_LIFE / past.per_ms()) as u64))
+            };
+            let rate = ExitRate {
+                exits: canary.processes.iter().filter(is_early).count() as f64,
+                ..own.rate(kind, since_ms..until_ms)
+            };
+            // Its own past stands in for missing peers, and excuses a host that gets more traffic than they do.
+            let others = peers.rate(kind, since_ms.saturating_sub(BASELINE_MS)..now_ms);
+            let usual = if others.process_ms < past.process_ms / 2.0 {
+                past
+            } else {
+                others
+            };
+            rate.clearly_exceeds(CANARY_FACTOR, usual)
+                && rate.per_ms() > CANARY_FACTOR * past.per_ms()
+                && rate.per_ms() > CANARY_FACTOR * peers.rate(kind, since_ms..until_ms).per_ms()
+        })
+    }
+}
