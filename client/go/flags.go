@@ -96,7 +96,8 @@ func (f *Flags) String(flag string, subject Subject, fallback string) string {
 }
 
 // JSON decodes a flag's value into what target points to, and reports whether it did. If the flag is missing or its
-// value does not fit, the target keeps its contents, which serve as the default. In an `any`, an integer beyond 2^53
+// value does not fit, the target keeps its contents. Otherwise they are replaced: unlike json.Unmarshal, it sets the
+// fields that the value lacks to zero. In an `any`, an integer beyond 2^53
 // becomes an int64 or uint64, and other numbers are float64.
 func (f *Flags) JSON(flag string, subject Subject, target any) bool {
 	pointer := reflect.ValueOf(target)

@@ -13,7 +13,7 @@
 //!
 //! use pennon_client::TcpConnector;
 //! use pennon_client::admin::{Admin, Expected, Resource};
-//! use serde_json::json;
+//! use pennon_client::serde_json::json;
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), pennon_client::Error> {
@@ -43,6 +43,7 @@
 //! someone changed the policy in between.
 //!
 //! ```no_run
+//! use pennon_client::serde_json;
 //! # use pennon_client::admin::{Admin, Expected, Resource};
 //! # async fn example(admin: Admin) -> Result<(), pennon_client::Error> {
 //! let resource = Resource::policy("production", "dark-mode");
@@ -162,7 +163,7 @@ const ROUNDS_MAX: u32 = 3;
 /// use std::sync::Arc;
 /// use pennon_client::TcpConnector;
 /// use pennon_client::admin::{Admin, Expected, Resource};
-/// use serde_json::json;
+/// use pennon_client::serde_json::json;
 /// # async fn example() -> Result<(), pennon_client::Error> {
 /// let urls = ["http://127.0.0.1:7400", "http://127.0.0.1:7401"];
 /// let admin = Admin::new(urls, None, Arc::new(TcpConnector))?;
@@ -657,6 +658,7 @@ impl Admin {
     /// or as [`Admin::request`]. Nothing of it happened then.
     ///
     /// ```no_run
+    /// use pennon_client::serde_json;
     /// # async fn example(admin: pennon_client::admin::Admin) -> Result<(), pennon_client::Error> {
     /// use pennon_client::Version;
     /// use pennon_client::admin::{Change, Resource};

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use pennon_evaluator::Version;
 use tokio::runtime::{Builder, Handle};
@@ -14,10 +14,12 @@ use crate::exposures::Flushed;
 use crate::platform::process::Process;
 use crate::transport::Driver;
 
+const DROP_WAIT_MAX: Duration = Duration::from_secs(2);
+
 /// A [`Client`] that runs on its own thread. It dereferences to one for evaluations, and its waiting methods block.
 ///
-/// Updates stop when it is closed or dropped, also for clones of the inner client. Only [`BlockingClient::close`]
-/// waits for the last exposures to be sent.
+/// Updates stop when it is closed or dropped, also for clones of the inner client. Dropping it sends the last
+/// events and a goodbye, and waits for up to two seconds. [`BlockingClient::close`] waits longer.
 ///
 /// ```no_run
 /// use pennon_client::{Client, Subject};
@@ -124,6 +126,35 @@ impl BlockingClient {
             drop(alive);
             // A panic of the thread is reported by the status.
             let _ = thread.join();
+        }
+    }
+}
+
+impl Drop for BlockingClient {
+    fn drop(&mut self) {
+        if self.process.has_forked() {
+            return;
+        }
+        let running = self
+            .running
+            .get_mut()
+            .unwrap_or_else(PoisonError::into_inner);
+        let Some((alive, thread)) = running.take() else {
+            return;
+        };
+        drop(alive);
+        // A callback may hold the last reference, and its thread cannot wait for itself.
+        if thread.thread().id() == std::thread::current().id() {
+            return;
+        }
+        let deadline = Instant::now() + DROP_WAIT_MAX;
+        while !thread.is_finished() && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        if let left @ 1.. = self.client.unsent_events() {
+            tracing::warn!(
+                "{left} exposures or outcomes are still unsent, and are dropped if the process ends now"
+            );
         }
     }
 }

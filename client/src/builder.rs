@@ -393,7 +393,7 @@ impl ClientBuilder {
 
     /// Sets which evaluations are recorded as exposures and sent to the nodes, where experiments are judged
     /// by them; [`Exposures::Automatic`] unless set. What is sent is the subject key, flag, variant,
-    /// version and experiment, never an attribute. Nodes of a release without exposures are left alone.
+    /// version and experiment. An experiment also sends the attribute that it buckets by, and those of its breakdowns.
     ///
     /// Recording never makes an evaluation wait. Exposures are sent within about two seconds, in batches,
     /// through any node, and counted once however often they have to be sent. See also

@@ -1,5 +1,6 @@
 //! Uploads the exposure queue of `pennon-client-core`.
 
+pub(crate) mod collected;
 mod sender;
 
 pub use pennon_client_core::exposures::{

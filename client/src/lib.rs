@@ -103,11 +103,13 @@ pub use pennon_client_core::broken;
 pub use pennon_client_core::compat;
 use pennon_client_core::{error, session};
 pub use pennon_evaluator::{
-    Attribute, AttributeValue, Code, Detail, FlagKey, Freshness, IntoAttribute,
+    Attribute, AttributeValue, Code, Detail, Fault, FlagKey, Freshness, IntoAttribute,
     Reason as DecidedReason, Scalar, Subject, TokenKind, ValueRef, ValueType, Version,
 };
 pub use platform::clock::{BootClock, CLOCK_ERROR_MAX, Clock};
 pub use platform::text_file::read_text;
+/// The crate of the JSON values in this API.
+pub use serde_json;
 pub use session::{Counters, Polling};
 pub use snapshot::changes::{Change, Changes};
 pub use snapshot::held::Source;

@@ -24,7 +24,7 @@
 //! # });
 //! ```
 //!
-//! What must hold: the SDK is told what a node tells the SDKs of other languages
+//! The SDK is told what a node tells the SDKs of other languages
 //! (`node/server/src/http/handlers/openfeature.rs`), in the same words, and exposures are recorded as if the client itself
 //! had been asked.
 //!

@@ -1,9 +1,7 @@
 //! A client for tests of applications: flags are set from code, and nothing is connected to.
 //!
-//! What must hold: it is the real [`Client`], with real states, so that what a test sees is what
-//! production does: types, defaults, staleness, changes, `wait_for`.
-//!
-//! Left out: targeting. A test says what a subject gets; how rules decide is tested at a node.
+//! It is the real [`Client`], so types, defaults, staleness, `changes`, `flush` and `close` behave as in production.
+//! It has no rules: a test says what each subject gets. To test targeting, run `pennon dev -f`.
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,7 +15,8 @@ use serde_json::Value;
 use crate::eval::evaluation::StalePolicy;
 use crate::eval::flags::{Client, Shared};
 use crate::eval::status::Report;
-use crate::exposures::{Event, ExposureEvent, Exposures, OutcomeEvent, Queue, Recorder};
+use crate::exposures::collected::Collected;
+use crate::exposures::{ExposureEvent, Exposures, OutcomeEvent, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
 use crate::session::Counters;
@@ -54,14 +53,6 @@ pub struct TestClient {
     client: Client,
     shared: Arc<Shared>,
     state: Arc<Mutex<State>>,
-    seen: Arc<Mutex<Seen>>,
-}
-
-/// The exposures so far, and where further ones come out.
-struct Seen {
-    events: Vec<ExposureEvent>,
-    outcomes: Vec<OutcomeEvent>,
-    waiting: Queue,
 }
 
 /// Time stands still.
@@ -107,17 +98,17 @@ impl TestClient {
             counters: Counters::default(),
         };
         let endpoints = Arc::new([Endpoint::nowhere()]);
-        let shared = Arc::new(Shared::new(Arc::new(Still), endpoints, policy, first));
+        let mut shared = Shared::new(Arc::new(Still), endpoints, policy, first);
+        shared.collected = Some(Mutex::new(Collected {
+            waiting: Some(waiting),
+            ..Collected::default()
+        }));
+        let shared = Arc::new(shared);
         // Nobody listens: there is no background task that could end.
         let test = TestClient {
             client: Client::new(Arc::clone(&shared), None),
             shared,
             state: Arc::default(),
-            seen: Arc::new(Mutex::new(Seen {
-                events: Vec::new(),
-                outcomes: Vec::new(),
-                waiting,
-            })),
         };
         test.change(|_, _| ());
         test
@@ -178,23 +169,16 @@ impl TestClient {
     /// Returns the exposures that would have been sent to the nodes so far, oldest first. At most 8,192
     /// are kept between two calls.
     pub fn exposures(&self) -> Vec<ExposureEvent> {
-        self.seen().events.clone()
+        self.shared
+            .collect()
+            .map_or_else(Vec::new, |all| all.exposures.clone())
     }
 
     /// Returns the outcomes that were tracked so far, oldest first.
     pub fn outcomes(&self) -> Vec<OutcomeEvent> {
-        self.seen().outcomes.clone()
-    }
-
-    fn seen(&self) -> std::sync::MutexGuard<'_, Seen> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        while let Some((event, _)) = seen.waiting.try_recv() {
-            match event {
-                Event::Exposure(event) => seen.events.push(event),
-                Event::Outcome(event) => seen.outcomes.push(event),
-            }
-        }
-        seen
+        self.shared
+            .collect()
+            .map_or_else(Vec::new, |all| all.outcomes.clone())
     }
 
     /// Removes a flag: it is evaluated as one that is not there.

@@ -7,7 +7,8 @@ macro_rules! codes {
         /// The API's types hold codes as text, because a newer node can send one that this release does not know.
         ///
         /// ```
-        /// use pennon_evaluator::Code;
+        /// # use pennon_evaluator as pennon_client;
+        /// use pennon_client::Code;
         /// assert_eq!(Code::parse("shared-salt"), Some(Code::SharedSalt));
         /// assert_eq!(Code::parse("added-later"), None);
         /// ```

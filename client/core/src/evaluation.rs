@@ -522,7 +522,18 @@ impl<'a> Page<'a> {
 
     /// As `Client::value`.
     pub fn value<T: DeserializeOwned>(&self, flag: &str, subject: &Subject, default: T) -> T {
-        let parse = |value: ValueRef<'_>| serde_json::from_str(value.as_json()).ok();
+        let parse = |value: ValueRef<'_>| {
+            let warn = |why: &serde_json::Error| {
+                self.terms.exposures.counts().warn_once(flag, || {
+                    let name = std::any::type_name::<T>();
+                    format!(
+                        "flag {flag:?} has a value of another type than {name} ({why}), \
+                    so the caller's default applies"
+                    )
+                })
+            };
+            serde_json::from_str(value.as_json()).inspect_err(warn).ok()
+        };
         self.value_as(flag, subject, parse).unwrap_or(default)
     }
 

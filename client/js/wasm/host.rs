@@ -120,9 +120,7 @@ impl Host {
     /// `Reply` in `src/core.ts`.
     fn describe(&mut self, before: Option<&Arc<Held>>) -> Value {
         let (held, now) = (self.flags.held.as_ref(), HostClock.now());
-        let change = held
-            .filter(|held| before.is_none_or(|before| !before.has_content_of(held)))
-            .and_then(|held| Change::between(before.map(|old| &old.snapshot), &held.snapshot));
+        let change = held.and_then(|held| Change::of_held(before.map(Arc::as_ref), held));
         let counters = self.flags.recorder.counters();
         let mut reply = json!({
             "status": {

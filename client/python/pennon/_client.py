@@ -225,8 +225,10 @@ def _until(condition: Callable[[], bool], timeout: float) -> bool:
     """Sleeps in Python, where signals and gevent can interrupt."""
     deadline, pause = time.monotonic() + timeout, 0.0005
     while not condition():
-        if time.monotonic() >= deadline:
+        if time.monotonic() >= deadline or timeout <= 0:
             return False
         time.sleep(pause)
+        # A test may have frozen the clock.
+        timeout -= pause
         pause = min(pause * 2, 0.01)
     return True

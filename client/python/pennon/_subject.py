@@ -72,6 +72,10 @@ def _flatten(attributes: object, reported: set[str]) -> dict[str, object]:
             plain = _plain(value)
             if plain is None:
                 continue
+            if isinstance(plain, str) and _is_dataclass_with_text(value):
+                if parents and name != "subject_key":
+                    flat.setdefault(name, plain)
+                plain = _record(value)
             if not isinstance(plain, Record):
                 if not parents or name == "subject_key":
                     raise Unusable
@@ -97,6 +101,11 @@ def _flatten(attributes: object, reported: set[str]) -> dict[str, object]:
             else:
                 queue.append((prefix + text, child, (*parents, value)))
     return flat
+
+
+def _is_dataclass_with_text(value: object) -> bool:
+    """Rules can test both its text and its fields. An explicit JSON form hides the fields."""
+    return dataclasses.is_dataclass(type(value)) and _unwrap(value) is value
 
 
 def _items(values: list[object]) -> tuple[list[Any], list[object]]:

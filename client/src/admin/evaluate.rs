@@ -20,6 +20,7 @@ const SUBJECT_KEY: &str = "subject_key";
 /// What a flag is for a subject, as a node decided it.
 ///
 /// ```
+/// use pennon_client::serde_json;
 /// use pennon_client::Freshness;
 /// use pennon_client::admin::Evaluation;
 /// let answer = r#"{"flag": "checkout.new-ui", "enabled": true, "variant": "on", "value": true,
@@ -78,6 +79,7 @@ impl Evaluation {
 /// An evaluation and the way to it, as a node shows it.
 ///
 /// ```
+/// use pennon_client::serde_json;
 /// use pennon_client::admin::Explanation;
 /// let answer = r#"{"flag": "checkout.new-ui", "enabled": true, "variant": "on", "value": true,
 ///     "config_version": 12, "reason": "TARGET_MATCH", "snapshot_version": 30, "freshness": "FRESH",

@@ -30,6 +30,7 @@ pub struct History {
 /// One change of an object.
 ///
 /// ```
+/// use pennon_client::serde_json;
 /// use pennon_client::admin::{HistoryLine, Op, Replaced};
 /// let line = r#"{"version": 12, "op": "put", "updated_at": "2026-11-22T10:00:00Z",
 ///     "updated_by": "alice", "before": null, "value": {"enabled": true}, "added_later": 1}"#;

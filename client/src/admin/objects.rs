@@ -25,6 +25,7 @@ use crate::api::{self, Encode, ObjectName, ops};
 ///
 /// Whether there can be such an object is for the node to say: it knows which settings there are.
 /// ```no_run
+/// use pennon_client::serde_json;
 /// use pennon_client::admin::{Admin, Expected, Resource};
 /// # async fn example(admin: Admin) -> Result<(), pennon_client::Error> {
 /// let tags = serde_json::json!({"tags": ["checkout"]});

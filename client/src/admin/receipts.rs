@@ -73,6 +73,7 @@ pub(super) fn with_later_delivery(first: &[u8], later: &[u8]) -> Option<String> 
 /// Who has a version.
 ///
 /// ```
+/// use pennon_client::serde_json;
 /// use pennon_client::admin::{Delivery, LaggardState};
 /// let said = r#"{"complete": false, "connected": 2, "acknowledged": 1, "unnamed": 0,
 ///     "laggards": [{"id": "cart-7", "environment": "production", "node": "n2", "version": 40,

@@ -13,6 +13,7 @@ exhaustive_api_types! {
     /// The cluster as one node sees it.
     ///
     /// ```
+    /// use pennon_client::serde_json;
     /// use pennon_client::admin::{Cluster, Role};
     /// let cluster = r#"{"cluster_id": "c1", "leader": 1, "term": 3, "version": 90, "failure_tolerance": 1,
     ///     "verdict": "healthy", "members": [{"id": 1, "name": "n1", "api": "10.0.0.1:7400",

@@ -47,6 +47,7 @@ impl TargetingEdits {
     /// The body of [`EditFlag`](super::ops::EditFlag).
     ///
     /// ```no_run
+    /// use pennon_client::serde_json;
     /// use pennon_client::api::{TargetingEdit, TargetingEdits, ops};
     /// # async fn example(admin: pennon_client::admin::Admin) -> Result<(), pennon_client::Error> {
     /// let germany = serde_json::json!({"attribute": "country", "op": "in", "values": ["DE"]});

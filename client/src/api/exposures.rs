@@ -123,6 +123,8 @@ api_types! {
     struct PageReportResult {
         /// The events that will never count.
         rejected: Vec<ExposureResult>,
+        /// True, with status 202, if a relay has queued the others for `Prefer: respond-async`.
+        queued?: bool,
     }
 
     /// Total exposures per variant.

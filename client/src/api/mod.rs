@@ -4,6 +4,7 @@
 //! from them. Unknown fields are ignored and enumerations are open, so an older client can read a newer node.
 //!
 //! ```
+//! use pennon_client::serde_json;
 //! use pennon_client::api::Written;
 //! let written: Written = serde_json::from_str(r#"{"key": "dark", "version": 7, "added_later": 1}"#)?;
 //! assert!(written.previous_version.is_none() && written.warnings.is_empty());

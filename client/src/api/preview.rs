@@ -22,6 +22,10 @@ api_types! {
         promote?: PromoteEdit,
         /// Copies a flag under a new key.
         duplicate?: DuplicateEdit,
+        /// Creates an environment with the policies and segments of another.
+        copy_environment?: CopyEnvironmentEdit,
+        /// Deletes an environment with its policies, segments and experiments.
+        delete_environment?: DeleteEnvironmentEdit,
         /// Reverses one change and keeps later ones.
         undo?: UndoEdit,
         /// Takes the targeting of an environment back to an earlier time.
@@ -102,6 +106,22 @@ api_types! {
         keep_state?: bool,
         /// Required if a segment differs and other objects in the target use it.
         segments?: String [extend("enum" = ["keep", "overwrite"])],
+    }
+
+    /// Rollouts, experiments, kill switch records and settings are not copied.
+    #[serde(deny_unknown_fields)]
+    struct CopyEnvironmentEdit {
+        /// The source environment.
+        from: String,
+        /// The new environment.
+        to: String,
+    }
+
+    /// A protected environment and a hold refuse it.
+    #[serde(deny_unknown_fields)]
+    struct DeleteEnvironmentEdit {
+        /// The environment.
+        environment: String,
     }
 
     /// A flag to copy with its targeting. The copy is disabled everywhere, and has new salts.

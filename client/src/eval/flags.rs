@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
 use pennon_evaluator::{Freshness, Subject, Version};
@@ -21,6 +21,7 @@ use crate::cache::CacheStatus;
 use crate::error::Error;
 use crate::eval::evaluation::{Evaluation, Page, StalePolicy, Terms};
 use crate::eval::status::{Report, Status, StatusWatch};
+use crate::exposures::collected::Collected;
 use crate::exposures::{Flushed, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
@@ -49,6 +50,9 @@ pub(crate) struct Shared {
     pub(crate) exposures: Arc<Recorder>,
     /// Only an on-demand client has one.
     pub(crate) count_flusher: Option<CountFlusher>,
+    /// Only a test client has this.
+    pub(crate) collected: Option<std::sync::Mutex<Collected>>,
+    late_outcome_warning: Once,
     current: Current,
     /// The state as it was when its version or content last changed; none before the first snapshot.
     changed: watch::Sender<Option<Arc<Held>>>,
@@ -87,6 +91,8 @@ impl Shared {
             policy,
             exposures: Arc::clone(&first.exposures),
             count_flusher: None,
+            collected: None,
+            late_outcome_warning: Once::new(),
             current: Current::default(),
             changed: watch::Sender::new(None),
             initial: first.clone(),
@@ -109,6 +115,17 @@ impl Shared {
     }
 
     /// What evaluations go by.
+    /// The events of a test client so far.
+    pub(crate) fn collect(&self) -> Option<MutexGuard<'_, Collected>> {
+        let mut collected = self
+            .collected
+            .as_ref()?
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        collected.take_waiting();
+        Some(collected)
+    }
+
     #[inline]
     fn terms(&self) -> Terms<'_> {
         Terms {
@@ -123,17 +140,24 @@ impl Shared {
     pub(crate) fn publish(&self, held: Option<&Arc<Held>>) -> bool {
         self.current.replace(held.cloned());
         let mut held = held.cloned();
+        let mut has_new_content = false;
         renew(&self.changed, |before| {
             let news = match (&*before, &held) {
                 (Some(before), Some(held)) => !before.has_content_of(held),
                 (before, held) => before.is_some() != held.is_some(),
             };
-            if news {
+            let gains_host = before
+                .as_ref()
+                .zip(held.as_ref())
+                .is_some_and(|(before, held)| held.confirms(before));
+            if news || gains_host {
                 std::mem::swap(before, &mut held);
             }
-            news
-        })
+            has_new_content = news;
+            news || gains_host
+        });
         // What was there before is dropped here, where it holds nobody up.
+        has_new_content
     }
 
     /// Changes what the status is made of, for who has no session.
@@ -214,6 +238,11 @@ impl Client {
     ///
     /// All clones then keep the last snapshot, which turns stale. A [`BlockingClient`](crate::BlockingClient) has its own `close`.
     pub async fn close(&self) {
+        if let Some(mut collected) = self.shared.collect() {
+            collected.waiting = None;
+            drop(TaskGuard(Arc::downgrade(&self.shared)));
+        }
+
         // The lock makes a second caller wait for the first.
         let mut task = self.task.lock().await;
         if let Some(Task { alive, handle }) = task.take() {
@@ -221,6 +250,14 @@ impl Client {
             // A panic of the task is reported by the status.
             let _ = handle.await;
         }
+    }
+
+    pub(crate) fn unsent_events(&self) -> u64 {
+        let exposures = &self.shared.exposures;
+        exposures
+            .counters()
+            .recorded
+            .saturating_sub(exposures.settled())
     }
 
     pub(crate) fn held(&self) -> Option<Arc<Held>> {
@@ -527,6 +564,14 @@ impl Client {
     /// assert_eq!(flags.status().exposures.dropped, 1);
     /// ```
     pub fn track(&self, metric: &str, subject: &Subject, value: impl Into<Option<f64>>) {
+        if *self.shared.ended.borrow() {
+            self.shared.late_outcome_warning.call_once(|| {
+                tracing::warn!(
+                    metric,
+                    "outcomes are dropped, because the client has stopped"
+                )
+            });
+        }
         self.shared.exposures.track(metric, subject, value.into());
     }
 
@@ -550,6 +595,11 @@ impl Client {
     /// ```
     pub async fn flush(&self, timeout: Duration) -> Result<Flushed, Error> {
         let exposures = &self.shared.exposures;
+        if self.shared.collect().is_some() {
+            return Ok(Flushed {
+                lost: exposures.take_lost(),
+            });
+        }
         let recorded = exposures.counters().recorded;
         let sending = async {
             match &self.shared.count_flusher {

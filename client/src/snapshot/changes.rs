@@ -53,8 +53,8 @@ impl Changes {
                 continue;
             };
             let before = self.seen.replace(Arc::clone(&now));
-            let before = before.as_ref().map(|held| &held.snapshot);
-            if let Some(change) = Change::between(before, &now.snapshot) {
+
+            if let Some(change) = Change::of_held(before.as_deref(), &now) {
                 return Some(change);
             }
         }

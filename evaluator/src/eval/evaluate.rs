@@ -293,7 +293,8 @@ impl Reason {
     /// Returns the reason of a word that [`Reason::as_str`] gives.
     ///
     /// ```
-    /// use pennon_evaluator::Reason;
+    /// # mod pennon_client { pub use pennon_evaluator::Reason as DecidedReason; }
+    /// use pennon_client::DecidedReason as Reason;
     /// assert_eq!(Reason::named("SPLIT"), Some(Reason::Split));
     /// assert_eq!(Reason::named("split"), None);
     /// ```

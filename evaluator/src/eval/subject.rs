@@ -7,7 +7,7 @@
 //!
 //! Left out: what an attribute is compared with (`evaluate.rs`).
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -25,12 +25,14 @@ use crate::operators::key_table::{is_same, text_hash};
 /// Whom a flag is decided for.
 ///
 /// ```
-/// use pennon_evaluator::Subject;
+/// # use pennon_evaluator as pennon_client;
+/// use pennon_client::Subject;
 /// let user = Subject::new("user-42").with("country", "DE").with("age", 42).with("tags", ["a", "b"]);
 /// assert_eq!(user.key(), "user-42");
 ///
-/// let nested = serde_json::json!({"address": {"city": "Bonn"}});
-/// let user = Subject::from_json("user-42", nested.as_object().unwrap()).unwrap();
+/// use std::collections::HashMap;
+/// let nested = HashMap::from([("address", HashMap::from([("city", "Bonn")]))]);
+/// let user = Subject::from_serde(42, &nested).unwrap();
 /// assert_eq!(user.attribute("address.city"), Some(&"Bonn".into()));
 /// ```
 #[derive(Clone)]
@@ -104,7 +106,8 @@ pub enum AttributeValue<'a> {
 ///
 /// ```
 /// use std::time::{Duration, UNIX_EPOCH};
-/// use pennon_evaluator::Subject;
+/// # use pennon_evaluator as pennon_client;
+/// use pennon_client::Subject;
 /// let roles = vec!["admin".to_owned()];
 /// let user = Subject::new("ada")
 ///     .with("plan", None::<String>)
@@ -208,7 +211,8 @@ impl Subject {
     /// if the key and the texts have up to 64.
     ///
     /// ```
-    /// use pennon_evaluator::Subject;
+    /// # use pennon_evaluator as pennon_client;
+    /// use pennon_client::Subject;
     /// let user = Subject::borrowed("user-42", [("country", "DE".into()), ("seats", 12.into())]);
     /// assert_eq!(user, Subject::new("user-42").with("seats", 12).with("country", "DE"));
     /// ```
@@ -281,7 +285,9 @@ impl Subject {
     /// rounds. Rollouts bucket its digits; comparisons use the rounded number.
     ///
     /// ```
-    /// let user = pennon_evaluator::Subject::new("u").with("id", u64::MAX);
+    /// # use pennon_evaluator as pennon_client;
+    /// use pennon_client::Subject;
+    /// let user = Subject::new("u").with("id", u64::MAX);
     /// assert_eq!(user.large_integer("id"), Some(u64::MAX.into()));
     /// ```
     pub fn large_integer(&self, name: &str) -> Option<i128> {
@@ -302,7 +308,8 @@ impl Subject {
     /// Returns every attribute that was set, by name.
     ///
     /// ```
-    /// use pennon_evaluator::Subject;
+    /// # use pennon_evaluator as pennon_client;
+    /// use pennon_client::Subject;
     /// let user = Subject::new("user-42").with("country", "DE").with("age", 42);
     /// let names: Vec<&str> = user.attributes().map(|(name, _)| name).collect();
     /// assert_eq!(names, ["age", "country"]);
@@ -314,6 +321,34 @@ impl Subject {
             .collect();
         sorted.sort_unstable_by_key(|(name, _)| *name);
         sorted.into_iter()
+    }
+
+    /// Makes a subject from a key, such as an integer or a UUID, and from the JSON form of a struct or map.
+    ///
+    /// Nested fields get dotted names. As over OFREP, it skips what no rule can test: objects and lists within a list,
+    /// and a field named `subject_key`. A value that serializes as text, as most dates and decimals do, stays text.
+    ///
+    /// # Errors
+    /// The value has no JSON form, or that form is neither an object nor null.
+    pub fn from_serde(
+        key: impl fmt::Display,
+        attributes: &(impl serde::Serialize + ?Sized),
+    ) -> Result<Subject, serde_json::Error> {
+        // Through text, because a `Value` would widen an `f32`.
+        let fields: Option<Map<_, _>> = serde_json::from_slice(&serde_json::to_vec(attributes)?)?;
+        let limits = Limits {
+            attributes_max: usize::MAX,
+            ..Limits::default()
+        };
+        let mut subject = Subject::new(key.to_string());
+        subject.read_object(
+            "",
+            &fields.unwrap_or_default(),
+            &At::ROOT,
+            &limits,
+            &mut Faults::default(),
+        );
+        Ok(subject)
     }
 
     /// Makes a subject from a JSON object of attributes, within the default [`Limits`].
@@ -616,6 +651,15 @@ fn read_scalar(value: &serde_json::Value) -> Option<Scalar> {
     }
 }
 
+/// The number with the same shortest decimal form. A plain conversion makes 4.7 less than a rule's 4.7.
+fn as_written(number: f32) -> f64 {
+    let mut text = ArrayString::<24>::new();
+    match write!(text, "{number:e}").map(|()| text.parse()) {
+        Ok(Ok(written)) => written,
+        _ => f64::from(number),
+    }
+}
+
 macro_rules! scalar_from {
     ($($from:ty => |$value:ident| $scalar:expr),* $(,)?) => { $(
         impl From<$from> for Scalar {
@@ -638,7 +682,7 @@ scalar_from! {
     &String => |text| Scalar::String(text.clone()),
     bool => |value| Scalar::Boolean(value),
     f64 => |number| Scalar::Number(number),
-    f32 => |number| Scalar::Number(f64::from(number)),
+    f32 => |number| Scalar::Number(as_written(number)),
     u8 => |number| Scalar::Number(f64::from(number)),
     i8 => |number| Scalar::Number(f64::from(number)),
     u16 => |number| Scalar::Number(f64::from(number)),

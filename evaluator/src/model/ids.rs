@@ -21,7 +21,8 @@ pub const KEY_LEN_MAX: usize = 256;
 /// numbers carry it exactly.
 ///
 /// ```
-/// use pennon_evaluator::Version;
+/// # use pennon_evaluator as pennon_client;
+/// use pennon_client::Version;
 /// assert_eq!(Version::new(12).map(|v| v.to_string()).as_deref(), Some("12"));
 /// assert_eq!(Version::new(1 << 53), None);
 /// ```
@@ -216,7 +217,8 @@ key_type! {
     /// The key of a flag: 1 to 256 bytes of `[A-Za-z0-9._:/-]`.
     ///
     /// ```
-    /// use pennon_evaluator::FlagKey;
+    /// # use pennon_evaluator as pennon_client;
+    /// use pennon_client::FlagKey;
     /// assert_eq!("checkout.new-ui".parse::<FlagKey>().map(|k| k.to_string()), Ok("checkout.new-ui".into()));
     /// let refusal = "new ui".parse::<FlagKey>().unwrap_err();
     /// assert!(refusal.to_string().contains("' ' at byte 3"));

@@ -313,6 +313,7 @@ fn counts_and_rosters_are_frozen() {
         excused_ms: Some(4),
         forgotten_ms: Some(5),
         is_on_demand: true,
+        is_foreign: false,
     };
     let services = [Mark::Reported, Mark::Unreported, Mark::Forgotten]
         .map(|mark| mark(environment.clone(), "shop".into()));

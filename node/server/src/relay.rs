@@ -31,6 +31,7 @@ use self::follower::Follower;
 use self::journal::Journal;
 use self::outbox::Outbox;
 use self::reporter::Reporter;
+use crate::http::report_queue::ReportQueue;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::plane::DataPlane;
 use crate::server::store::Store;
@@ -67,6 +68,7 @@ pub struct Relay {
     app: Arc<App>,
     plane: Arc<DataPlane>,
     reporter: Arc<Reporter>,
+    reports: Arc<ReportQueue>,
     serving: JoinHandle<()>,
     stop_serving: CancellationToken,
     stop: CancellationToken,
@@ -118,6 +120,8 @@ impl Relay {
         app.disabled_reason = extensions.disabled_reason;
         app.connections_max = extensions.connections_max;
         app.upstream = Some(upstream.clone());
+        let reports = Arc::new(ReportQueue::new(upstream.clone()));
+        app.report_queue = Some(reports.clone());
         app.waiting_for("this relay has not reached the cluster yet".into());
         let (app, stop) = (Arc::new(app), CancellationToken::new());
         let outbox = Arc::new(Outbox::new(upstream.clone(), clock.clone()));
@@ -154,13 +158,14 @@ impl Relay {
             prover,
             journal: tokio::sync::Mutex::new(journal).into(),
         };
-        let tasks = (reporter.clone(), plane.recorder.clone());
+        let tasks = (reporter.clone(), plane.recorder.clone(), reports.clone());
         let upstream_tasks = stop.clone().run_until_cancelled_owned(async move {
             tokio::join!(
                 follower.follow(),
                 follower.confirm(),
                 tasks.0.run(),
-                tasks.1.run()
+                tasks.1.run(),
+                tasks.2.run()
             )
         });
         // Among its streams, a busy relay would report so late that the cluster takes it for lost.
@@ -176,6 +181,7 @@ impl Relay {
             app,
             plane,
             reporter,
+            reports,
             serving,
             stop_serving,
             stop,
@@ -204,9 +210,16 @@ impl Relay {
         self.app.drain();
         self.stop_serving.cancel();
         let is_drained = timeout(DRAIN_MAX, self.serving).await.is_ok();
-        let last = async { tokio::join!(self.plane.recorder.flush(), self.reporter.close()) };
+        let last = async {
+            tokio::join!(
+                self.plane.recorder.flush(),
+                self.reports.flush(),
+                self.reporter.close()
+            )
+        };
         if timeout(HAND_OVER_MAX, last).await.is_err() || !is_drained {
             tracing::warn!(
+                queued_events = self.reports.waiting(),
                 "some exposures or evaluation counts did not reach the cluster before this relay stopped"
             );
         }

@@ -184,7 +184,7 @@ pub struct Additional {
     )]
     pub allowed_host: Vec<String>,
 
-    /// Origin of web pages that may use OFREP and send events, such as `https://shop.example.com`, or `*` for all
+    /// Origin of web pages that may use OFREP and send events, such as `https://shop.example.com` or `https://*.preview.example.com`, or `*` for all
     #[arg(
         long,
         env = "PENNON_CORS_ORIGIN",
@@ -281,8 +281,10 @@ fn cors_origin(given: &str) -> Result<String, SettingsError> {
         .strip_suffix('/')
         .unwrap_or(given)
         .to_ascii_lowercase();
-    let is_host =
-        |host: &str| !host.contains(['*', '@']) && host.parse::<http::uri::Authority>().is_ok();
+    let is_host = |host: &str| {
+        let host = host.strip_prefix("*.").unwrap_or(host);
+        !host.contains(['*', '@']) && host.parse::<http::uri::Authority>().is_ok()
+    };
     let default_port = match origin.split_once("://") {
         None if origin == "*" => "",
         Some(("http", host)) if is_host(host) => ":80",
@@ -291,7 +293,8 @@ fn cors_origin(given: &str) -> Result<String, SettingsError> {
         Some((scheme, host)) if !scheme.is_empty() && is_host(host) => "",
         _ => {
             return refused(format!(
-                "invalid --cors-origin {given:?}: expected * or an origin without a path, such as https://shop.example.com"
+                "invalid --cors-origin {given:?}: expected * or an origin without a path, \
+                 such as https://shop.example.com or https://*.example.com"
             ));
         }
     };
@@ -893,10 +896,11 @@ mod tests {
             ("*", "*"),
             ("https://Shop.Example:443/", "https://shop.example"),
             ("http://[::1]:8080", "http://[::1]:8080"),
+            ("https://*.Preview.example", "https://*.preview.example"),
         ] {
             assert_eq!(read(given).unwrap(), expected);
         }
-        for wrong in ["shop.example", "https://a/b", "https://*.a", "https://"] {
+        for wrong in ["shop.example", "https://a/b", "https://a.*.b", "https://"] {
             assert!(read(wrong).unwrap_err().0.contains("--cors-origin"));
         }
     }

@@ -9,7 +9,11 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::{EncodedState, FlagKey, Snapshot, StateKey, StateKind, Subject, Version};
+use pennon_evaluator::{
+    EncodedState, FlagKey, HOST, Snapshot, StateKey, StateKind, Subject, Version,
+};
+
+use super::held::Held;
 
 /// Flags that changed, together.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +27,34 @@ impl Change {
     #[doc(hidden)]
     pub fn between(before: Option<&Snapshot>, after: &Snapshot) -> Option<Change> {
         let (version, flags) = (after.version(), differing(before, after));
+        (!flags.is_empty()).then_some(Change { version, flags })
+    }
+
+    /// The same for what a client holds. Rules on `$host` begin to apply when a node confirms a cached state.
+    #[doc(hidden)]
+    pub fn of_held(before: Option<&Held>, after: &Held) -> Option<Change> {
+        let mut flags = match before {
+            Some(before) if before.has_content_of(after) => Vec::new(),
+            _ => differing(before.map(|held| &held.snapshot), &after.snapshot),
+        };
+        if before.is_some_and(|before| after.confirms(before)) {
+            let all = after.snapshot.to_config_snapshot();
+            let naming = all.states().iter().filter(|state| {
+                state
+                    .bytes()
+                    .windows(HOST.len())
+                    .any(|text| text == HOST.as_bytes())
+            });
+            let naming = naming.map(|state| state.state_key().clone()).collect();
+            flags.extend(
+                users_of(naming, all.states())
+                    .iter()
+                    .filter_map(StateKey::as_flag),
+            );
+            flags.sort();
+            flags.dedup();
+        }
+        let version = after.snapshot.version();
         (!flags.is_empty()).then_some(Change { version, flags })
     }
 

@@ -129,6 +129,12 @@ impl Held {
         held
     }
 
+    /// Whether `$host` applies to it, and did not to an earlier state from a cache.
+    #[doc(hidden)]
+    pub fn confirms(&self, earlier: &Held) -> bool {
+        self.is_confirmed && !earlier.is_confirmed
+    }
+
     /// Whether it is the same version with the same content.
     pub fn has_content_of(&self, other: &Held) -> bool {
         let (ours, theirs) = (&self.snapshot, &other.snapshot);

@@ -5,6 +5,7 @@ import {
   type TrackingEventDetails,
 } from '@openfeature/web-sdk';
 import { Changes, type News } from './changes.js';
+import { plainContext } from './context.js';
 import { Logins } from './logins.js';
 import { backoffMs, Nodes, warn } from './nodes.js';
 import { type Read, Reports } from './reports.js';
@@ -127,7 +128,7 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   /** Resolves after a failure too: the SDK's bindings read again only then, and so drop the earlier context's values. */
   async onContextChange(_: EvaluationContext, context: EvaluationContext): Promise<void> {
-    if (JSON.stringify(context) !== JSON.stringify(this.#context)) this.#setContext(context);
+    if (JSON.stringify(plainContext(context)) !== JSON.stringify(this.#context)) this.#setContext(context);
     this.#told = undefined;
     await this.#refresh();
     this.#settle(ProviderEvents.Ready);
@@ -169,7 +170,7 @@ export class PennonWebProvider extends Resolver implements Provider {
     if (this.#early) return void this.#early.push(() => this.track(metric, contextOrDetails, details));
     const key = contextOrDetails?.targetingKey;
     if (!key) details ??= contextOrDetails as TrackingEventDetails;
-    const context = key && key !== this.#context.targetingKey ? (JSON.parse(JSON.stringify(contextOrDetails)) as EvaluationContext) : this.#context;
+    const context = key && key !== this.#context.targetingKey ? plainContext(contextOrDetails) : this.#context;
     // Another tab may have read a flag under another key.
     this.#carryOver(context);
     const value = details?.value;
@@ -218,9 +219,10 @@ export class PennonWebProvider extends Resolver implements Provider {
     return !this.#seen.has(key) && Boolean(this.#seen.add(key));
   }
 
-  #setContext(context: EvaluationContext): void {
+  #setContext(given: EvaluationContext): void {
+    const context = plainContext(given);
     const isSameSubject = Boolean(context.targetingKey) && context.targetingKey === this.#context.targetingKey;
-    this.#context = JSON.parse(JSON.stringify(context)) as EvaluationContext;
+    this.#context = context;
     // A subject keeps its values until the first attempt has ended, so that a new attribute causes no flicker.
     this.#isInterim = true;
     if (!isSameSubject) {

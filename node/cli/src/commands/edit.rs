@@ -1,5 +1,6 @@
 //! Everyday edits. The node previews each one; the CLI shows the review and posts the change set.
 
+pub(crate) mod environment;
 pub(crate) mod fields;
 pub(crate) mod flag;
 pub(crate) mod older_node;
@@ -34,7 +35,7 @@ use crate::remote::connection::Asking;
 /// How often an edit is previewed again after losing a race.
 const RETRIES_MAX: usize = 20;
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 #[command(next_help_heading = "Review")]
 pub struct ReviewArgs {
     /// Do not ask for confirmation
@@ -147,7 +148,9 @@ impl ReviewArgs {
                 };
                 return terminal.result(&body, text);
             }
-            let always = request.promote.is_some() || request.undo_since.is_some();
+            let always = request.promote.is_some()
+                || request.undo_since.is_some()
+                || request.delete_environment.is_some();
             let why = match self.after_live(asking, &why, &preview, always).await {
                 Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
                     continue;

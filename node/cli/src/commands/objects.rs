@@ -36,7 +36,16 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
         ObjectCommand::Segment(verb) => verb.run(&asking).await,
         ObjectCommand::ListFlags(list) => list.run(&asking).await,
         ObjectCommand::Flag(verb) => verb.run(&asking).await,
-        ObjectCommand::Environment(EnvironmentVerb::Create { key, why }) => {
+        ObjectCommand::Environment(EnvironmentVerb::Create {
+            key,
+            from: Some(from),
+            yes,
+            why,
+        }) => super::edit::environment::copy(&asking, from, key, why, yes).await,
+        ObjectCommand::DeleteEnvironment { command, yes } => {
+            super::edit::environment::delete(&asking, command.key, command.why, yes).await
+        }
+        ObjectCommand::Environment(EnvironmentVerb::Create { key, why, .. }) => {
             let place = ObjectName::new(Kind::Environment.as_str(), None, &key);
             write::create(&asking, &place, &json!({}), &why).await
         }

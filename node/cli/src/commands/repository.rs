@@ -17,6 +17,7 @@ mod cluster;
 pub mod export;
 mod files;
 pub mod import;
+mod mirror;
 mod plan;
 mod yaml;
 
@@ -27,6 +28,7 @@ use pennon_client::api::Preview;
 use pennon_evaluator::Code;
 
 use self::export::export_to;
+pub use self::mirror::Mirror;
 use self::plan::Plan;
 use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;

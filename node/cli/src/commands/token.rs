@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use pennon_client::admin::NewToken;
 use pennon_client::api::{ClientList, Expected, Object, ObjectName, Token, ops};
+use pennon_editing::findings::clients::{client_name, may_omit_absent};
 use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
-use crate::commands::clients::{client_name, may_omit_absent};
 use crate::commands::objects::lists;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};

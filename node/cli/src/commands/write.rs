@@ -81,7 +81,7 @@ pub struct DeleteCommand {
     force: bool,
 
     #[command(flatten)]
-    why: WriteArgs,
+    pub(super) why: WriteArgs,
 }
 
 #[derive(Args, Clone, Debug, Default)]

@@ -86,7 +86,7 @@ pub(super) fn copy_of(
 }
 
 /// Returns the segments that the copied rules name.
-fn copy_policy(
+pub(super) fn copy_policy(
     editor: &Editor,
     source: &ObjectId,
     to: &EnvironmentKey,

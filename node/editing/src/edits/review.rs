@@ -1,5 +1,6 @@
 //! Turns edits into change sets, and has `request` review them. That needs the permissions of the write.
 
+mod environment;
 mod policy;
 mod request;
 mod undo;
@@ -358,10 +359,6 @@ impl Editor {
             .and_then(|(_, value)| Flag::from_json(value).ok());
         let mut writes = Vec::new();
         for (object, value) in values {
-            let operation = match &value {
-                Value::Null => Operation::Delete,
-                value => Operation::Put(value.to_string().into()),
-            };
             // A note quotes a kill switch that comes back.
             if object.stored_kind() != Kind::KillSwitch {
                 let mut old = stored::value(before, &object);
@@ -375,17 +372,31 @@ impl Editor {
                     .diffs
                     .push(diff::with_flag(flag, &object, &old, &value));
             }
-            let mut change = json!(named(&object));
-            change["op"] = if value.is_null() { "delete" } else { "put" }.into();
-            change["value"] = value;
-            change["expected_version"] = before
-                .object(&object)
-                .map_or(0, |found| found.version.get())
-                .into();
+            let (change, write) = self.change(object, value);
             preview.changes.push(change);
-            writes.push(RequestedWrite::new(object, operation, Expected::Any));
+            writes.push(write);
         }
         self.complete(preview, writes, naming)
+    }
+
+    /// An item of the change set for the caller, and the same for the dry run. Null deletes.
+    fn change(&self, object: ObjectId, value: Value) -> (Value, RequestedWrite) {
+        let (name, operation) = match &value {
+            Value::Null => ("delete", Operation::Delete),
+            value => ("put", Operation::Put(value.to_string().into())),
+        };
+        let mut change = json!(named(&object));
+        change["op"] = name.into();
+        change["value"] = value;
+        change["expected_version"] = self
+            .view
+            .object(&object)
+            .map_or(0, |found| found.version.get())
+            .into();
+        (
+            change,
+            RequestedWrite::new(object, operation, Expected::Any),
+        )
     }
 
     /// Adds the warnings and effects of its writes to the preview of an edit.

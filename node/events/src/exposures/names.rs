@@ -25,18 +25,23 @@ pub fn flag_state(view: &Machine, environment: &EnvironmentKey, flag: &str) -> O
 /// The attributes other than the subject key that running experiments bucket by.
 pub fn unit_attributes(view: &Machine, environment: &EnvironmentKey) -> BTreeSet<String> {
     let mut attributes = BTreeSet::new();
-    for (id, _) in view.objects_of(Kind::Experiment, Some(environment), None) {
-        let Ok(experiment) = StateKey::new(StateKind::Experiment, id.key()) else {
-            continue;
-        };
-        let flags = view.users_of(environment, &experiment);
-        for state in flags.filter_map(|flag| flag_state(view, environment, flag.key())) {
-            attributes.extend(
-                state
-                    .experiments()
-                    .map(|(_, one)| one.rollout.bucket_by.to_string()),
-            );
-        }
+    // A relay has the states, but not the experiments.
+    let states = view
+        .compiled(environment)
+        .into_iter()
+        .flat_map(|here| here.states());
+    let flags = states.filter(|(_, state)| {
+        state
+            .uses
+            .iter()
+            .any(|used| used.kind() == StateKind::Experiment)
+    });
+    for state in flags.filter_map(|(flag, _)| flag_state(view, environment, flag.key())) {
+        attributes.extend(
+            state
+                .experiments()
+                .map(|(_, one)| one.rollout.bucket_by.to_string()),
+        );
     }
     attributes.retain(|name| name != SUBJECT_KEY && name != TARGETING_KEY);
     attributes

@@ -301,6 +301,22 @@ impl Core {
         &self.sharing.exposures
     }
 
+    /// The clients that keep coming back without taking a version. Bootstrap data names no cluster, so only that shows its refusal.
+    #[doc(hidden)]
+    pub fn refusing_clients(&self) -> std::collections::BTreeSet<String> {
+        const PATIENCE_MS: u64 = 3_000;
+        let census = self.roster.read_cached();
+        let refusing = census.clients().filter(|client| {
+            let is_back = client.profile().host.is_some()
+                && client.session.began_ms > client.session.started_ms() + PATIENCE_MS;
+            client.is_recent
+                && (client.refuses_cluster() || is_back && client.version == Version::ZERO)
+        });
+        refusing
+            .map(|client| format!("{} ({})", client.id(), client.service()))
+            .collect()
+    }
+
     /// The retention and delivery of an environment's events.
     pub(crate) fn event_status(&self, store: &Exposures, environment: &str) -> EventStatus {
         let (usage, sinks) = (

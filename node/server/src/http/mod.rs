@@ -18,6 +18,7 @@ use crate::settings::DisabledReason;
 mod framework;
 mod handlers;
 mod openapi;
+pub(crate) mod report_queue;
 mod routes;
 pub mod serve;
 
@@ -36,6 +37,8 @@ pub struct App {
     plane: OnceLock<Arc<DataPlane>>,
     /// Set on a relay, which never has a core.
     pub(crate) upstream: Option<Arc<Upstream>>,
+    /// Only a relay has one.
+    pub(crate) report_queue: Option<Arc<report_queue::ReportQueue>>,
     pub(crate) connections_max: Option<usize>,
     pub(crate) places: OnceLock<Arc<Places>>,
     waiting: Mutex<String>,
@@ -61,6 +64,7 @@ impl App {
             core: OnceLock::new(),
             plane: OnceLock::new(),
             upstream: None,
+            report_queue: None,
             connections_max: None,
             places: OnceLock::new(),
             waiting: Mutex::new("this node is starting".into()),

@@ -9,6 +9,7 @@
 //! Left out: what is printed (`screen.rs`).
 
 mod demo;
+mod files;
 mod screen;
 mod simulated;
 
@@ -33,6 +34,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::net::TcpListener;
 
+use self::files::ServedFiles;
 use crate::cli::commands::serve::{self, Wires};
 
 /// Nodes of a dev cluster at most.
@@ -53,16 +55,26 @@ const MADE: &str = "dev.toml";
 Examples:
   pennon dev                                     three nodes, http://127.0.0.1:7400 to 7402
   pennon dev --demo                              with sample clients, rollouts and an incident
+  pennon dev -f flags                            one node that serves exported files
   pennon dev --nodes 1 --no-sample --data /tmp/p one empty node
   rm -r ./pennon-dev                             delete all data")]
 pub(crate) struct DevCommand {
+    /// Serve this directory of exported files from one node, and load each file again when it is saved
+    #[arg(short = 'f', long, value_name = "DIR", conflicts_with_all = ["nodes", "demo"])]
+    files: Option<PathBuf>,
+
     /// Number of nodes [default: 3]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=NODES_MAX as i64))]
     nodes: Option<u16>,
 
-    /// Data directory; kept between runs. With --demo, the default is ./pennon-demo
+    /// Data directory; kept between runs. With --demo, the default is ./pennon-demo, and with --files ./pennon-dev-files
     #[arg(long, value_name = "DIR", default_value = "./pennon-dev")]
     #[arg(default_value_if("demo", "true", "./pennon-demo"))]
+    #[arg(default_value_if(
+        "files",
+        clap::builder::ArgPredicate::IsPresent,
+        "./pennon-dev-files"
+    ))]
     data: PathBuf,
 
     /// API port of the first node; other nodes use the following ports [default: 7400]
@@ -146,7 +158,7 @@ impl Made {
     /// What is asked for now, unless it differs from how the cluster was made.
     fn decide(command: &DevCommand, made: Option<Made>) -> Result<Made, Failure> {
         let base = made.unwrap_or(Made {
-            nodes: 3,
+            nodes: if command.files.is_some() { 1 } else { 3 },
             port: 7400,
             peer_port: 7500,
         });
@@ -190,19 +202,23 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
     serve::take_files();
     let mut signals = Signals::take()?;
     let listeners = listen(&command, made).await?;
+    let mut files = match &command.files {
+        Some(root) => Some(ServedFiles::open(root, &command.data).await?),
+        None => None,
+    };
     made.write(&command.data)?;
     let urls: Vec<String> = listeners
         .iter()
         .map(|(api, _)| format!("http://{}", api_address(api)))
         .collect();
-    let nodes = start(&command, listeners, extensions).await?;
+    let nodes = start(&command, listeners, extensions, &mut files).await?;
     terminal.note(format!("starting {} …", counted(nodes.len(), "node")));
     let shop = OnceLock::new();
     let life = async {
         tokio::select! {
             why = failed(&nodes, terminal) => Failure::other(why),
             // A cluster that is ready lives until a signal or a failure.
-            shown = show(&command, &nodes, &urls, terminal, &shop) => match shown {
+            shown = show(&command, &nodes, &urls, terminal, &shop, files.as_mut()) => match shown {
                 Ok(()) => Failure::other(failed(&nodes, terminal).await),
                 Err(failure) => failure,
             },
@@ -304,6 +320,7 @@ async fn start(
     command: &DevCommand,
     listeners: Vec<(TcpListener, TcpListener)>,
     extensions: Vec<Extensions>,
+    files: &mut Option<ServedFiles>,
 ) -> Result<Vec<Node>, Failure> {
     let join: Vec<String> = listeners
         .iter()
@@ -321,7 +338,10 @@ async fn start(
         };
         let wires = Wires {
             connect: Arc::new(TcpConnect::default()),
-            api: Box::new(api),
+            api: match files {
+                Some(files) => files.gate(api),
+                None => Box::new(api),
+            },
             peer: Box::new(peer),
             identities: Vec::new(),
         };
@@ -368,6 +388,7 @@ async fn show(
     urls: &[String],
     terminal: Terminal,
     shop: &OnceLock<demo::Shop>,
+    files: Option<&mut ServedFiles>,
 ) -> Result<(), Failure> {
     let all = join_all(nodes.iter().map(|node| async {
         let core = node.core().await;
@@ -390,7 +411,10 @@ async fn show(
         .hint("Run it again with --log info to see why."));
     }
 
-    let mut admin = Asking::admin(urls, None, READY_MAX)?;
+    let own_urls = files
+        .as_ref()
+        .map_or(urls, |files| std::slice::from_ref(&files.own_url));
+    let mut admin = Asking::admin(own_urls, None, READY_MAX)?;
     if command.demo {
         admin = admin.with_actor("demo")?;
     }
@@ -403,6 +427,9 @@ async fn show(
         ca_file: None,
         timeout: READY_MAX,
     };
+    if let (Some(files), Some(node)) = (files, nodes.first()) {
+        return files.serve(&asking, &*node.core().await).await;
+    }
     if let Some(node) = nodes.first()
         && node.core().await.view().has_tokens()
     {
@@ -441,6 +468,7 @@ mod tests {
         DevCommand {
             listen: Ipv4Addr::LOCALHOST.into(),
             insecure: false,
+            files: None,
             nodes,
             data: "d".into(),
             port,

@@ -69,6 +69,10 @@ pub enum ObjectCommand {
     Webhook(WebhookVerb),
     Flag(FlagVerb),
     DeleteWithPolicies(DeleteCommand),
+    DeleteEnvironment {
+        command: DeleteCommand,
+        yes: bool,
+    },
     Segment(SegmentVerb),
     ListFlags(ListCommand),
     Experiment(ExperimentVerb),
@@ -110,10 +114,16 @@ pub struct KeyArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum EnvironmentVerb {
-    /// Create an empty environment
+    /// Create an environment, empty or as a copy of another
     Create {
         /// Key of the environment, for example production
         key: String,
+        /// Copy the policies and segments of this environment, as promotion does
+        #[arg(long, value_name = "ENV")]
+        from: Option<String>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
 
         #[command(flatten)]
         why: WriteArgs,
@@ -135,12 +145,13 @@ fn kind_command(spec: &KindSpec) -> Command {
     let command = match spec.kind {
         Kind::Flag => FlagVerb::augment_subcommands(generic.mut_subcommands(with_flag_options)),
         Kind::Environment => {
-            EnvironmentVerb::augment_subcommands(generic).mut_subcommand("undo", |undo| {
-                undo.about(
-                    "Undo all changes to an environment's settings after a version. \
+            EnvironmentVerb::augment_subcommands(generic.mut_subcommands(with_environment_options))
+                .mut_subcommand("undo", |undo| {
+                    undo.about(
+                        "Undo all changes to an environment's settings after a version. \
                  For its flags, use pennon undo --since",
-                )
-            })
+                    )
+                })
         }
         Kind::KillSwitch | Kind::Alert | Kind::Pause => {
             let verbs = match spec.kind {
@@ -232,6 +243,25 @@ fn specialize(verb: Command, spec: &KindSpec) -> Command {
     }
 }
 
+fn with_environment_options(verb: Command) -> Command {
+    if verb.get_name() != "delete" {
+        return verb;
+    }
+    let switch = |id| Arg::new(id).action(ArgAction::SetTrue);
+    let with_policies = switch("with_policies")
+        .long("with-policies")
+        .conflicts_with_all(["if_version", "force"]);
+    verb.arg(
+        with_policies.help("Also delete its policies, segments and experiments, after a review"),
+    )
+    .arg(
+        switch("yes")
+            .short('y')
+            .long("yes")
+            .help("Do not ask for confirmation"),
+    )
+}
+
 fn with_flag_options(verb: Command) -> Command {
     let env = Arg::new("env").short('e').long("env").value_name("ENV");
     match verb.get_name() {
@@ -292,6 +322,13 @@ impl FromArgMatches for ObjectCommand {
             }
             Kind::Flag if verb == "delete" && args.get_flag("with_policies") => {
                 Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteWithPolicies))
+            }
+            Kind::Environment if verb == "delete" && args.get_flag("with_policies") => {
+                let yes = args.get_flag("yes");
+                Some(
+                    DeleteCommand::from_arg_matches(args)
+                        .map(|command| Self::DeleteEnvironment { command, yes }),
+                )
             }
             Kind::Flag => own_verb(matches, Self::Flag),
             Kind::Token => own_verb(matches, Self::Token),

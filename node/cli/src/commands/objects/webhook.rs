@@ -6,9 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
-use pennon_client::api::{
-    Expected, ObjectName, Operation, WebhookQueueChanged, WebhookStatus, WebhookTest, ops,
-};
+use pennon_client::api::{Expected, ObjectName, Operation, WebhookQueueChanged, WebhookTest, ops};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::Webhook;
 use rand::RngExt;

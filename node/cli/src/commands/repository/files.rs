@@ -191,6 +191,15 @@ impl Files {
         Ok(files)
     }
 
+    pub(super) fn non_empty(self, root: &Path) -> Result<Files, Failure> {
+        if self.objects.is_empty() {
+            let text = format!("{} contains no configuration files", root.display());
+            let make = format!("To create them: pennon export -f {}", root.display());
+            return Err(Failure::usage(text).hint(make));
+        }
+        Ok(self)
+    }
+
     /// Reads what an export finds: perhaps nothing, and never files of somebody else.
     pub(crate) fn before_export(root: &Path) -> Result<Files, Failure> {
         let mut taken = exported_kinds(false).map(|spec| spec.plural);

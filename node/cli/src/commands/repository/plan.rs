@@ -90,12 +90,7 @@ impl Plan {
         will_write: bool,
     ) -> Result<Plan, Failure> {
         let root = &scope.directory.path;
-        let mut files = Files::read(root)?;
-        if files.objects.is_empty() {
-            let text = format!("{} contains no configuration files", root.display());
-            let make = format!("To create them: pennon export -f {}", root.display());
-            return Err(Failure::usage(text).hint(make));
-        }
+        let mut files = Files::read(root)?.non_empty(root)?;
         let mut cluster = Cluster::read(asking, &files).await?;
         let exported = files.exported.take();
         let is_ours = |from: &Exported| from.cluster == cluster.id;
@@ -370,31 +365,43 @@ impl Plan {
     }
 
     /// A refusal with the files in the place of numbers.
-    pub(super) fn explained(&self, mut failure: Failure) -> Failure {
-        let missing = failure.problem()["missing"].clone();
-        let needs_it = |object: &ObjectId| match missing["kind"].as_str() {
-            Some("flag") => object.stored_kind() == Kind::Policy && missing["key"] == object.key(),
-            Some("environment") => {
-                object.environment().map(|key| key.as_str()) == missing["key"].as_str()
-            }
-            _ => false,
-        };
-        let mut dependents = self.differences.iter().filter(|one| needs_it(&one.object));
-        if let Some(path) = dependents.find_map(|one| one.path.as_ref()) {
-            failure = failure.hint(format!("{} needs it.", path.display()));
-        }
-        failure.with_places(|pointer| {
-            let pointer = pointer.strip_prefix('/')?;
-            let (at, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
-            let one = self.differences.get(at.parse::<usize>().ok()?)?;
-            let rest = rest.strip_prefix("value").unwrap_or(rest);
-            Some(match &one.path {
-                Some(path) if rest.is_empty() => path.display().to_string(),
-                Some(path) => format!("{} {rest}", path.display()),
-                None => one.object.to_string(),
-            })
-        })
+    pub(super) fn explained(&self, failure: Failure) -> Failure {
+        with_paths(
+            failure,
+            &Vec::from_iter(
+                self.differences
+                    .iter()
+                    .map(|one| (&one.object, one.path.clone())),
+            ),
+        )
     }
+}
+
+/// Names the files in the refusal of these writes.
+pub(super) fn with_paths(mut failure: Failure, writes: &[(&ObjectId, Option<PathBuf>)]) -> Failure {
+    let missing = failure.problem()["missing"].clone();
+    let needs_it = |object: &ObjectId| match missing["kind"].as_str() {
+        Some("flag") => object.stored_kind() == Kind::Policy && missing["key"] == object.key(),
+        Some("environment") => {
+            object.environment().map(|key| key.as_str()) == missing["key"].as_str()
+        }
+        _ => false,
+    };
+    let mut dependents = writes.iter().filter(|(object, _)| needs_it(object));
+    if let Some(path) = dependents.find_map(|(_, path)| path.as_ref()) {
+        failure = failure.hint(format!("{} needs it.", path.display()));
+    }
+    failure.with_places(|pointer| {
+        let pointer = pointer.strip_prefix('/')?;
+        let (at, rest) = pointer.split_once('/').unwrap_or((pointer, ""));
+        let (object, path) = writes.get(at.parse::<usize>().ok()?)?;
+        let rest = rest.strip_prefix("value").unwrap_or(rest);
+        Some(match path {
+            Some(path) if rest.is_empty() => path.display().to_string(),
+            Some(path) => format!("{} {rest}", path.display()),
+            None => object.to_string(),
+        })
+    })
 }
 
 /// The objects of a project. One that the files move between projects belongs to the project that it leaves.

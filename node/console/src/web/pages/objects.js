@@ -2,9 +2,10 @@
 // The kinds that need only a list and a form.
 
 import { moment } from '../dom.js';
-import { checkbox, explained, field, numberField, option, select, tagsField } from '../ui/controls.js';
+import { KEY, checkbox, explained, field, form, numberField, option, select, submit, tagsField } from '../ui/controls.js';
 import { deleteButton, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
+import { proceed, review } from '../ui/review.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
 import { nextStep } from './overview.js';
 /** @import { ValueOf } from '../routes.js' */
@@ -58,6 +59,16 @@ const KINDS = {
   },
 };
 
+/** @param {Page} page */
+function copyCard(page) {
+  const copy = { from: page.env, to: '' };
+  const save = async () => proceed(page, await review(page, `Copy ${copy.from} to ${copy.to}?`, { copy_environment: copy }, { label: 'Copy' }), page.link('environments'));
+  return page.environments.size > 0 && !lackedEditor('*') && card(
+    'Or copy an environment', hint('The copy gets its targeting and segments, but no rollouts, experiments or settings.'),
+    form(save, row(select('Copy from', copy.from, [...page.environments.keys()], (from) => { copy.from = from; }), field('New environment', copy, 'to', KEY), submit('Review the copy'))),
+  );
+}
+
 /** @type {(kind: keyof typeof KINDS) => (page: Page, key?: string) => Promise<unknown>} */
 export const objectPage = (kind) => async (page, key) => {
   const { about, initial, cell, fields } = /** @type {Kind<Json>} */ (KINDS[kind]);
@@ -67,6 +78,7 @@ export const objectPage = (kind) => async (page, key) => {
     return [
       heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about), guidance,
       await editor(page, { kind, key }, initial, (value) => card('Settings', row(fields(value)), field('Description', value, 'description'))),
+      kind === 'environment' && key === '+' && copyCard(page),
     ];
   }
   return [

@@ -228,7 +228,7 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
 /** @param {Page} page @param {Name} object */
 export async function deleteButton(page, object) {
   const objects = await page.store.list(object.kind, object.environment);
-  const edit = () => ({ draft: { object, base: objects.get(object.key)?.value } });
+  const edit = () => (object.kind === 'environment' ? { delete_environment: { environment: object.key } } : { draft: { object, base: objects.get(object.key)?.value } });
   // The address must not name an environment that is gone.
   const next = object.kind === 'environment' && object.key === page.env ? address('', 'environments') : page.link(`${object.kind}s`);
   return objects.has(object.key) && !await lackedRole(page, object) && reviewButton(page, `Delete ${object.kind}`, edit, next);

@@ -58,10 +58,11 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
-export function presented({ warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
+export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const view = [
+    summary && diffs.length === 0 && total === 0 && h('p', null, summary),
     // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],

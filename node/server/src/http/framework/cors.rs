@@ -11,14 +11,18 @@ use http::{HeaderMap, HeaderValue, Method};
 
 use super::route::{Permission, Route};
 
-/// Origins as browsers send them, or `*`.
+/// Origins as browsers send them, those with `*` as their first label, or `*` alone.
 #[derive(Default)]
 pub(crate) struct CorsOrigins(pub(crate) Vec<String>);
 
 impl CorsOrigins {
     /// The request's origin, if it is allowed.
     pub(super) fn allowed<'a>(&self, headers: &'a HeaderMap) -> Option<&'a HeaderValue> {
-        let is_allowed = |origin: &&HeaderValue| self.0.iter().any(|o| o == "*" || o == *origin);
+        let is_allowed = |origin: &&HeaderValue| {
+            self.0
+                .iter()
+                .any(|pattern| matches(pattern, origin.as_bytes()))
+        };
         headers.get(ORIGIN).filter(is_allowed)
     }
 
@@ -54,6 +58,22 @@ impl CorsOrigins {
         }
         response
     }
+}
+
+fn matches(pattern: &str, origin: &[u8]) -> bool {
+    let Some((scheme, domain)) = pattern.split_once('*') else {
+        return pattern.as_bytes() == origin;
+    };
+    let label = origin
+        .strip_prefix(scheme.as_bytes())
+        .and_then(|rest| rest.strip_suffix(domain.as_bytes()));
+    let is_label = |label: &[u8]| {
+        !label.is_empty()
+            && label
+                .iter()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte))
+    };
+    pattern == "*" || label.is_some_and(is_label)
 }
 
 /// Whether pages of an allowed origin may use a route.
@@ -104,6 +124,22 @@ mod tests {
         assert!(open_to(&[], shop).is_empty());
         for other in ["http://shop.example", "https://shop.example.net", "null"] {
             assert!(open_to(&[shop], other).is_empty(), "{other}");
+        }
+    }
+
+    #[test]
+    fn a_wildcard_stands_for_one_label() {
+        let allows = |origin: &str| matches("https://*.preview.example.com", origin.as_bytes());
+        assert!(allows("https://pr-17.preview.example.com"));
+        for origin in [
+            "https://preview.example.com",
+            "https://.preview.example.com",
+            "https://a.b.preview.example.com",
+            "http://a.preview.example.com",
+            "https://a.preview.example.com:8443",
+            "https://a.preview.example.com.other.test",
+        ] {
+            assert!(!allows(origin), "{origin}");
         }
     }
 }

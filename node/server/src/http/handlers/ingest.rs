@@ -152,7 +152,7 @@ pub(super) async fn store(call: &Call, batch: Batch) -> Result<api::ExposuresTak
 }
 
 /// `sent` has each event's id and why it was rejected; `stored` has the results of the others.
-fn results(
+pub(super) fn results(
     sent: Vec<(String, Option<EventRejection>)>,
     stored: &[Taken],
     from_browser: bool,
@@ -188,7 +188,7 @@ fn results(
     taken
 }
 
-fn why_not_a_batch(body: &[u8]) -> Problem {
+pub(super) fn why_not_a_batch(body: &[u8]) -> Problem {
     let fault = match json::parse(body) {
         Err(problem) => return problem,
         Ok(Value::Object(fields)) => match (

@@ -32,7 +32,30 @@ use crate::http::framework::read::Consistency;
 const ID_SEPARATOR: char = '.';
 
 pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
-    let body = openfeature::parse_body(&call)?;
+    let call = &call;
+    let store = |events, tried| async move {
+        let batch = Batch {
+            body: json!({ "events": events }).to_string().into(),
+            tried,
+            origin: Origin::PageReport,
+        };
+        Ok(ingest::store(call, batch).await?.results)
+    };
+    let result = take(call, call.core()?.sharing.time_ms(), store).await?;
+    Ok(Answer::text(
+        StatusCode::OK,
+        "application/json",
+        json::text(&result),
+    ))
+}
+
+/// Derives the events of a report, and gives them to `store` with the age of the oldest.
+pub(super) async fn take<F: Future<Output = Result<Vec<api::ExposureResult>, Problem>>>(
+    call: &Call,
+    now_ms: u64,
+    store: impl FnOnce(Vec<Value>, Option<Duration>) -> F,
+) -> Result<api::PageReportResult, Problem> {
+    let body = openfeature::parse_body(call)?;
     let report: api::PageReport =
         deserialize_with_pointer(body.clone()).map_err(|fault| Problem::faults(&[fault]))?;
     let lengths = [
@@ -44,24 +67,24 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         let why = format!("send at most {EVENTS_MAX} each of events, counts and earlier reads");
         return Err(Problem::faults(&[Fault::new("", why)]));
     }
-    let (subject, _) = openfeature::read_context(&call, body)?;
+    let (subject, _) = openfeature::read_context(call, body)?;
     let outcomes = report.events.iter().filter(|event| event.flag.is_none());
     let outcome_ids = Vec::from_iter(outcomes.map(|event| event.id.clone()));
     let units = match outcome_ids.is_empty() {
         true => Value::Null,
-        false => units(&call, &subject)?,
+        false => units(call, &subject)?,
     };
     let oldest_ms = report.events.iter().map(|event| event.ago_ms).max();
-    let now_ms = call.core()?.sharing.time_ms();
+
     let plane = call.plane()?.clone();
     let mut earlier_reads = Vec::new();
     for mut read in report.earlier_reads {
         // A browser may not choose the time of an evaluation.
         read.context.remove(NOW);
-        let (reader, _) = openfeature::read_context(&call, json!({ "context": read.context }))?;
+        let (reader, _) = openfeature::read_context(call, json!({ "context": read.context }))?;
         earlier_reads.push((read, reader.at(plane.time_ms())));
     }
-    let service = clients::profile(&call, Reports::Counts)
+    let service = clients::profile(call, Reports::Counts)
         .service_name()
         .into_owned();
     let read_flags = BTreeSet::from_iter(report.counts.iter().map(|entry| entry.flag.clone()));
@@ -75,14 +98,11 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         (events, rejected)
     };
     let (_, (events, mut rejected)) =
-        evaluate::decided(&call, Consistency::LastGood, subject, translate).await?;
+        evaluate::decided(call, Consistency::LastGood, subject, translate).await?;
     if !events.is_empty() {
-        let batch = Batch {
-            body: json!({ "events": events }).to_string().into(),
-            tried: oldest_ms.map(Duration::from_millis),
-            origin: Origin::PageReport,
-        };
-        let results = ingest::store(&call, batch).await?.results.into_iter();
+        let results = store(events, oldest_ms.map(Duration::from_millis))
+            .await?
+            .into_iter();
         for mut result in results.filter(|result| result.code.is_some()) {
             // The number would tell of hidden prerequisites. (I12)
             if !outcome_ids.contains(&result.id) {
@@ -95,14 +115,13 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         rejected.dedup_by(|one, other| one.id == other.id);
     }
     // Last, so that a report that was refused can be repeated.
-    count(&call, &call.environment()?, report.counts)?;
-    let text = json::text(&build!(api::PageReportResult { rejected }));
-    Ok(Answer::text(StatusCode::OK, "application/json", text))
+    count(call, &call.environment()?, report.counts)?;
+    Ok(build!(api::PageReportResult { rejected }))
 }
 
 /// The attributes of an outcome that say on which device, or in which other unit, it happened.
 fn units(call: &Call, subject: &Subject) -> Result<Value, Problem> {
-    let attributes = names::unit_attributes(&call.core()?.view(), &call.environment()?);
+    let attributes = names::unit_attributes(&call.plane()?.view(), &call.environment()?);
     let units = attributes
         .iter()
         .filter_map(|name| Some((name, subject.unit(name)?)));
@@ -215,8 +234,8 @@ fn count(
     environment: &EnvironmentKey,
     counts: Vec<api::UsageCount>,
 ) -> Result<(), Problem> {
-    let core = call.core()?;
-    let view = core.view();
+    let plane = call.plane()?;
+    let view = plane.view();
     let is_visible = call.caller.visible_flags(&view);
     let series = counts.into_iter().filter_map(|entry| {
         view.object(&ObjectId::flag(entry.flag.as_str()))
@@ -235,8 +254,9 @@ fn count(
         let flag = entry.flag;
         Some((Series { flag, result, name }, entry.count))
     });
-    let service = evaluate::note_caller(call, &core.plane, environment);
-    core.usage
-        .count(environment, &service, Vec::from_iter(series));
+    let service = evaluate::note_caller(call, plane, environment);
+    plane
+        .usage
+        .count(environment, &service, None, Vec::from_iter(series));
     Ok(())
 }

@@ -86,13 +86,21 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     };
     let at = request.edit.as_ref().and_then(|edit| edit.at.as_deref());
     let at_ms = at.map(|text| pending::future_ms(&call, text)).transpose()?;
-    // Of all edits, only the undoing of its creation deletes an environment.
+    // Undoing its creation deletes an environment too.
     let created = undone
         .iter()
         .flatten()
         .filter(|(change, _)| change.previous.is_none());
-    let deleted =
+    let mut deleted =
         Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
+    let is_whole_environment = request.delete_environment.is_some();
+    if let Some(edit) = &request.delete_environment {
+        deleted.extend(deleted_events(
+            core,
+            &ObjectId::environment_object(edit.environment.as_str()),
+        ));
+        deleted.extend(super::warnings::connected_clients(core, &edit.environment).await);
+    }
     let mut editor = editor(&call, read.view, subjects)?;
     let reviewed = core.compute(move || {
         let given = [
@@ -101,13 +109,15 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.members.is_some(),
             request.promote.is_some(),
             request.duplicate.is_some(),
+            request.copy_environment.is_some(),
+            request.delete_environment.is_some(),
             undone.is_some(),
             period.is_some(),
             request.edit.is_some(),
             reverted.is_some(),
         ];
-        let names =
-            "edit, draft, drafts, members, promote, duplicate, undo, undo_since and undo_to";
+        let names = "edit, draft, drafts, members, promote, duplicate, \
+            copy_environment, delete_environment, undo, undo_since and undo_to";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
             1 if let Some(edit) = request.edit => Ok(editor
                 .edit(&edit, at_ms)
@@ -117,6 +127,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.members => editor.members(&edit),
             1 if let Some(edit) = request.promote => editor.promote(&edit),
             1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
+            1 if let Some(edit) = request.copy_environment => editor.copy_environment(&edit),
+            1 if let Some(edit) = request.delete_environment => editor.delete_environment(&edit),
             1 if let Some(changes) = undone => editor.undo(changes, is_forced),
             1 if let Some(((earlier, losses), since)) = period => {
                 editor.undo_since(&earlier, &since).map(|mut preview| {
@@ -132,7 +144,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         };
         let mut preview = preview.map_err(|why| problem(&editor, &why))?;
         preview.warnings.extend(deleted);
-        let retired = retired_by(&editor.view, &preview);
+        // Its clients are named once, and not for each flag.
+        let retired = if is_whole_environment {
+            Default::default()
+        } else {
+            retired_by(&editor.view, &preview)
+        };
         Ok((preview, retired))
     });
     let (mut preview, retired) = reviewed.await.map_err(|why| Problem::internal(&why))??;

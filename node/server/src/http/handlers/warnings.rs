@@ -59,6 +59,22 @@ pub(super) async fn trimmed_history(core: &Core, retention: Option<Retention>) -
     Some(Code::DeletesHistory.warning(message))
 }
 
+/// Names the clients that the deletion of an environment cuts off.
+pub(super) async fn connected_clients(core: &Core, environment: &str) -> Option<Warning> {
+    const NAMED_MAX: usize = 10;
+    let census = core.roster.read().await;
+    let live = census.clients().filter(|one| {
+        one.environment().as_str() == environment && one.state.is_live() && !one.is_relay
+    });
+    let names = Vec::from_iter(live.map(|one| format!("{} ({})", one.id(), one.service())));
+    let listed = pennon_editing::present::words::some_of(&names, NAMED_MAX);
+    (!names.is_empty()).then(|| {
+        Code::LeftRunning.warning(format!(
+            "{environment} still has clients, which will get no more changes: {listed}"
+        ))
+    })
+}
+
 /// Warns if this is an environment with events, which its deletion takes along. Call before the write.
 pub(super) fn deleted_events(core: &Core, deleted: &ObjectId) -> Option<Warning> {
     if deleted.stored_kind() != Kind::Environment || core.view().level() < GUARDS {

@@ -51,6 +51,7 @@ pub(super) static SERVED: LazyLock<Vec<Route>> = LazyLock::new(|| {
         let handler: Handler = match (route.permission, route.path) {
             (Permission::Evaluate | Permission::Stream, _)
             | (_, "/livez" | "/metrics" | "/problems/{slug}") => route.handler,
+            _ if route.operation == "postPageReport" => |call| Box::pin(relayed::page_report(call)),
             (Permission::Report, _) => |call| Box::pin(relayed::forward(call)),
             (_, "/readyz") => |call| Box::pin(relayed::ready(call)),
             _ => return None,

@@ -1,0 +1,53 @@
+//! `pennon env create --from` and `pennon env delete --with-policies`.
+
+use pennon_client::api::{CopyEnvironmentEdit, DeleteEnvironmentEdit, PreviewRequest};
+
+use super::ReviewArgs;
+use crate::commands::write::WriteArgs;
+use crate::failure::Failure;
+use crate::remote::connection::Asking;
+
+pub(crate) async fn copy(
+    asking: &Asking,
+    from: String,
+    to: String,
+    why: WriteArgs,
+    yes: bool,
+) -> Result<(), Failure> {
+    let summary = format!("copy of {from}");
+    let copy_environment = Some(build!(CopyEnvironmentEdit { from, to }));
+    let review = ReviewArgs {
+        yes,
+        why,
+        ..ReviewArgs::default()
+    };
+    review
+        .save(
+            asking,
+            build!(PreviewRequest { copy_environment }),
+            &summary,
+        )
+        .await
+}
+
+pub(crate) async fn delete(
+    asking: &Asking,
+    environment: String,
+    why: WriteArgs,
+    yes: bool,
+) -> Result<(), Failure> {
+    let summary = format!("delete {environment}");
+    let delete_environment = Some(build!(DeleteEnvironmentEdit { environment }));
+    let review = ReviewArgs {
+        yes,
+        why,
+        ..ReviewArgs::default()
+    };
+    review
+        .save(
+            asking,
+            build!(PreviewRequest { delete_environment }),
+            &summary,
+        )
+        .await
+}

@@ -1,0 +1,112 @@
+//! Creates an environment as a copy of another, and deletes one with all that it has.
+
+use pennon_client::api;
+use pennon_evaluator::EnvironmentKey;
+use pennon_raft_store::command::{Kind, ObjectId, Origin};
+use pennon_raft_store::plan::Request;
+use serde_json::{Value, json};
+
+use super::Editor;
+use crate::edits::import::keep_record;
+use crate::edits::{EditError, Edited, invalid, promote};
+use crate::present::words::counted;
+use crate::stored;
+use crate::warnings::Naming;
+
+impl Editor {
+    /// Promotes every policy and segment to a new environment, which has the default settings.
+    pub fn copy_environment(
+        &self,
+        edit: &api::CopyEnvironmentEdit,
+    ) -> Result<api::Preview, EditError> {
+        let target = self.object(Kind::Environment, None, &edit.to)?;
+        let to = EnvironmentKey::try_from(edit.to.as_str()).map_err(invalid)?;
+        let from = EnvironmentKey::try_from(edit.from.as_str()).map_err(invalid)?;
+        let source = ObjectId::environment_object(from.shared());
+        if !self.caller.may_see(&source) {
+            return Err(EditError::Unreadable(source)); // I12
+        }
+        self.check_exists(&source)?;
+        if self.view.object(&target).is_some() {
+            return Err(EditError::Conflict(target, "already exists"));
+        }
+        let mut edited = Edited::default();
+        edited.values.push((target, json!({})));
+        for (segment, _) in self.view.objects_of(Kind::Segment, Some(&from), None) {
+            let mut value = stored::value(&self.view, segment);
+            keep_record(&mut value, &Value::Null);
+            edited
+                .values
+                .push((ObjectId::segment(to.clone(), segment.key()), value));
+        }
+        for (policy, _) in self.view.objects_of(Kind::Policy, Some(&from), None) {
+            promote::copy_policy(self, policy, &to, false, &mut edited)?;
+        }
+        let summary = format!("Create {to} with {} from {from}", contents(&edited));
+        self.review_whole(edited, summary)
+    }
+
+    pub fn delete_environment(
+        &self,
+        edit: &api::DeleteEnvironmentEdit,
+    ) -> Result<api::Preview, EditError> {
+        let target = self.object(Kind::Environment, None, &edit.environment)?;
+        let key = EnvironmentKey::try_from(edit.environment.as_str()).map_err(invalid)?;
+        self.check_exists(&target)?;
+        if stored::value(&self.view, &target)["protected"] == true {
+            return Err(invalid(format!(
+                "{key} is protected; turn that setting off first"
+            )));
+        }
+        let mut edited = Edited::default();
+        for kind in [Kind::Experiment, Kind::Policy, Kind::Segment] {
+            for (object, _) in self.view.objects_of(kind, Some(&key), None) {
+                self.check_access(object)?;
+                edited.values.push((object.clone(), Value::Null));
+            }
+        }
+        let summary = format!("Delete {key} with {}", contents(&edited));
+        edited.values.push((target, Value::Null));
+        self.review_whole(edited, summary)
+    }
+
+    /// A diff of each object would hide the warnings, and no subject has a result on both sides to compare.
+    fn review_whole(
+        &self,
+        Edited { values, notes }: Edited,
+        summary: String,
+    ) -> Result<api::Preview, EditError> {
+        let (changes, writes) = values
+            .into_iter()
+            .map(|(object, value)| self.change(object, value))
+            .unzip();
+        let mut preview = build!(api::Preview {
+            summary: Some(summary),
+            warnings: notes,
+            changes
+        });
+        let request = Request::new(writes, Origin::new("preview", None));
+        self.check_projects(&request)?;
+        self.run(request, Naming::Object, &mut preview)?;
+        Ok(preview)
+    }
+}
+
+fn contents(edited: &Edited) -> String {
+    let count = |kind| {
+        edited
+            .values
+            .iter()
+            .filter(|(object, _)| object.stored_kind() == kind)
+            .count()
+    };
+    let experiments = match count(Kind::Experiment) {
+        0 => String::new(),
+        some => format!(", {}", counted(some, "experiment")),
+    };
+    format!(
+        "{}{experiments} and the targeting of {}",
+        counted(count(Kind::Segment), "segment"),
+        counted(count(Kind::Policy), "flag")
+    )
+}

@@ -1,0 +1,149 @@
+//! `pennon dev -f`: one node that serves a directory of exported files, and follows their edits.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pennon_cli::commands::repository::Mirror;
+use pennon_cli::failure::Failure;
+use pennon_cli::output::terminal::shown;
+use pennon_cli::remote::connection::Asking;
+use pennon_editing::present::words::some_of;
+use pennon_server::core::Core;
+use pennon_server::net::{BoxFuture, BoxedIo, Listen};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+use crate::cli::commands::serve;
+
+/// In the data directory: which files were loaded.
+const RECORD: &str = "files.json";
+const POLL_PAUSE: Duration = Duration::from_millis(200);
+/// An editor or a checkout may take several steps.
+const SETTLE_PAUSE: Duration = Duration::from_millis(50);
+const NAMED_MAX: usize = 5;
+
+pub(super) struct ServedFiles {
+    root: PathBuf,
+    mirror: Mirror,
+    /// Where the node takes the files, before it answers anybody else.
+    pub(super) own_url: String,
+    own_listener: Option<TcpListener>,
+    is_loaded: watch::Sender<bool>,
+}
+
+impl ServedFiles {
+    /// Refuses the data of another kind of dev cluster, whose flags the files would overwrite.
+    pub(super) async fn open(root: &Path, data: &Path) -> Result<Self, Failure> {
+        let record = data.join(RECORD);
+        if data.join(super::MADE).exists() && !record.exists() {
+            let text = format!(
+                "{} has a cluster that was not loaded from files",
+                data.display()
+            );
+            return Err(Failure::usage(text).hint("Use another --data directory."));
+        }
+        let unusable = |why| {
+            Failure::other(format!(
+                "cannot use the data directory {}: {why}",
+                data.display()
+            ))
+        };
+        std::fs::create_dir_all(data).map_err(unusable)?;
+        let listener = serve::listen("--listen", "127.0.0.1:0", false).await?;
+        Ok(Self {
+            root: root.into(),
+            mirror: Mirror::open(root, record)?,
+            own_url: format!("http://{}", serve::address(&listener)),
+            own_listener: Some(listener),
+            is_loaded: watch::Sender::new(false),
+        })
+    }
+
+    /// Has the callers at the node's port wait until the files are loaded.
+    pub(super) fn gate(&mut self, public: TcpListener) -> Box<dyn Listen> {
+        match self.own_listener.take() {
+            Some(own) => Box::new(GatedListener {
+                public,
+                own,
+                is_loaded: self.is_loaded.subscribe(),
+            }),
+            None => Box::new(public),
+        }
+    }
+
+    /// Returns only if the first load fails.
+    pub(super) async fn serve(&mut self, asking: &Asking, core: &Core) -> Result<(), Failure> {
+        let terminal = &asking.terminal;
+        let mut tried = self.mirror.save_times();
+        self.mirror.load(asking, &tried).await?;
+        self.is_loaded.send_replace(true);
+        let url = asking.urls.join(",");
+        terminal.line(format!(
+            "serving {} at {url}\nconsole: {url}/console/",
+            self.root.display()
+        ))?;
+        let mut named = BTreeSet::new();
+        loop {
+            sleep(POLL_PAUSE).await;
+            let refusing = core.refusing_clients();
+            for client in refusing.difference(&named) {
+                terminal.note(shown(&format!(
+                    "warning: client {client} refuses this node, because it has a higher version from another \
+                     cluster. Restart it without its cache file and bootstrap data."
+                )));
+            }
+            named = refusing;
+            let times = self.mirror.save_times();
+            if times == tried {
+                continue;
+            }
+            sleep(SETTLE_PAUSE).await;
+            if times != self.mirror.save_times() {
+                continue;
+            }
+            terminal.note(match self.mirror.load(asking, &times).await {
+                Ok(changed) if changed.is_empty() => "loaded: nothing changed".into(),
+                Ok(changed) => shown(&format!(
+                    "loaded: {}",
+                    some_of(
+                        &Vec::from_iter(changed.iter().map(ToString::to_string)),
+                        NAMED_MAX
+                    )
+                )),
+                Err(failure) => failure.hint("The last good state is still served.").text(),
+            });
+            tried = times;
+        }
+    }
+}
+
+struct GatedListener {
+    public: TcpListener,
+    own: TcpListener,
+    is_loaded: watch::Receiver<bool>,
+}
+
+impl Listen for GatedListener {
+    fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxedIo, String)>> {
+        Box::pin(async {
+            let public = async {
+                self.is_loaded
+                    .wait_for(|is_loaded| *is_loaded)
+                    .await
+                    .map_err(io::Error::other)?;
+                Listen::accept(&mut self.public).await
+            };
+            tokio::select! {
+                accepted = Listen::accept(&mut self.own) => accepted,
+                accepted = public => accepted,
+            }
+        })
+    }
+
+    fn address(&self) -> String {
+        self.public.address()
+    }
+}
