@@ -16,7 +16,11 @@ impl Situation<'_> {
         if !canary.is_present(now_ms) {
             return true;
         }
-        if self.is_recycling(hosts) {
+                // After a silence, a restart may have ended a hang.
+        let since_ms = self.canary.since_ms;
+        let was_silent = canary.reads.gaps(since_ms, now_ms) > 2
+            && self.steady_peers(hosts, since_ms).is_some();
+        if self.is_recycling(hosts) && !was_silent {
             return self.exits_stand_out(hosts, canary, now_ms);
         }
         self.exits_on(canary, now_ms).next().is_some()
