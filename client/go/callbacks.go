@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"pennon/internal/eval"
+	
 	"pennon/internal/live"
 )
 
@@ -20,15 +20,15 @@ type Change struct {
 //
 // Each callback has its own goroutine. A slow one delays nothing else, and gets later changes merged. A panic is logged.
 func (c *Client) OnChange(callback func(Change)) (unsubscribe func()) {
-	last := c.snapshot()
+		last := c.held.Load()
 	return c.subscribe(func() {
-		before, now := last, c.snapshot()
+		before, now := last, c.held.Load()
 		if now == before {
 			return
 		}
 		last = now
 		if flags := now.ChangedSince(before); len(flags) > 0 {
-			callback(Change{Version: now.Version, Flags: flags})
+callback(Change{Version: now.Version, Flags: flags})
 		}
 	})
 }
@@ -55,13 +55,6 @@ func (c *Client) OnStatus(callback func(Status)) (unsubscribe func()) {
 			callback(now)
 		}
 	})
-}
-
-func (c *Client) snapshot() *eval.Snapshot {
-	if held := c.held.Load(); held != nil {
-		return held.Snapshot
-	}
-	return nil
 }
 
 // subscribe runs check whenever something may have changed. Comparing states needs no queue that could overflow.

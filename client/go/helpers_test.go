@@ -124,3 +124,5 @@ func loadTheme(t testing.TB, name string) catalogueTheme {
 	theme.Decisions = kit.Decode[catalogueTheme](t, kit.Read(t, kit.Path("evaluator/testdata/decisions/"+name))).Decisions
 	return theme
 }
+
+func (c *Client) snapshot() *eval.Snapshot { return c.held.Load().Snapshot }

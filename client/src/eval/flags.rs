@@ -114,7 +114,6 @@ impl Shared {
         }
     }
 
-    /// What evaluations go by.
     /// The events of a test client so far.
     pub(crate) fn collect(&self) -> Option<MutexGuard<'_, Collected>> {
         let mut collected = self
@@ -126,6 +125,7 @@ impl Shared {
         Some(collected)
     }
 
+    /// What evaluations go by.
     #[inline]
     fn terms(&self) -> Terms<'_> {
         Terms {

@@ -114,3 +114,39 @@ fn only_the_feature_changes_the_order_of_an_applications_json() {
         .starts_with(r#"{"amount""#);
     assert_eq!(is_sorted, !cfg!(feature = "preserve_order"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn flush_and_close_work_as_with_a_cluster() {
+    let flags = TestClient::new().set("on", true);
+    let client = flags.client();
+    let mut changes = client.changes();
+    client.track("purchase", &Subject::new("ada"), 3.0);
+    assert_eq!(client.flush(Duration::from_secs(1)).await.unwrap().lost, 0);
+    client.close().await;
+    assert_eq!(
+        tokio::time::timeout(Duration::from_secs(1), changes.next()).await,
+        Ok(None)
+    );
+    client.track("purchase", &Subject::new("bob"), 3.0);
+    assert_eq!(flags.outcomes().len(), 1);
+    assert_eq!(client.status().exposures.dropped, 1);
+    assert!(client.is_enabled("on", &Subject::new("ada")));
+}
+
+#[test]
+fn a_subject_from_serde_follows_the_rule_of_ofrep() {
+    let fields = json!({"org": {"plan": "pro"}, "roles": ["admin", {"id": 1}], "price": "149.90", "day": "2030-01-01", "none": null});
+    let subject = Subject::from_serde(42, &fields).unwrap();
+    let expected = Subject::new("42")
+        .with("org.plan", "pro")
+        .with("roles", ["admin"])
+        .with("price", "149.90")
+        .with("day", "2030-01-01");
+    assert_eq!(subject, expected);
+
+    let rated = Subject::new("u").with("rating", 4.7);
+    assert_eq!(Subject::new("u").with("rating", 4.7_f32), rated);
+    let fields = std::collections::HashMap::from([("rating", 4.7_f32)]);
+    assert_eq!(Subject::from_serde("u", &fields).unwrap(), rated);
+    assert!(Subject::from_serde("u", &[1]).is_err());
+}

@@ -9,12 +9,13 @@ require "securerandom"
 #: (String, Hash[Symbol, untyped]) -> Hash[String, untyped]
 def pennon(path, body)
   url = URI("#{ENV.fetch("PENNON_URL")}/v1/environments/#{ENV.fetch("PENNON_ENV")}#{path}")
-  headers = {"Content-Type" => "application/json", "Pennon-Usage" => "2"}
+    # With Prefer, a sidecar queues reports.
+  headers = {"Content-Type" => "application/json", "Pennon-Usage" => "2", "Prefer" => "respond-async"}
   headers["Authorization"] = "Bearer #{ENV["PENNON_TOKEN"]}" if ENV["PENNON_TOKEN"]
   response = Net::HTTP.start(url.hostname, url.port, use_ssl: url.scheme == "https", open_timeout: 2, read_timeout: 2) do |http|
     http.post(url.path, JSON.generate(body), headers)
   end
-  raise "status #{response.code}: #{response.body}" unless response.is_a?(Net::HTTPOK)
+  raise "status #{response.code}: #{response.body}" unless response.is_a?(Net::HTTPSuccess)
   JSON.parse(response.body)
 rescue => error
   warn "Pennon: #{error.message}"

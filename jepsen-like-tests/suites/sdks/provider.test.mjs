@@ -418,3 +418,19 @@ test('with the globals of React Native, values and purchases survive restarts wh
   await disable();
   await reads(online, 'false DISABLED');
 });
+
+test('odd attributes match rules, and never undo a kill switch', async (t) => {
+  const sent = { id: 7, big: '9007199254740993', roles: 'admin', 'seats.1': 'a', 'org.plan': 'pro', price: '149.90', day: '1970-01-02T00:00:00.000Z' };
+  const when = Object.entries(sent).map(([attribute, value]) => ({ attribute, op: 'in', values: [value] }));
+  const page = await (await site.visitor(t)).open('/bare');
+  await putFlag(FLAG, { rules: [{ when, serve: { variant: 'on' } }], default: { variant: 'off' } });
+  await page.evaluate(`
+    const org = { plan: 'pro' };
+    org.self = org;
+    create({ url: '${site.proxy.url}' });
+    start({ targetingKey: 'ada', id: 7n, big: 2n ** 53n + 1n, roles: new Set(['admin']), seats: new Map([[1, 'a']]), org,
+      price: { toJSON: () => '149.90' }, day: new Date(86400000) })`);
+  await reads(page, 'true TARGETING_MATCH');
+  await disable();
+  await until(async () => (await page.evaluate(`read('${FLAG}', true)`)) === 'false DISABLED');
+});

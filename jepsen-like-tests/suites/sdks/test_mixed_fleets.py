@@ -37,16 +37,36 @@ class Company(contextlib.ExitStack):
     def deploy(self, service, hosts, *options):
         for number, address in enumerate(free_addresses(hosts)):
             names = {"OTEL_SERVICE_NAME": service, "PENNON_HOST": f"{service}-{number}"}
-            variables = [f"{name}={value}" for name, value in (self.environ | names).items()]
+            variables = [
+                f"{name}={value}" for name, value in (self.environ | names).items()
+            ]
             folder = self.cluster.folder
-            command = ["gunicorn", "--no-control-socket", "--timeout=0", "--graceful-timeout=1", "--chdir", folder]
-            server = Server(folder / f"{service}-{number}.log", "env", *variables, *command, "-b", address, *options, "app:app")
+            command = [
+                "gunicorn",
+                "--no-control-socket",
+                "--timeout=0",
+                "--graceful-timeout=1",
+                "--chdir",
+                folder,
+            ]
+            server = Server(
+                folder / f"{service}-{number}.log",
+                "env",
+                *variables,
+                *command,
+                "-b",
+                address,
+                *options,
+                "app:app",
+            )
             self.enter_context(server).wait_for(address)
             stopped = threading.Event()
             threading.Thread(target=self.visit, args=(address, stopped)).start()
             self.callback(stopped.set)
         usage = "environments/production/usage"
-        until(lambda: service in self.cluster.call(usage)["items"][0].get("services", []))
+        until(
+            lambda: service in self.cluster.call(usage)["items"][0].get("services", [])
+        )
 
     def visit(self, address, stopped):
         while not stopped.wait(0.1):

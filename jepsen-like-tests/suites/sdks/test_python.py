@@ -276,3 +276,13 @@ def test_a_provider_reports_a_rejected_token_until_it_is_replaced(
         cluster.cli("token revoke --ack applied", created["key"])
         until(lambda: provider_events, ["ERROR", "READY", "ERROR"])
         assert provider_status() == "ERROR" and flags.status().token_rejected
+
+
+def test_a_timeout_expires_under_a_frozen_clock(monkeypatch):
+    monkeypatch.setattr("time.monotonic", lambda: 1.0)
+    with pytest.raises(TimeoutError):
+        pennon.Client(
+            [f"http://{free_addresses(1)[0]}"],
+            environment="production",
+            connect_timeout=0.1,
+        )

@@ -198,3 +198,14 @@ def test_odd_subjects_never_raise(cluster):
             assert flags.details("has", "u", odd).variant == "off"
             assert flags.details(odd, "u").reason == "FLAG_NOT_FOUND"
             flags.track("metric", odd, odd)
+
+
+def test_a_dataclass_gives_its_text_and_its_fields():
+    @dataclasses.dataclass
+    class Named(Org):
+        def __str__(self):
+            return "acme"
+
+    attributes = {"org": Named("pro", 3), "day": datetime.date(1970, 1, 2)}
+    expected = {"org": "acme", "org.plan": "pro", "org.seats": 3, "day": 86_400_000}
+    assert normalize("a", "u", attributes, set())[2] == expected

@@ -18,6 +18,9 @@ mod commands;
 mod connections;
 mod deleted_policies;
 mod dev;
+mod dev_files;
+mod previews;
+
 mod doctor;
 mod dry_runs;
 mod editing;

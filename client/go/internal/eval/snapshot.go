@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
+		"slices"
+	"strings"
+
 
 	"pennon/internal/rawjson"
 )
@@ -154,6 +156,25 @@ func (s *Snapshot) ChangedSince(before *Snapshot) (flags []string) {
 		}
 	}
 	slices.Sort(flags)
+	return flags
+}
+
+// FlagsNaming returns the flags that have a text in their state, or in one that they use.
+func (s *Snapshot) FlagsNaming(text string) (flags []string) {
+	known := map[*Node]bool{nil: false}
+	var names func(*Node) bool
+	names = func(n *Node) bool {
+		if _, isVisited := known[n]; !isVisited {
+			known[n] = false // This ends a cycle.
+			known[n] = strings.Contains(string(n.source), text) || slices.ContainsFunc(n.links, names)
+		}
+		return known[n]
+	}
+	for key, n := range s.flags {
+		if names(n) {
+			flags = append(flags, key)
+		}
+	}
 	return flags
 }
 

@@ -1,7 +1,9 @@
 package session
 
 import (
+		"slices"
 	"time"
+
 
 	"pennon/internal/eval"
 	"pennon/internal/wire"
@@ -62,6 +64,19 @@ func Fixed(snapshot *eval.Snapshot, isFresh bool, now time.Duration) *Held {
 // Age returns an upper bound on the snapshot's age. It is not known for a cache or bootstrap data.
 func (h *Held) Age(now time.Duration) (age time.Duration, isKnown bool) {
 	return h.proof.age(now), h.IsConfirmed()
+}
+
+// ChangedSince returns the flags, sorted, that may evaluate differently than in before, which may be nil.
+func (h *Held) ChangedSince(before *Held) []string {
+	if before == nil {
+		return h.Snapshot.ChangedSince(nil)
+	}
+	flags := h.Snapshot.ChangedSince(before.Snapshot)
+	if h.IsConfirmed() && !before.IsConfirmed() { // A cached snapshot got no $host.
+		flags = append(flags, h.FlagsNaming("$host")...)
+		slices.Sort(flags)
+	}
+	return slices.Compact(flags)
 }
 
 // IsConfirmed reports whether a node has sent or confirmed the snapshot.

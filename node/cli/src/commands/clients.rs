@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{ClientList, ClientStatus, ForgetTarget, ops};
-use pennon_editing::findings::clients::{client_name, incomplete, is_service, unknown_refused};
+use pennon_editing::findings::clients::{incomplete, is_service, unknown_refused};
 
 use super::objects::lists::{moment, print_rows};
 use crate::failure::{Exit, Failure};

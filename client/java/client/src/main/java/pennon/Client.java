@@ -4,7 +4,10 @@ import java.io.IOException;
 import java.time.Duration;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
+import java.util.TreeSet;
+
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
 import pennon.internal.Backend;
@@ -111,14 +114,22 @@ public class Client extends Flags implements AutoCloseable {
    */
   public Subscription onChange(Consumer<Change> callback) {
     Objects.requireNonNull(callback, "callback");
-    Snapshot none = Snapshot.empty();
+        record Seen(Snapshot snapshot, boolean hasHost) {}
+    Seen none = new Seen(Snapshot.empty(), true);
+
     return current.watch(
-        () -> held() == null ? none : held().snapshot(),
+                () ->
+            Optional.ofNullable(held())
+                .map(held -> new Seen(held.snapshot(), held.isConfirmed()))
+                .orElse(none),
         (before, after) -> {
-          List<String> flags = after.changedSince(before);
-          if (!flags.isEmpty()) {
-            callback.accept(new Change(after.version(), flags));
+          Set<String> flags = new TreeSet<>(after.snapshot.changedSince(before.snapshot));
+          if (after.hasHost && !before.hasHost) {
+            flags.addAll(after.snapshot.flagsNaming("$host"));
           }
+          if (!flags.isEmpty()) {
+            callback.accept(new Change(after.snapshot.version(), List.copyOf(flags)));
+}
         });
   }
 

@@ -1,5 +1,6 @@
 package pennon.internal.eval;
 
+import java.nio.charset.StandardCharsets;
 import java.util.Collection;
 import java.util.Collections;
 import java.util.HashMap;
@@ -105,6 +106,28 @@ public final class Snapshot {
   public boolean hasSubstitutes() {
     return graph.flags.values().stream()
         .anyMatch(node -> node.flag != null && node.flag.isSubstitute());
+  }
+
+    /** The flags that have a text in their state, or in one that they use. */
+  public List<String> flagsNaming(String text) {
+    Map<Node, Boolean> known = new HashMap<>();
+    return graph.flags.values().stream()
+        .filter(node -> names(node, text, known))
+        .map(Node::key)
+        .toList();
+  }
+
+  private boolean names(Node node, String text, Map<Node, Boolean> known) {
+    if (node == null || node.depth < 0) {
+      return false;
+    }
+    if (!known.containsKey(node)) {
+      known.put(
+          node,
+          new String(node.state.json(), StandardCharsets.UTF_8).contains(text)
+              || node.state.uses().stream().anyMatch(key -> names(graph.find(key), text, known)));
+    }
+    return known.get(node);
   }
 
   /** The flags that are new, gone or changed, or use something that is; sorted. */

@@ -1,0 +1,72 @@
+//! Environments that are copied and deleted as a whole.
+
+use pennon_client::{BlockingClient, Client, Subject};
+
+use crate::support::Single;
+
+const DELETE: &str = "env delete pr-17 --with-policies --yes";
+
+fn with_copy() -> Single {
+    let node = Single::with_flag();
+    node.run_with(
+        "segment put beta -e prod --value",
+        &[r#"{"included": ["ada"]}"#],
+    )
+    .exits(0);
+    node.run("flag create half").exits(0);
+    node.run("flag rollout half 50% -e prod").exits(0);
+    node.run("flag enable half -e prod").exits(0);
+    node.run("env create pr-17 --from prod --yes").exits(0);
+    node
+}
+
+fn connect(node: &Single, environment: &str) -> BlockingClient {
+    Client::builder([&node.url])
+        .environment(environment)
+        .connect_blocking()
+        .unwrap()
+}
+
+#[test]
+fn a_copy_serves_the_same_and_its_deletion_names_what_is_lost() {
+    let node = with_copy();
+    node.run("segment get beta -e pr-17").prints("ada");
+    let clients = ["prod", "pr-17"].map(|environment| connect(&node, environment));
+    for flag in ["half", "web/new:ui"] {
+        let [source, copy] = clients.each_ref().map(|client| {
+            let subjects =
+                (0..100).map(|n| Subject::new(n.to_string()).with("country", ["DE", "US"][n % 2]));
+            Vec::from_iter(subjects.map(|subject| client.is_enabled(flag, &subject)))
+        });
+        assert_eq!(source, copy);
+        assert!(copy.contains(&true) && copy.contains(&false));
+    }
+    node.run("env create pr-17 --from prod --yes")
+        .complains("already exists");
+
+    node.run("metric create purchase").exits(0);
+    // Dropping the client sends the outcome.
+    connect(&node, "pr-17").track("purchase", &Subject::new("ada"), None);
+    node.run(DELETE)
+        .exits(0)
+        .complains("still has clients")
+        .complains("1 event");
+    assert!(!node.run("env list").out.contains("pr-17"));
+    node.run("policy get half -e prod").exits(0);
+}
+
+#[test]
+fn safeguards_stop_the_deletion() {
+    for (safeguard, complaint) in [
+        ("env edit pr-17 --protected true", "protected"),
+        ("flag disable half -e pr-17 --hold", "hold"),
+        ("env edit pr-17 --require-approval true", "approval"),
+    ] {
+        let node = with_copy();
+        node.run(safeguard).exits(0);
+        let said = node.run(DELETE);
+        let text = said.out + &said.err;
+        assert!(text.contains(complaint), "{text}");
+        node.run("policy get half -e pr-17").exits(0);
+    }
+}
