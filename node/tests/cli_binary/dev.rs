@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::{Process, Said, Signal, eventually, free_address, free_ports, run};
+use crate::support::{Process, Said, Signal, Single, eventually, free_address, free_ports, run};
 
 /// Three nodes with the sample flags.
 struct Dev {
@@ -67,6 +67,29 @@ fn webhook_allow_admits_a_webhook() {
         .exits(0);
     dev.run(&format!("webhook create other {url}/other"))
         .complains("--webhook-allow");
+}
+
+#[test]
+fn a_viewer_gets_no_findings_of_webhooks() {
+    let url = format!("http://{}", free_address());
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    node.run(&format!("webhook create chat {url}")).exits(0);
+    node.run("env create prod").exits(0);
+    let holder = |token: &str, line: &str| {
+        run(
+            &Vec::from_iter(line.split(' ')),
+            &[("PENNON_URL", &node.url), ("PENNON_TOKEN", token.trim())],
+        )
+    };
+    let admin = node.run("token create --kind admin").exits(0).out;
+    let viewer = holder(&admin, "token create --role viewer").exits(0).out;
+    holder(&admin, "doctor").prints("webhook");
+    assert!(
+        !holder(&viewer, "doctor")
+            .prints("prod")
+            .out
+            .contains("webhook")
+    );
 }
 
 #[test]

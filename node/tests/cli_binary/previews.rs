@@ -14,7 +14,7 @@ fn with_copy() -> Single {
     )
     .exits(0);
     node.run("flag create half").exits(0);
-    node.run("flag rollout half 50% -e prod").exits(0);
+    node.run("flag rollout half on=50 off=50 -e prod").exits(0);
     node.run("flag enable half -e prod").exits(0);
     node.run("env create pr-17 --from prod --yes").exits(0);
     node

@@ -78,7 +78,9 @@ async fn a_client_with_a_higher_version_of_another_cluster_is_rejected() {
         let request = http::Request::get(format!(
             "{PRODUCTION}/{route}?client={id}&since={since}&cluster=other"
         ));
-        ask(&cluster.network, 0, request.body(Full::default()).unwrap()).await;
+        let request = request.header("Accept", "text/event-stream, application/json");
+        let response = ask(&cluster.network, 0, request.body(Full::default()).unwrap()).await;
+        assert_eq!(response.status(), 200);
     }
     pause(5).await;
     let list = cluster.get(1, &format!("{PRODUCTION}/clients")).await;

@@ -119,19 +119,24 @@ impl Host {
         self.reads.times.wrong_type_ms >= self.reads.times.read_ms.max(1)
     }
 
-    /// Whether the processes that it had at a time had read steadily and stopped by then, for longer than chance or one lost report
-    /// explains, and have not read since.
-    pub(super) fn is_silent_at(&self, at_ms: u64, peers: &[&Host]) -> bool {
+    /// The latest start or reported read of the processes that it had at a time.
+    pub(super) fn last_heard_ms(&self, at_ms: u64) -> Option<u64> {
         let processes = self.running.iter().chain(self.exits_since(at_ms));
-        let heard = processes
+        processes
             .filter(|process| process.started_ms <= at_ms)
             .map(|process| {
                 process
                     .started_ms
                     .max(self.reads.last_of(process.id).unwrap_or(0))
-            });
-        let silence_ms = heard
+            })
             .max()
+    }
+
+    /// Whether the processes that it had at a time had read steadily and stopped by then, for longer than chance or one lost report
+    /// explains, and have not read since.
+    pub(super) fn is_silent_at(&self, at_ms: u64, peers: &[&Host]) -> bool {
+        let silence_ms = self
+            .last_heard_ms(at_ms)
             .map_or(0, |ms| at_ms.saturating_sub(ms + 2 * REPORT_DELAY_MS));
         let span_ms = |host: &Host| host.reads.times.read_ms.saturating_sub(host.reads.first_ms);
         let missed = |host: &Host| {

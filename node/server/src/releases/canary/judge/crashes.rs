@@ -1,6 +1,7 @@
 //! Compares the exits on a canary with those on the other hosts of its service.
 
 use pennon_fleet::exits::{BASELINE_MS, ExitRate, Exits, Process};
+use pennon_fleet::usage::REPORT_DELAY_MS;
 
 use super::{Host, Hosts, Situation};
 
@@ -16,12 +17,15 @@ impl Situation<'_> {
         if !canary.is_present(now_ms) {
             return true;
         }
-                // After a silence, a restart may have ended a hang.
-        let since_ms = self.canary.since_ms;
-        let was_silent = canary.reads.gaps(since_ms, now_ms) > 2
-            && self.steady_peers(hosts, since_ms).is_some();
-        if self.is_recycling(hosts) && !was_silent {
-            return self.exits_stand_out(hosts, canary, now_ms);
+        if self.is_recycling(hosts) {
+            // A restart may have ended a hang, and the new worker's first read would pass for proof.
+            return self.exits_stand_out(hosts, canary, now_ms)
+                || self.exits_on(canary, now_ms).last().is_some_and(|exit| {
+                    let silent_from_ms = exit.seen_ms.saturating_sub(REPORT_DELAY_MS);
+                    exit.started_ms < silent_from_ms
+                        && canary.last_heard_ms(silent_from_ms) < Some(silent_from_ms)
+                        && self.steady_peers(hosts, now_ms).is_some()
+                });
         }
         self.exits_on(canary, now_ms).next().is_some()
     }
