@@ -6,7 +6,6 @@ import (
 	"slices"
 	"sync"
 
-	
 	"pennon/internal/live"
 )
 
@@ -20,7 +19,7 @@ type Change struct {
 //
 // Each callback has its own goroutine. A slow one delays nothing else, and gets later changes merged. A panic is logged.
 func (c *Client) OnChange(callback func(Change)) (unsubscribe func()) {
-		last := c.held.Load()
+	last := c.held.Load()
 	return c.subscribe(func() {
 		before, now := last, c.held.Load()
 		if now == before {
@@ -28,7 +27,7 @@ func (c *Client) OnChange(callback func(Change)) (unsubscribe func()) {
 		}
 		last = now
 		if flags := now.ChangedSince(before); len(flags) > 0 {
-callback(Change{Version: now.Version, Flags: flags})
+			callback(Change{Version: now.Version, Flags: flags})
 		}
 	})
 }

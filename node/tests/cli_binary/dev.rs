@@ -82,7 +82,9 @@ fn a_viewer_gets_no_findings_of_webhooks() {
         )
     };
     let admin = node.run("token create --kind admin").exits(0).out;
-    let viewer = holder(&admin, "token create --role viewer").exits(0).out;
+    let viewer = holder(&admin, "token create --role viewer -e prod")
+        .exits(0)
+        .out;
     holder(&admin, "doctor").prints("webhook");
     assert!(
         !holder(&viewer, "doctor")

@@ -5,9 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-		"slices"
+	"slices"
 	"strings"
-
 
 	"pennon/internal/rawjson"
 )

@@ -1,9 +1,8 @@
 package session
 
 import (
-		"slices"
+	"slices"
 	"time"
-
 
 	"pennon/internal/eval"
 	"pennon/internal/wire"

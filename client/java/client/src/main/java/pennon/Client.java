@@ -7,7 +7,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.TreeSet;
-
 import java.util.concurrent.TimeoutException;
 import java.util.function.Consumer;
 import pennon.internal.Backend;
@@ -114,11 +113,11 @@ public class Client extends Flags implements AutoCloseable {
    */
   public Subscription onChange(Consumer<Change> callback) {
     Objects.requireNonNull(callback, "callback");
-        record Seen(Snapshot snapshot, boolean hasHost) {}
+    record Seen(Snapshot snapshot, boolean hasHost) {}
     Seen none = new Seen(Snapshot.empty(), true);
 
     return current.watch(
-                () ->
+        () ->
             Optional.ofNullable(held())
                 .map(held -> new Seen(held.snapshot(), held.isConfirmed()))
                 .orElse(none),
@@ -129,7 +128,7 @@ public class Client extends Flags implements AutoCloseable {
           }
           if (!flags.isEmpty()) {
             callback.accept(new Change(after.snapshot.version(), List.copyOf(flags)));
-}
+          }
         });
   }
 

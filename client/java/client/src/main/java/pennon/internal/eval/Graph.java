@@ -54,7 +54,7 @@ final class Graph {
     };
   }
 
-    Node find(StateKey key) {
+  Node find(StateKey key) {
     return ofKind(key).get(key.key());
   }
 

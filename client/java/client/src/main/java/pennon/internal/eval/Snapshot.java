@@ -108,7 +108,7 @@ public final class Snapshot {
         .anyMatch(node -> node.flag != null && node.flag.isSubstitute());
   }
 
-    /** The flags that have a text in their state, or in one that they use. */
+  /** The flags that have a text in their state, or in one that they use. */
   public List<String> flagsNaming(String text) {
     Map<Node, Boolean> known = new HashMap<>();
     return graph.flags.values().stream()
