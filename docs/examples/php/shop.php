@@ -7,7 +7,7 @@ declare(strict_types=1);
 function pennon(string $path, array $body): ?array
 {
     $url = getenv('PENNON_URL') . '/v1/environments/' . getenv('PENNON_ENV') . $path;
-        // With Prefer, a sidecar queues reports.
+    // With Prefer, a sidecar queues reports.
     $headers = ['Content-Type: application/json', 'Pennon-Usage: 2', 'Prefer: respond-async'];
     if (getenv('PENNON_TOKEN')) {
         $headers[] = 'Authorization: Bearer ' . getenv('PENNON_TOKEN');

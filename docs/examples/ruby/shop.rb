@@ -9,7 +9,7 @@ require "securerandom"
 #: (String, Hash[Symbol, untyped]) -> Hash[String, untyped]
 def pennon(path, body)
   url = URI("#{ENV.fetch("PENNON_URL")}/v1/environments/#{ENV.fetch("PENNON_ENV")}#{path}")
-    # With Prefer, a sidecar queues reports.
+  # With Prefer, a sidecar queues reports.
   headers = {"Content-Type" => "application/json", "Pennon-Usage" => "2", "Prefer" => "respond-async"}
   headers["Authorization"] = "Bearer #{ENV["PENNON_TOKEN"]}" if ENV["PENNON_TOKEN"]
   response = Net::HTTP.start(url.hostname, url.port, use_ssl: url.scheme == "https", open_timeout: 2, read_timeout: 2) do |http|
