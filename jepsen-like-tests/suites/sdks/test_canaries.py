@@ -32,12 +32,11 @@ def test_a_cached_canary_rule_applies_only_once_a_node_confirms_it(
     alone = connect([f"http://{free_addresses(1)[0]}"], **options)
     assert alone.details("a", "ada")["variant"] == "off"
     alone.close()
-        cluster.stop("n1")
+    cluster.stop("n1")
     client = connect(cluster.urls, **options)
     cluster.start("n1")
     until(lambda: client.is_enabled("a", "ada"))
     until(client.changed, ["a"])
-
 
 
 PYTHON_PROGRAM = """
