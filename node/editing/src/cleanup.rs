@@ -36,6 +36,8 @@ pub struct Survey<'a> {
     pub view: &'a Machine,
     /// By flag. An environment that is missing here may hide any use.
     pub usage: BTreeMap<EnvironmentKey, BTreeMap<String, FlagUsage>>,
+    /// The environments that were created during the period.
+    pub young: BTreeSet<EnvironmentKey>,
     /// `YYYY-MM-DD` in UTC.
     pub today: &'a str,
 }
@@ -100,8 +102,13 @@ impl Survey<'_> {
     }
 
     /// The variant that every environment has served to everyone for the whole period, unless it is the off variant.
+    /// A young environment only has to serve it now, if it has a policy.
     fn rolled_out_variant(&self, key: &str, flag: &Flag) -> Option<String> {
-        let mut variants = self.view.environments().map(|environment| {
+        let old = self
+            .view
+            .environments()
+            .filter(|one| !self.young.contains(*one));
+        let mut variants = old.map(|environment| {
             let variant = self.usage_in(environment, key)?.single_variant.as_ref()?;
             let object = ObjectId::policy(environment.clone(), key);
             let policy: Policy = document(self.view, &object)?;
@@ -109,9 +116,12 @@ impl Survey<'_> {
             (is_settled && variant != policy.off(flag)).then_some(variant)
         });
         let first = variants.next()??;
-        variants
-            .all(|one| one == Some(first))
-            .then(|| first.clone())
+        let mut young = self.young.iter().filter_map(|environment| {
+            document::<Policy>(self.view, &ObjectId::policy(environment.clone(), key))
+        });
+        (variants.all(|one| one == Some(first))
+            && young.all(|policy| policy.single_variant(flag) == Some(first.as_str())))
+        .then(|| first.clone())
     }
 
     /// Its pending changes and running experiments, and the flags that have it as a prerequisite, unless they are archived.
@@ -184,6 +194,7 @@ mod tests {
         let survey = Survey {
             view: &view,
             usage,
+            young: BTreeSet::new(),
             today: "2027-03-31",
         };
         let flag = build!(Flag {

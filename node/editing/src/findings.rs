@@ -3,7 +3,7 @@
 pub mod clients;
 mod webhooks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{EventStatus, Finding, PrecedingChange};
 use pennon_evaluator::document::Policy;
@@ -239,11 +239,25 @@ pub fn restarting(
         in_words(since_ms),
         counted(changes.len(), "change")
     );
-    let listed = changes.iter().take(CHANGES_MAX).map(|change| {
+    let listed = changes.iter().map(|change| {
+        let reason = change
+            .origin
+            .stated_reason()
+            .map_or(String::new(), |text| format!(" ({text})"));
+        let later = view
+            .object(&change.object)
+            .filter(|now| now.version > change.version);
+        let later = later.map_or(String::new(), |now| {
+            format!(
+                ", changed again by {} at {}",
+                now.updated_by,
+                in_words(now.updated_ms)
+            )
+        });
         build!(PrecedingChange {
             version: change.version.get(),
             text: format!(
-                "{}, by {} at {}",
+                "{}, by {} at {}{reason}{later}",
                 change.object,
                 change.origin.actor,
                 in_words(change.time_ms)
@@ -253,9 +267,17 @@ pub fn restarting(
     });
     let mut finding = Severity::Warning.finding("restarts", text);
     finding.environment = Some(environment.to_string());
-    finding.changes = Some(listed.collect());
+    // One command cancels all steps of a rollout.
+    let mut commands = BTreeSet::new();
+    finding.changes = Some(
+        listed
+            .filter(|one| commands.insert(one.undo.clone()))
+            .take(CHANGES_MAX)
+            .collect(),
+    );
     finding.with_remedy(format!(
-        "A deploy or a failed dependency looks the same, so check its logs first. All changes: pennon audit --env {environment}"
+        "A deploy or a failed dependency looks the same, so check its logs first. \
+         If your role cannot undo, use pennon flag disable. All changes: pennon audit --env {environment}"
     ))
 }
 

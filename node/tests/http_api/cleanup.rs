@@ -156,7 +156,7 @@ async fn an_unknown_or_needed_flag_is_never_offered_for_archiving() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_environment_leaves_the_unused_flags_listed() {
+async fn a_new_environment_leaves_unused_and_rolled_out_flags_listed() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
     admin.create("/v1/flags/old", flag()).await;
@@ -165,5 +165,14 @@ async fn a_new_environment_leaves_the_unused_flags_listed() {
     assert_eq!(before["usage"], "unused");
     admin.create("/v1/environments/preview", json!({})).await;
     assert_eq!(item(&admin, "70s", "old").await, before);
+    assert_eq!(item(&admin, "70s", "a").await["variant"], "on");
+    let policy = "/v1/environments/preview/policies/a";
+    admin.create(policy, crate::support::serving("on")).await;
+    assert_eq!(item(&admin, "70s", "a").await["variant"], "on");
+    admin
+        .replace(policy, crate::support::serving("off"))
+        .await
+        .ok();
+    assert!(item(&admin, "70s", "a").await["variant"].is_null());
     node.shutdown().await;
 }

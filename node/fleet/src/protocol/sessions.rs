@@ -183,6 +183,8 @@ impl Session {
         if !is_same {
             merged.details.serial = later.details.serial;
             merged.details.takes_proposals = later.details.takes_proposals;
+        }
+        if later.began_ms != earlier.began_ms {
             merged.details.is_foreign = later.details.is_foreign;
         }
         if is_same || has_instance {

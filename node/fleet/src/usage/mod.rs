@@ -314,6 +314,15 @@ impl Usage {
         gathered
     }
 
+    /// Whether an environment is known to have been created after a time.
+    pub fn is_younger(&self, environment: &EnvironmentKey, than_ms: u64) -> bool {
+        let own_ms = self.with(environment.as_str(), |record, _| {
+            record.reads.flushed().since_ms
+        });
+        own_ms.is_none_or(|ms| ms > than_ms)
+            && self.recorded_since_ms().is_some_and(|ms| ms <= than_ms)
+    }
+
     /// Nodes record all environments alike, so a record that begins later is that of an environment that did not exist.
     fn recorded_since_ms(&self) -> Option<u64> {
         let mut all = self

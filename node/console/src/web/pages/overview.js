@@ -5,7 +5,7 @@ import { ask, list, path } from '../api.js';
 import { counted, h, moment } from '../dom.js';
 import { ABSENT_STATES } from '../receipts.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
-import { findingList, item, setItems, unknownItem } from '../ui/findings.js';
+import { findingList, item, restartsElsewhere, setItems, unknownItem } from '../ui/findings.js';
 import { card, createLink, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
 import { affectsFlags, changeList } from './history.js';
@@ -132,6 +132,7 @@ export async function overviewPage(page) {
     agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
     deliveryItems(switches, flags),
     findingList(page),
+    page.environments.size > 1 && restartsElsewhere(page),
     h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
   );
   return [

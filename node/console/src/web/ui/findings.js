@@ -2,12 +2,13 @@
 // What is wrong, as the node found it.
 
 import { ask, path } from '../api.js';
-import { h } from '../dom.js';
+import { address, h } from '../dom.js';
 import { badge, hint, poll } from './layout.js';
 /** @import { Finding, FindingList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 
 const EVERY_MS = 5000;
+const ELSEWHERE_EVERY_MS = 30_000;
 /** Of each check. The others are one click away. */
 const OPEN_MAX = 3;
 const SEVERITIES = ['bad', 'warning', 'unknown'];
@@ -47,6 +48,17 @@ function findingItem(page, { check, severity, text, remedy, flag, pending, chang
     href ? h('a', { href }, title) : title,
     changes.map((one) => h('p', null, `${one.text}: `, h('code', null, one.undo))),
   ], remedy);
+}
+
+/** The crash loops of the other environments. @param {Page} page */
+export function restartsElsewhere(page) {
+  const element = h('ul');
+  const draw = (/** @type {FindingList} */ { items }) => items.map(({ check, environment = page.env, text }) => check === 'restarts' && environment !== page.env
+    && item('Restarts', 'warn', h('a', { href: address(environment, 'incident') }, text)));
+  const request = () => ask(path('findings'), {}, page.signal);
+  // The list of the page's own findings reports a failure.
+  poll(page.signal, ELSEWHERE_EVERY_MS, request, (found) => found instanceof Error || setItems(element, draw(found)));
+  return element;
 }
 
 /** The findings of the page's environment, worst first. @param {Page} page @param {string} [only] One check. */

@@ -145,7 +145,7 @@ impl Checks<'_> {
                     .map_or(Version::ZERO, |here| here.changed_at());
                 Ok(vec![clients::delivery(
                     name,
-                    &receipts::look(core, key, version).await,
+                    &lasting_delivery(core, key, version).await,
                     version,
                 )])
             }),
@@ -267,6 +267,19 @@ impl Checks<'_> {
             all.iter().map(|(key, _)| *key).zip(statuses),
         )))
     }
+}
+
+/// Names only the clients that lag at two looks, because a worker may just have started.
+async fn lasting_delivery(core: &Core, key: &EnvironmentKey, version: Version) -> api::Delivery {
+    let first = receipts::look(core, key, version).await;
+    let Some(earlier @ [_, ..]) = first.laggards.as_deref() else {
+        return first;
+    };
+    let mut second = receipts::look(core, key, version).await;
+    if let Some(laggards) = &mut second.laggards {
+        laggards.retain(|one| earlier.iter().any(|other| other.id == one.id));
+    }
+    second
 }
 
 fn parsed<T: StoredValue>(id: &ObjectId, text: &str) -> Result<T, String> {

@@ -71,6 +71,11 @@ pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
         unknown_because.push("the token does not cover all environments".to_owned());
     }
     let gathered = join_all(visible.iter().map(|key| gather(core, key, from))).await;
+    let young = visible
+        .iter()
+        .filter(|key| core.usage.is_younger(key, from))
+        .cloned()
+        .collect();
     let today = time(core.sharing.time_ms());
     let filter = flag_filter(&call);
     let text = core.compute(move || {
@@ -84,6 +89,7 @@ pub(crate) async fn cleanup(call: Call) -> Result<Answer, Problem> {
         let survey = Survey {
             view: &view,
             usage,
+            young,
             today: today.split('T').next().unwrap_or_default(),
         };
         let mut items = survey.items(&filter);
