@@ -8,6 +8,8 @@ api_types! {
     }
 
     /// One result of a check.
+    // Experiments have a schema named `Finding`.
+    #[cfg_attr(feature = "schema", schemars(rename = "CheckFinding"))]
     struct Finding {
         /// The check, such as `clients`, `restarts`, `releases` or `webhooks`.
         check: String,

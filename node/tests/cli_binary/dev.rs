@@ -85,12 +85,12 @@ fn a_viewer_gets_no_findings_of_webhooks() {
     let viewer = holder(&admin, "token create --role viewer -e prod")
         .exits(0)
         .out;
-    holder(&admin, "doctor").prints("webhook");
+    holder(&admin, "doctor").prints("webhooks: 1");
     assert!(
         !holder(&viewer, "doctor")
             .prints("prod")
             .out
-            .contains("webhook")
+            .contains("webhooks: 1")
     );
 }
 

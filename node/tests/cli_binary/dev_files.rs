@@ -84,6 +84,9 @@ fn sees(client: &Client, expected: [bool; 2]) {
 fn an_override_lasts_until_its_file_is_saved_and_clients_follow_a_restart() {
     let laptop = Laptop::new();
     let exported = fs::read(laptop.folder.path(POLICY)).unwrap();
+    for stray in ["#a.json#", "a.json.orig", "a.json.bak"] {
+        fs::write(laptop.folder.path(POLICY).with_file_name(stray), "{").unwrap();
+    }
     let mut dev = laptop.start();
     let client = laptop.connect();
     sees(&client, [true, true]);

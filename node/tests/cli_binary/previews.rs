@@ -2,7 +2,7 @@
 
 use pennon_client::{BlockingClient, Client, Subject};
 
-use crate::support::Single;
+use crate::support::{Folder, Single};
 
 const DELETE: &str = "env delete pr-17 --with-policies --yes";
 
@@ -44,7 +44,8 @@ fn a_copy_serves_the_same_and_its_deletion_names_what_is_lost() {
     node.run("env create pr-17 --from prod --yes")
         .complains("already exists");
 
-    node.run("metric create purchase").exits(0);
+    node.run("metric create purchase --kind conversion")
+        .exits(0);
     // Dropping the client sends the outcome.
     connect(&node, "pr-17").track("purchase", &Subject::new("ada"), None);
     node.run(DELETE)
@@ -53,6 +54,38 @@ fn a_copy_serves_the_same_and_its_deletion_names_what_is_lost() {
         .complains("1 event");
     assert!(!node.run("env list").out.contains("pr-17"));
     node.run("policy get half -e prod").exits(0);
+}
+
+#[test]
+fn a_deleted_environment_leaves_no_pending_change_or_file() {
+    let node = with_copy();
+    let folder = Folder::new();
+    let export = format!("export -f flags --url {}", node.url);
+    node.run(r#"retention put pr-17 --value {"days":3}"#)
+        .exits(0);
+    folder.run(&export).exits(0);
+    for line in [
+        "flag disable half",
+        "flag enable half --at +1h",
+        "rollout start web/new:ui --steps 10,100 --every 1d",
+    ] {
+        node.run(&format!("{line} -e pr-17")).exits(0);
+    }
+    node.run("env delete pr-17").complains("--with-policies");
+    node.run(DELETE).exits(0);
+    let pending = node.run("pending list -o json").exits(0).json();
+    assert!(
+        pending["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|one| one["value"]["state"] == "lapsed"),
+        "{pending}"
+    );
+    folder.run(&export).exits(0);
+    for path in ["flags/environments/pr-17", "flags/retentions/pr-17.json"] {
+        assert!(!folder.path(path).exists(), "{path}");
+    }
 }
 
 #[test]

@@ -187,6 +187,8 @@ async fn every_route_answers_as_documented() {
         );
     }
 
+    api.get("/v1/findings").await.ok();
+
     let document = api.document();
     let mut documented: Vec<String> = Vec::new();
     for (path, operations) in document["paths"].as_object().unwrap() {

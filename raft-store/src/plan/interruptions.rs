@@ -55,6 +55,11 @@ pub(super) fn update(
     }
     let values = decided.values();
     for (object, value) in &values {
+        if object.stored_kind() == Kind::Environment && value.is_none() {
+            others.lapse_within(object.key());
+        }
+    }
+    for (object, value) in &values {
         if object.stored_kind() == Kind::Policy {
             others.note_chosen_default(object, *value, decided.switched.contains(object));
         }
@@ -161,6 +166,22 @@ impl<'a> Others<'a> {
                 }
             }
         });
+    }
+
+    /// The changes of a deleted environment must not run in a later one of the same name.
+    fn lapse_within(&mut self, environment: &str) {
+        let is_within = |object: ObjectId| {
+            object
+                .environment()
+                .is_some_and(|key| key.as_str() == environment)
+        };
+        for (key, change) in self.draft.machine.unfinished() {
+            if change.objects().any(is_within)
+                && let Some(other) = self.open(key)
+            {
+                other.lapse(format!("environment {environment} was deleted"));
+            }
+        }
     }
 
     fn lapse_conflicting(&mut self, object: &ObjectId, value: Option<&str>) {

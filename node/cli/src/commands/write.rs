@@ -370,7 +370,10 @@ pub(crate) fn report(
 
 /// Adds to a conflict how to try again.
 fn again(failure: Failure, place: &ObjectName, verb: &str) -> Failure {
-    if place.kind == "flag" && verb == "delete" && failure.is(Code::ReferenceInUse) {
+    if ["flag", "environment"].contains(&&*place.kind)
+        && verb == "delete"
+        && failure.is(Code::ReferenceInUse)
+    {
         return failure.hint("To delete its policies too, add --with-policies.");
     }
     if failure.exit() != Exit::Conflict {

@@ -98,7 +98,10 @@ pub(super) fn copy_policy(
     let target = &ObjectId::policy(to.clone(), source.key());
     let (mut policy, owners) = copy_of(editor, source, flag)?;
     for owner in &owners.0 {
-        let message = format!("the rule of {owner} is not copied; start one in {to} instead");
+        let message = format!(
+            "{}: the rule of {owner} is not copied; start one in {to} instead",
+            source.key()
+        );
         edited.notes.push(note(message));
     }
     let needed = policy.segments().map(Into::into).collect();

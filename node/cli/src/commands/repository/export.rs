@@ -173,11 +173,14 @@ async fn gone(
         Err(failure) if failure.exit() == Exit::Denied => return Ok((Step::Stay, Word::Own)),
         past => past?,
     };
+    let mine = file.value.value();
+    let was_stored = past
+        .changes
+        .iter()
+        .any(|change| change.before.value() == Some(&mine));
     Ok(match past.changes.first() {
         None if past.is_whole => (Step::Stay, Word::Own),
-        Some(deleted) if force || deleted.before.value() == Some(&file.value.value()) => {
-            (Step::Remove, Word::Nothing)
-        }
+        Some(_) if force || was_stored => (Step::Remove, Word::Nothing),
         _ => (Step::Stay, Word::Both),
     })
 }

@@ -537,8 +537,11 @@ fn names(root: &Path, within: &Path) -> Result<Vec<String>, Failure> {
         let name = entry.file_name().to_string_lossy().into_owned();
         let file_type = entry.file_type().map_err(unreadable)?;
         let is_folder = file_type.is_dir();
-        let is_extra =
-            !is_folder && (name.ends_with(".md") || ["Thumbs.db", "desktop.ini"].contains(&&*name));
+        let is_extra = !is_folder
+            && ([".md", ".orig", ".bak", "#"]
+                .iter()
+                .any(|end| name.ends_with(end))
+                || ["Thumbs.db", "desktop.ini"].contains(&&*name));
         if name.starts_with('.') || name.ends_with('~') || is_extra {
             continue;
         }

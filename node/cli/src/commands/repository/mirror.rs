@@ -110,7 +110,8 @@ impl Mirror {
             is_saved(object)
                 || object.stored_kind() == Kind::Policy && is_saved(&object.sibling(Kind::Flag))
         };
-        let changed = loop {
+        let mut written = BTreeSet::new();
+        loop {
             let cluster = Cluster::read(asking, &files).await?;
             let due = BTreeSet::from_iter(
                 files
@@ -124,12 +125,13 @@ impl Mirror {
                     .filter_map(|object| write(object, &files, &cluster)),
             );
             let changed = Vec::from_iter(writes.iter().map(|write| write.object.clone()));
+            written.extend(changed.iter().cloned());
             if changed.is_empty() {
-                break changed;
+                break;
             }
             let why = WriteArgs::default().or("loaded by pennon dev".into());
             let Err(failure) = ChangeSets::new(writes).post(asking, &why, false).await else {
-                break changed;
+                break;
             };
             let held = changed.iter().find(|object| {
                 cluster
@@ -152,10 +154,10 @@ impl Mirror {
                     ));
                 }
             }
-        };
+        }
         self.loaded = stamps;
         self.save_record()?;
-        Ok(changed)
+        Ok(Vec::from_iter(written))
     }
 }
 

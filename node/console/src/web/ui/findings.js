@@ -4,7 +4,7 @@
 import { ask, path } from '../api.js';
 import { address, h } from '../dom.js';
 import { badge, hint, poll } from './layout.js';
-/** @import { Finding, FindingList } from '../openapi.js' */
+/** @import { CheckFinding, FindingList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 
 const EVERY_MS = 5000;
@@ -39,7 +39,7 @@ export function setItems(element, items) {
   if (next.textContent !== element.textContent) element.replaceChildren(...next.children);
 }
 
-/** @param {Page} page @param {Finding} finding */
+/** @param {Page} page @param {CheckFinding} finding */
 function findingItem(page, { check, severity, text, remedy, flag, pending, changes = [] }) {
   const [label, place] = CHECKS[check] ?? [check];
   const href = (pending && page.link('releases', pending)) || (flag && page.link('flags', flag)) || (place && page.link(place));
