@@ -169,10 +169,13 @@ async fn a_new_environment_leaves_unused_and_rolled_out_flags_listed() {
     let policy = "/v1/environments/preview/policies/a";
     admin.create(policy, crate::support::serving("on")).await;
     assert_eq!(item(&admin, "70s", "a").await["variant"], "on");
+    admin.create("/v1/environments/other", json!({})).await;
     admin
-        .replace(policy, crate::support::serving("off"))
-        .await
-        .ok();
+        .create(
+            &policy.replace("preview", "other"),
+            crate::support::serving("off"),
+        )
+        .await;
     assert!(item(&admin, "70s", "a").await["variant"].is_null());
     node.shutdown().await;
 }
