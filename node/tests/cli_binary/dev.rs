@@ -85,12 +85,17 @@ fn a_viewer_gets_no_findings_of_webhooks() {
     let viewer = holder(&admin, "token create --role viewer -e prod")
         .exits(0)
         .out;
-    holder(&admin, "doctor").prints("webhooks: 1");
+    eventually("the failing webhook", || {
+        holder(&admin, "doctor")
+            .out
+            .contains("webhook chat")
+            .then_some(())
+    });
     assert!(
         !holder(&viewer, "doctor")
             .prints("prod")
             .out
-            .contains("webhooks: 1")
+            .contains("webhook chat")
     );
 }
 

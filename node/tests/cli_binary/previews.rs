@@ -51,7 +51,7 @@ fn a_copy_serves_the_same_and_its_deletion_names_what_is_lost() {
     node.run(DELETE)
         .exits(0)
         .complains("still has clients")
-        .complains("1 event");
+        .complains("events (1 stored)");
     assert!(!node.run("env list").out.contains("pr-17"));
     node.run("policy get half -e prod").exits(0);
 }

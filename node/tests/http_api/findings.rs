@@ -10,6 +10,7 @@ use crate::support::furnished;
 async fn a_writer_sees_only_its_environments() {
     let (node, api) = furnished().await;
     let admin = admin(&api).await;
+    admin.create("/v1/environments/secret", json!({})).await;
     let writer = issue(&admin, NewToken::writer(["prod"]), json!({})).await;
     for (holder, sees_all) in [(&admin, true), (&writer, false)] {
         let text = holder.get("/v1/findings").await.ok().json.to_string();
