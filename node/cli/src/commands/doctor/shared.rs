@@ -17,6 +17,14 @@ use crate::remote::connection::{Asking, decode};
 
 pub(super) const WEBHOOKS_UNCHECKED: &str =
     "webhooks were not checked: it needs a quorum and an admin token";
+const POLICIES_UNCHECKED: &str =
+    "policies were not checked: reading them needs a quorum and a writer or admin token";
+const EVENTS_UNCHECKED: &str =
+    "event storage was not checked: it needs a quorum and a writer or admin token";
+const RELEASES_UNCHECKED: &str =
+    "pending changes were not checked: reading them needs a quorum and a writer or admin token";
+const RECOVERY_UNCHECKED: &str =
+    "kill switches of replaced clusters were not checked: that needs a quorum";
 
 type Checked = Result<Vec<api::Finding>, Failure>;
 
@@ -29,10 +37,10 @@ pub(super) struct SharedChecks<'a> {
 impl SharedChecks<'_> {
     pub(super) async fn run(&self) -> Vec<Finding> {
         let found = tokio::join!(
-            self.check("policies", "policies were not checked: reading them needs a quorum and a writer or admin token", self.policies()),
-            self.check("events", "event storage was not checked: it needs a quorum and a writer or admin token", self.events()),
-            self.check("releases", "pending changes were not checked: reading them needs a quorum and a writer or admin token", self.releases()),
-            self.check("recovery", "kill switches of replaced clusters were not checked: that needs a quorum", self.recovery()),
+            self.check("policies", POLICIES_UNCHECKED, self.policies()),
+            self.check("events", EVENTS_UNCHECKED, self.events()),
+            self.check("releases", RELEASES_UNCHECKED, self.releases()),
+            self.check("recovery", RECOVERY_UNCHECKED, self.recovery()),
             self.check("webhooks", WEBHOOKS_UNCHECKED, self.webhooks()),
         );
         <[_; 5]>::from(found).concat()

@@ -91,8 +91,9 @@ impl ServedFiles {
             let refusing = core.refusing_clients();
             for client in refusing.difference(&named) {
                 terminal.note(shown(&format!(
-                    "warning: client {client} refuses this node, because it has a higher version from another \
-                     cluster. Restart it without its cache file and bootstrap data."
+                    "warning: client {client} refuses this node, because it has a higher \
+                     version from another cluster. \
+                     Restart it without its cache file and bootstrap data."
                 )));
             }
             named = refusing;
