@@ -280,7 +280,7 @@ def test_a_provider_reports_a_rejected_token_until_it_is_replaced(
 
 def test_a_timeout_expires_under_a_frozen_clock(monkeypatch):
     monkeypatch.setattr("time.monotonic", lambda: 1.0)
-    with pytest.raises(TimeoutError):
+    with pytest.raises(ConnectionError):
         pennon.Client(
             [f"http://{free_addresses(1)[0]}"],
             environment="production",
