@@ -45,9 +45,9 @@ pub async fn run(site: &Site, serving: &str, asked: &str) -> Result<QuietEnd> {
         version.ok_or_else(|| Failure::new("a write has no version"))
     };
     let receipt = async |version: u64| -> Result<Value> {
-        let call = Call::get(format!(
-            "{PATH}/receipts?version={version}&min_version={version}"
-        ));
+        // After a linearizable read, that node has the version.
+        send(Call::get(PATH), asked).await?;
+        let call = Call::get(format!("{PATH}/receipts?version={version}"));
         Ok(send(call, asked).await?.json())
     };
     let as_client = |call: Call| call.header("pennon-client-instance", "1");
