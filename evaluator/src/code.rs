@@ -130,6 +130,7 @@ codes! {
     SegmentAsAttribute = "segment-as-attribute",
     ServedValue = "served-value",
     SharedSalt = "shared-salt",
+    LongWindow = "long-window",
     ShortRetention = "short-retention",
     StrayCharacters = "stray-characters",
     TimeUnit = "time-unit",
@@ -146,6 +147,9 @@ codes! {
 
     // Warnings of experiment results.
     CountsZeros = "counts-zeros",
+    AwaitingOutcomes = "awaiting-outcomes",
+    LateOutcomes = "late-outcomes",
+    StalledOutcomes = "stalled-outcomes",
     EarlyOutcomes = "early-outcomes",
     Exploratory = "exploratory",
     FinalResultsDelayed = "final-results-delayed",

@@ -99,6 +99,10 @@ const OWNED: [(&str, &[&str]); 3] = [
 const TIME_OF_DAY: &[(&str, &str)] = &[
     ("node/fleet/src/context.rs", "dates counts and the roster"),
     ("node/cli/src/commands/events.rs", "stamps an erasure"),
+    (
+        "node/cli/src/commands/events/import/watermark.rs",
+        "reads a relative time",
+    ),
     ("node/server/src/plane.rs", "supplies $now"),
     ("node/server/src/relay/outbox.rs", "timestamps exposures"),
     (

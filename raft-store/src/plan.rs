@@ -35,6 +35,7 @@ mod roles;
 mod rule_shares;
 mod tokens;
 mod value_schemas;
+mod watermarks;
 mod webhooks;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -419,6 +420,7 @@ impl Draft {
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
         pauses::update(self, &mut decided)?;
+        watermarks::update(self, &mut decided)?;
         tokens::make_room(&self.machine, self.time_ms, &mut decided);
         let mut next = self.machine.clone();
         for write in &decided.writes {
@@ -843,7 +845,12 @@ impl Decided {
             self.is_action
                 || matches!(
                     kind,
-                    Kind::Experiment | Kind::Pending | Kind::KillSwitch | Kind::Alert | Kind::Pause
+                    Kind::Experiment
+                        | Kind::Pending
+                        | Kind::KillSwitch
+                        | Kind::Alert
+                        | Kind::Pause
+                        | Kind::Watermark
                 )
         })
     }

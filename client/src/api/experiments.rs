@@ -184,6 +184,8 @@ api_types! {
         excluded: u64,
         /// Of no subject of the phase.
         unmatched: u64,
+        /// The watermark of its outcomes, if they have one. Only the windows that closed by then count.
+        complete_until?: String,
     }
 
     /// The results by the value that an attribute had at the first exposure.
@@ -252,6 +254,8 @@ api_types! {
         matured?: u64,
         /// The mean, or the ratio, over the subjects whose window has closed. Not adjusted by CUPED.
         matured_mean?: f64,
+        /// The mean, or the ratio, including the subjects whose window is open. Not in `daily` or `breakdowns`.
+        mean_so_far?: f64,
         /// Present if the metric was added after the fact. It has no part in the verdict, `daily` or `breakdowns`.
         exploratory?: bool,
     }
@@ -284,6 +288,8 @@ api_types! {
         relative_interval?: [f64; 2],
         /// The fraction of the variance that CUPED removes.
         variance_reduction?: f64,
+        /// Present if the variant is worse among all subjects so far. That is no verdict: it may only be slower.
+        worse_so_far?: bool,
     }
 
     /// An estimate with two-sided 95% intervals, not corrected for multiple comparisons.

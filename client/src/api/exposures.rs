@@ -67,6 +67,8 @@ api_types! {
         detail?: String,
         /// The code of the rejection, such as `unknown-metric`. Later releases may add codes.
         code?: String,
+        /// The time that a duplicate outcome keeps, if `at` was another one.
+        recorded_at?: String,
     }
 
     /// What a web page, or another caller without rules, read and tracked for one context.

@@ -25,6 +25,8 @@ api_types! {
         flag?: String,
         /// The pending change that it is about.
         pending?: String,
+        /// The experiment that it is about.
+        experiment?: String,
         /// For `restarts`, the latest changes before they began, newest first.
         changes?: Vec<PrecedingChange>,
     }

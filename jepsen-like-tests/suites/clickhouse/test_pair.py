@@ -1,6 +1,8 @@
 """Two ClickHouse servers behind one address. Each test has an environment, an experiment and a table of one name."""
 
 import contextlib
+import random
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -124,3 +126,33 @@ def test_lost_rows_that_the_nodes_have_evicted_are_a_gap(cluster, pair):
     assert statuses(cluster, "evicted")[0]["last_gap_ms"] > 0
     reason = "ClickHouse lacks 1200 events of the experiment's days that the nodes have evicted"
     until(lambda: results(cluster), reason)
+
+
+@pytest.mark.parametrize("name", ["first"])
+def test_results_are_equal_without_repeats(cluster):
+    cluster.cli("metric create spend --kind sum --window 1h")
+    chance, now = random.Random(1), datetime.now(UTC)
+
+    def event():
+        at = now - timedelta(seconds=chance.randrange(36_000))
+        return {"subject_key": str(chance.randrange(200)), "at": at.isoformat()}
+
+    visits = [event() for _ in range(3000)]
+    orders = [event() | {"metric": "spend", "value": n} for n in range(1000)]
+    deliver(cluster, "order", orders)
+    found, accepted = [], []
+    for repeats in ["true", "false"]:
+        key = f"repeats-{repeats}"
+        put = "retention put first --force --ack applied --value"
+        cluster.run(put, f'{{"repeats": {repeats}}}')
+        start(cluster, "first", key, ["a", "b"], "spend")
+        seen = [
+            exposure(key, "", "ab"[int(one["subject_key"]) % 2]) | one for one in visits
+        ]
+        accepted.append(send(cluster, "first", key, seen)["accepted"])
+        wait_for_sinks(cluster, "first")
+        for backend in ["local", "clickhouse"]:
+            one = cluster.json(f"experiment results {key} -e first --backend {backend}")
+            found.append([one[field] for field in ["variants", "daily", "outcomes"]])
+    assert accepted[0] == 3000 and accepted[1] < 2000
+    assert found == [found[0]] * 4

@@ -7,9 +7,14 @@ use crate::query::Query;
 use crate::statistics::{Sample, is_mismatch};
 use crate::sums::Summed;
 
-/// Adds the findings to the sums of a backend.
+/// Adds the findings and the watermarks to the sums of a backend.
 pub fn run(summed: &mut Summed, query: &Query) {
+    summed.awaited = query.awaited();
     for measure in query.measures() {
+        let complete_ms = query.watermarks.get(measure.event);
+        summed
+            .complete_ms
+            .extend(complete_ms.map(|ms| (measure.key.to_owned(), *ms)));
         let counts = summed.values.get(measure.key).copied().unwrap_or_default();
         if measure.metric.may_miscount_zeros()
             && counts.others == 0

@@ -20,3 +20,4 @@ pub mod report;
 pub mod statistics;
 pub mod sums;
 mod units;
+pub mod windows;

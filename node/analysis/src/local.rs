@@ -2,11 +2,14 @@
 //!
 //! It finds each subject's first exposure, and then adds the outcomes around it. So the arrival order does not matter.
 
+mod arrivals;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
 use foldhash::HashMap;
+use pennon_editing::time::in_words;
 use pennon_raft_store::exposures::{Context, Exposures, Select};
 use pennon_raft_store::values::{Metric, MetricKind, OutcomeSums};
 
@@ -57,11 +60,24 @@ pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Sum
                 .insert(measure.key.into(), keys(phase.unmatched(measure))?);
         }
     }
-    summed.lacks_events = query.lacks_events(store, phase.first_ms, u64::MAX);
+    // A guard chooses subjects whose events are all retained.
+    summed.lacks_events =
+        !query.is_for_guard && query.lacks_events(store, phase.first_ms, u64::MAX);
     summed.lacks_history = query.lacks_history(store, phase.onset.trusted_ms(query));
     let incomplete = &mut summed.sums.incomplete;
     if summed.lacks_events {
-        incomplete.push("events of this experiment were evicted; see pennon events status".into());
+        let evicted = store.evicted(&query.environment);
+        let own = evicted
+            .counts
+            .iter()
+            .filter(|(counted, _)| counted.experiment.as_deref() == Some(&query.experiment));
+        incomplete.push(format!(
+            "{}: {} exposures, and outcomes up to {}; see pennon events status --env {}",
+            sums::EVICTED,
+            own.map(|(_, count)| count).sum::<u64>(),
+            in_words(evicted.until_ms),
+            query.environment
+        ));
     }
     incomplete.extend(query.losses(store).iter().map(sums::describe));
     Ok(summed)
@@ -507,6 +523,9 @@ impl<'a> Phase<'a> {
             values: used,
             ..all.into()
         };
+        if !query.is_for_guard {
+            summed.arrivals = self.arrivals();
+        }
         checks::run(&mut summed, query);
         summed
     }

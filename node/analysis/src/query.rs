@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use pennon_editing::stored;
+use pennon_editing::time::in_words;
 use pennon_evaluator::document::{Document, Policy, Rule};
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::exposures::{Counted, Exposures, Loss, LossCause};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
@@ -27,7 +28,7 @@ pub const JUST_EARLY_MS: u64 = 300_000;
 pub(crate) const NEVER_MS: u64 = 1 << 60;
 /// CUPED's look-back ends this long before the first exposure, so that a daily total cannot hold the variant's effect.
 const CUPED_GAP_MS: u64 = DAY_MS;
-const WEEK_MS: u64 = 7 * DAY_MS;
+pub(crate) const WEEK_MS: u64 = 7 * DAY_MS;
 /// A test with an automatic end lasts at most this long.
 pub const AUTO_MAX_MS: u64 = 8 * WEEK_MS;
 
@@ -68,6 +69,35 @@ pub struct Query {
     pub skips_earlier_subjects: bool,
     pub selection: Option<Selection>,
     pub erased: Erased,
+    /// By event name, the time up to which its outcomes have arrived. The others are complete up to now.
+    pub watermarks: BTreeMap<String, u64>,
+}
+
+/// The outcomes of a phase that are furthest behind.
+#[derive(Clone, Debug)]
+pub struct Awaited {
+    environment: String,
+    pub event: String,
+    pub complete_ms: u64,
+}
+
+impl Awaited {
+    /// Whether a nightly job has missed a run.
+    pub fn is_stale(&self, now_ms: u64) -> bool {
+        self.complete_ms + 2 * DAY_MS < now_ms
+    }
+
+    pub fn explain(&self) -> String {
+        let Self {
+            environment, event, ..
+        } = self;
+        format!(
+            "the results wait for the outcomes of {event}, which are complete only until {}; \
+             if no job imports them any more, run: pennon watermark delete '{}' --env {environment}",
+            in_words(self.complete_ms),
+            event.replace('\'', r"'\''")
+        )
+    }
 }
 
 /// Some of a phase's subjects, chosen after the fact.
@@ -303,6 +333,10 @@ impl Query {
             skips_earlier_subjects: false,
             selection: None,
             erased: Erased::of(view),
+            watermarks: view
+                .objects_of(Kind::Watermark, object.environment(), None)
+                .filter_map(|(id, _)| Some((id.key().to_owned(), view.watermark(id)?.time_ms())))
+                .collect(),
         }
     }
 
@@ -321,11 +355,15 @@ impl Query {
             return current.map(|()| query);
         };
         if current.is_err() || !kept.predate_stop() {
-            let definitions = kept.definitions.iter().cloned();
-            query.metrics = kept.metrics.iter().cloned().zip(definitions).collect();
-            query.denominators = kept.denominators.clone();
+            query.take_metrics_of(kept);
         }
         Ok(query)
+    }
+
+    pub fn take_metrics_of(&mut self, sums: &PhaseSums) {
+        let definitions = sums.definitions.iter().cloned();
+        self.metrics = sums.metrics.iter().cloned().zip(definitions).collect();
+        self.denominators = sums.denominators.clone();
     }
 
     /// Sets the metrics and their denominators, or names one that is missing.
@@ -372,19 +410,23 @@ impl Query {
             true => metric.delay_seconds.map_or(0, ms),
             false => wait_ms(metric),
         };
+        let event = metric.event(key);
+        // A rollback waits for no import.
+        let complete_ms = self.watermarks.get(event).filter(|_| !self.is_for_guard);
+        let known_ms = complete_ms.map_or(self.now_ms, |ms| self.now_ms.min(*ms));
         Measure {
             key,
             metric,
-            event: metric.event(key),
+            event,
             opens_ms: metric
                 .delay_seconds
                 .map_or(-(GRACE_MS as i64), |delay| ms(delay) as i64),
             closes_ms,
             until_ms,
             matured_ms: match wait_ms {
-                0 => NEVER_MS,
+                0 if complete_ms.is_none() => NEVER_MS,
                 _ => self
-                    .unpaused_ms(self.now_ms.min(until_ms))
+                    .unpaused_ms(known_ms.min(until_ms))
                     .saturating_sub(wait_ms),
             },
             // A subject converts once, so skipping a pause would favor a variant that converts sooner. Counting it errs
@@ -428,6 +470,31 @@ impl Query {
         all.into_values().collect()
     }
 
+    /// The earliest watermark that is before the last outcome that can count.
+    pub fn awaited(&self) -> Option<Awaited> {
+        let behind = self.measures().into_iter().filter_map(|one| {
+            let complete_ms = *self.watermarks.get(one.event)?;
+            (complete_ms < self.last_ms_of(one)).then_some((complete_ms, one.event))
+        });
+        behind.min().map(|(complete_ms, event)| Awaited {
+            environment: self.environment.clone(),
+            event: event.into(),
+            complete_ms,
+        })
+    }
+
+    /// The same subjects as a guard reads them, with their open windows.
+    #[must_use]
+    pub fn so_far(&self) -> Self {
+        let mut query = Self {
+            is_for_guard: true,
+            cuped_ms: None,
+            ..self.clone()
+        };
+        query.design.breakdowns.clear();
+        query
+    }
+
     /// The times at which an outcome should match a subject, if the first exposure was at `first_ms`.
     pub fn span(&self, first_ms: Option<u64>) -> RangeInclusive<u64> {
         let since_ms = first_ms.map_or(self.started_ms, |ms| ms.min(self.started_ms));
@@ -461,12 +528,12 @@ impl Query {
 
     /// The time of the last event that can count.
     fn last_ms(&self) -> u64 {
-        let ended_ms = *self.times.end();
-        let ends = self
-            .measures()
-            .into_iter()
-            .map(|one| one.until_ms.min(ended_ms + one.closes_ms));
-        ends.max().unwrap_or(ended_ms)
+        let ends = self.measures().into_iter().map(|one| self.last_ms_of(one));
+        ends.max().unwrap_or(*self.times.end())
+    }
+
+    fn last_ms_of(&self, measure: Measure<'_>) -> u64 {
+        measure.until_ms.min(self.times.end() + measure.closes_ms)
     }
 
     /// The losses that overlap the phase or its windows.

@@ -2,11 +2,14 @@
 
 #[cfg(test)]
 mod journey;
+#[cfg(test)]
+mod late_journey;
 mod plan;
 #[cfg(test)]
 mod planned_journey;
 #[cfg(test)]
 mod simulation;
+mod so_far;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -24,9 +27,9 @@ use pennon_raft_store::values::{
 
 use self::plan::Planner;
 use self::table::Table;
-use super::query;
+use super::query::{self, Awaited};
 use super::statistics::{Look, MISMATCH_P, sample_ratio_p};
-use super::sums::{Summed, time};
+use super::sums::{Summed, is_after_eviction, time};
 
 /// A phase with its sums.
 #[derive(Clone, Copy)]
@@ -115,7 +118,36 @@ impl<'a> Report<'a> {
     }
 
     fn is_decided(self) -> bool {
-        self.decides_ms().is_some_and(|ms| ms <= self.now_ms)
+        self.decides_ms().is_some_and(|ms| ms <= self.now_ms) && self.summed.awaited.is_none()
+    }
+
+    /// The outcomes whose watermark holds up an end or the final results, or has stopped moving.
+    fn overdue(self) -> Option<&'a Awaited> {
+        let awaited = self.summed.awaited.as_ref()?;
+        let mut ends = query::possible_ends_ms(self.config, self.phase);
+        ends.extend(self.decides_ms().or(self.phase.ended_ms));
+        let holds_up = ends
+            .iter()
+            .any(|ms| awaited.complete_ms < *ms && *ms <= self.now_ms);
+        (holds_up || awaited.is_stale(self.now_ms)).then_some(awaited)
+    }
+
+    /// Whether events are gone for good. Those of partial sums may still be in ClickHouse.
+    fn is_evicted(self) -> bool {
+        !self.summed.is_partial && is_after_eviction(self.sums())
+    }
+
+    /// Why a metric is not tested, whatever its sample.
+    fn obstacle(self, column: usize) -> Option<&'static str> {
+        if self.is_evicted() {
+            return Some("some events were evicted");
+        }
+        if self.summed.is_partial || self.summed.lacks_events {
+            return Some("not all events have been summed");
+        }
+        self.flaw()
+            .or_else(|| self.metric_flaw(column))
+            .map(|_| "the variants cannot be compared")
     }
 
     /// Why a metric that counts events may not mean what it seems to.
@@ -196,6 +228,7 @@ impl<'a> Report<'a> {
             outcomes: Some(self.outcomes()).filter(|all| !all.is_empty()),
             breakdowns: Some(self.breakdowns()).filter(|all| !all.is_empty())
         });
+        self.add_so_far(&mut results);
         for warning in warnings::warnings(self, &results) {
             results.warn(warning);
         }
@@ -226,7 +259,8 @@ impl<'a> Report<'a> {
                 too_early: counts.too_early,
                 too_late: counts.too_late,
                 excluded: counts.excluded,
-                unmatched: counts.unmatched
+                unmatched: counts.unmatched,
+                complete_until: self.summed.complete_ms.get(metric).copied().map(time)
             })
         });
         all.collect()

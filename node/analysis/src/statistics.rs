@@ -12,6 +12,8 @@
 
 use std::cmp::Ordering;
 
+use pennon_raft_store::values::{MetricDirection, MetricKind};
+
 use pennon_client::api::Estimate;
 use statrs::distribution::{ChiSquared, ContinuousCDF, Normal, StudentsT};
 
@@ -262,6 +264,28 @@ pub fn decide(
     subjects_min: u64,
 ) -> Result<Ordering, String> {
     Test::new(control, variant, comparisons, subjects_min).map(Test::order)
+}
+
+/// Whether the sequential test finds a variant worse than the control, as one of so many tests.
+pub fn is_harmed(
+    [control, variant]: [Sample; 2],
+    kind: MetricKind,
+    direction: MetricDirection,
+    tests: usize,
+    subjects_min: u64,
+) -> bool {
+    /// The subjects of each group from which a conversion can prove harm.
+    const CONVERSION_SUBJECTS_MIN: u64 = 50;
+    let worse = match direction {
+        MetricDirection::Increase => Ordering::Less,
+        MetricDirection::Decrease => Ordering::Greater,
+    };
+    // A careful minimum must not keep a broken variant live. The test has its own check for few conversions.
+    let subjects_min = subjects_min.min(match kind {
+        MetricKind::Conversion => CONVERSION_SUBJECTS_MIN,
+        _ => SUBJECTS_MIN,
+    });
+    decide(control, variant, tests, subjects_min) == Ok(worse)
 }
 
 /// Whether a sequential test at [`MISMATCH_P`] finds a difference between two means that should be equal.

@@ -7,7 +7,7 @@ use pennon_raft_store::exposures::{Loss, LossCause};
 use pennon_raft_store::values::{BreakdownSums, CohortSums, OutcomeSums, PhaseSums};
 
 use super::moments::pairs;
-use super::query::Query;
+use super::query::{Awaited, Query};
 
 pub const DAY_MS: u64 = 86_400_000;
 /// Earlier days are merged into the first of these.
@@ -38,6 +38,50 @@ pub struct Summed {
     pub awaits_clickhouse: bool,
     /// Whether they cover only part of the events, because the complete sums did not arrive. They decide nothing.
     pub is_partial: bool,
+    pub awaited: Option<Awaited>,
+    /// By metric, the watermark of its outcomes.
+    pub complete_ms: BTreeMap<String, u64>,
+    pub arrivals: Arrivals,
+    /// The sums of [`Query::so_far`], if [they are needed](Self::needs_sums_so_far).
+    pub so_far: Option<PhaseSums>,
+}
+
+/// Warnings about the times of the outcomes that a node holds.
+#[derive(Clone, Debug, Default)]
+pub struct Arrivals {
+    pub stalled: Vec<String>,
+    pub misdated: Vec<String>,
+}
+
+impl Summed {
+    pub(crate) fn has_open_windows(&self) -> bool {
+        self.sums.cohorts.iter().any(|cohort| {
+            let units = cohort.units.unwrap_or(cohort.subjects) as f64;
+            cohort.moments.iter().any(|row| row[0] < units)
+        })
+    }
+
+    /// The sums over all subjects lack denominators and units.
+    pub fn needs_sums_so_far(&self) -> bool {
+        let has_units = self
+            .sums
+            .cohorts
+            .iter()
+            .any(|cohort| cohort.units.is_some());
+        self.has_open_windows() && (has_units || !self.sums.denominators.is_empty())
+    }
+}
+
+// Stored sums record an eviction only among their reasons, so these parts of them are frozen.
+pub(crate) const EVICTED: &str = "events of this experiment were evicted";
+pub const EVICTED_UNSENT: &str = "events were evicted before ClickHouse received them";
+pub const EVICTED_ROWS: &str = "that the nodes have evicted";
+
+/// Whether sums lack events that were evicted. A later visit then passes for a first one, which can reverse a result.
+pub fn is_after_eviction(sums: &PhaseSums) -> bool {
+    sums.incomplete
+        .iter()
+        .any(|why| why.starts_with(EVICTED) || why == EVICTED_UNSENT || why.ends_with(EVICTED_ROWS))
 }
 
 /// How many outcomes have which value.

@@ -6,7 +6,7 @@
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
     AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch, Metric,
-    PauseRecord, PendingChange, Predecessor, Webhook,
+    PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -268,6 +268,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "erasure",
         about: "Manage the tombstones of pennon events erase",
+    },
+    KindSpec {
+        kind: Kind::Watermark,
+        plural: "watermarks",
+        key_parameter: "event",
+        schema: "Watermark",
+        generate: Some(SchemaGenerator::subschema_for::<Watermark>),
+        value_len_max: KIB,
+        access: Access::Writer,
+        exported: false,
+        command: "watermark",
+        about: "Show or clear how far imported outcomes are complete",
     },
 ];
 

@@ -54,6 +54,17 @@ pub fn rollout(view: &Machine, policy: &ObjectId) -> Option<Owner> {
     })
 }
 
+/// Whether an experiment holds the subjects of a running rollout's guards.
+pub fn is_of_rollout(view: &Machine, experiment: &ObjectId, config: &ExperimentConfig) -> bool {
+    experiment.environment().is_some_and(|environment| {
+        let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
+        let mut names = view.pending_on(&policy).flat_map(|(_, change)| {
+            [false, true].map(|of_canary| change.experiment_name(of_canary))
+        });
+        names.any(|name| name == experiment.key())
+    })
+}
+
 impl Owners {
     /// The owners of these rules of the policy `object`.
     pub fn of(view: &Machine, object: &ObjectId, rules: &[Rule]) -> Self {

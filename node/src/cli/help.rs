@@ -7,7 +7,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("Flags", "flag rule segment policy env undo"),
     (
         "Releases",
-        "rollout pending experiment metric events erasure",
+        "rollout pending experiment metric events watermark erasure",
     ),
     (
         "Checking",

@@ -214,3 +214,45 @@ fn a_row_without_the_value_that_a_metric_reads_is_rejected() {
         .complains("line 2: value is required")
         .prints("2 accepted, 0 already recorded, 3 rejected");
 }
+
+#[test]
+fn only_a_whole_export_advances_the_watermark() {
+    let node = node();
+    for (day, text, code, complete_day) in [
+        (2, "subject_key,at,value\na,1772366300,1", 0, 2),
+        (3, "", 0, 2),
+        (3, "\u{feff}\r\n", 0, 2),
+        (3, "subject_key,at,value\na,soon,1", 7, 2),
+        (4, "subject_key,at,value\n", 0, 4),
+        (5, "[]", 0, 5),
+        (1, "[]", 0, 5),
+    ] {
+        let options =
+            format!("--set metric=revenue --timezone UTC --complete-until 2026-03-0{day}");
+        let said = import(&node, &options, text).exits(code);
+        assert_eq!(said.err.contains("is not applied"), day == 3, "{text}");
+        let listed = node.run("watermark list -e prod").exits(0).out;
+        assert!(
+            listed.contains(&format!("2026-03-0{complete_day}T00:00:00Z")),
+            "{text}: {listed}"
+        );
+    }
+    import(&node, "--complete-until +1h", "[]")
+        .exits(2)
+        .complains("in the future");
+}
+
+#[test]
+fn an_empty_file_and_a_changed_time_give_a_warning() {
+    let node = node();
+    import(&node, "", "")
+        .exits(0)
+        .complains("the file is empty");
+    let order = "id,subject_key,metric,at,value\n1,a,revenue,2026-03-01 12:00:00,5";
+    for _ in 0..2 {
+        assert_eq!(import(&node, "--timezone UTC", order).exits(0).err, "");
+    }
+    let said = import(&node, "--timezone +01:00", order).exits(0);
+    assert!(said.out.contains("1 already recorded"));
+    said.complains("already recorded with the time 2026-03-01T12:00:00Z");
+}

@@ -112,7 +112,10 @@ pub(crate) async fn exercise(api: &Api) {
     }
     api.create(ERASURE, json!({"requested_ms": 1})).await;
     let pause = format!("{PROD}/pauses/trial");
-    for path in [&pause, ERASURE] {
+    let watermark = format!("{PROD}/watermarks/buy");
+    api.create(&watermark, json!({"complete_until": at(0)}))
+        .await;
+    for path in [&pause, ERASURE, &watermark] {
         for path in [
             path,
             path.rsplit_once('/').unwrap().0,
@@ -121,9 +124,11 @@ pub(crate) async fn exercise(api: &Api) {
             api.get(path).await.ok();
         }
     }
-    api.send("DELETE", ERASURE, &[("if-match", "*")], None)
-        .await
-        .ok();
+    for path in [ERASURE, &watermark] {
+        api.send("DELETE", path, &[("if-match", "*")], None)
+            .await
+            .ok();
+    }
     api.send("POST", &format!("{TRIAL}:stop"), &[], None)
         .await
         .ok();

@@ -1,5 +1,7 @@
 //! What counts toward a verdict, as experiments and metrics change.
 
+mod missing_data;
+
 use std::time::Duration;
 
 use pennon_node::net::MemoryNetwork;
@@ -537,7 +539,9 @@ async fn the_verdict_at_the_end_is_provisional_and_then_stored() {
     assert_eq!(stored["state"], "running");
     assert_eq!(stored["verdict"]["winner"], "on");
     send(&api, &[late]).await;
-    assert_eq!(results(&api, "").await, stored);
+    let after = results(&api, "").await;
+    assert_eq!(after["variants"], stored["variants"]);
+    assert_eq!(after["warning_codes"], json!(["late-outcomes"]));
     api.post(&format!("{TRIAL}:ship"), json!({"variant": "on"}))
         .await
         .ok();

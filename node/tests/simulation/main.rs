@@ -32,6 +32,7 @@ mod receipts;
 mod recover;
 mod relays;
 mod releases;
+mod repeats;
 mod returning;
 mod roster;
 mod schedules;

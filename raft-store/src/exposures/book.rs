@@ -109,7 +109,7 @@ impl Budget {
         self.events.saturating_mul(EVENT_BYTES)
     }
 
-    fn period_ms(self) -> u64 {
+    pub(super) fn period_ms(self) -> u64 {
         u64::try_from(self.age.as_millis() / u128::from(PERIODS - 1)).unwrap_or(u64::MAX)
     }
 }

@@ -131,6 +131,13 @@ impl Event {
         self.id = FROM_BROWSER.write(&self.id, Some(&true)).into();
     }
 
+    /// Replaces the id, and keeps its tail. Returns the previous id with that tail.
+    #[doc(hidden)]
+    pub fn rename(&mut self, id: &str) -> SmolStr {
+        let renamed = [id, &self.id[tail::head(&self.id).len()..]].concat();
+        std::mem::replace(&mut self.id, renamed.into())
+    }
+
     /// Replaces the context. See [`Event::downgrade`] for older nodes.
     pub fn set_context(&mut self, context: &Context) {
         let context = Some(context).filter(|context| **context != Context::default());

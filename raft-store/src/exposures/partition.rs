@@ -92,7 +92,7 @@ pub(super) struct Head {
 pub(super) struct Period {
     pub(super) ids: HashMap<IdHash, Stamp>,
     pub(super) load: Load,
-    latest_ms: u64,
+    pub(super) latest_ms: u64,
 }
 
 #[derive(Debug, Default)]

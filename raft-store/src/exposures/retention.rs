@@ -3,11 +3,71 @@
 use std::io;
 use std::time::Duration;
 
-use super::book::Book;
-use super::partition::{EPOCH_PERIODS, epoch};
+use super::book::{Book, PERIODS};
+use super::partition::{EPOCH_PERIODS, EVENT_BYTES, epoch};
 use super::{Budget, Exposures, lock};
 
+/// What can happen before some events are evicted. Either limit evicts them.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Headroom {
+    /// The periods that must end, including the current one.
+    pub periods: u64,
+    /// The further events that fill them.
+    pub events: u64,
+    /// The uptime that ends them.
+    pub time: Duration,
+}
+
 impl Exposures {
+    /// The headroom of an experiment's oldest exposures since a time, or else of events that arrive now.
+    #[doc(hidden)]
+    pub fn headroom(
+        &self,
+        environment: &str,
+        experiment: &str,
+        since_ms: u64,
+        now: Duration,
+    ) -> Headroom {
+        let book = lock(&self.book);
+        let budget = book.budget(environment);
+        let empty = Default::default();
+        let partition = book.partitions.get(environment).unwrap_or(&empty);
+        let newest = partition.head.newest;
+        let oldest = partition
+            .tallies
+            .iter()
+            .filter(|((.., key), _)| key.as_deref() == Some(experiment))
+            .flat_map(|(_, tally)| tally.held.keys().copied())
+            .filter(|number| {
+                partition
+                    .periods
+                    .get(number)
+                    .is_some_and(|period| period.latest_ms >= since_ms)
+            })
+            .min();
+        let periods = PERIODS.saturating_sub(newest - oldest.unwrap_or(newest));
+        let load = partition
+            .periods
+            .get(&newest)
+            .map_or(0, |period| period.load.servers.max(period.load.browsers));
+        let lasted_ms = partition
+            .head
+            .starts
+            .get(&newest)
+            .map_or(0, |ms| self.ran_ms(now).saturating_sub(*ms));
+        Headroom {
+            periods,
+            events: (budget.events / PERIODS * periods).saturating_sub(load / EVENT_BYTES),
+            time: Duration::from_millis(
+                budget
+                    .period_ms()
+                    .saturating_mul(periods)
+                    .saturating_sub(lasted_ms),
+            ),
+        }
+    }
+
     /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it periodically on an
     /// isolated store. After a budget was lowered or an epoch begun, it rewrites the files, which takes a while.
     ///

@@ -9,7 +9,8 @@ use serde_json::Value;
 use super::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{
-    AlertRecord, KillSwitch, Obstacle, PauseRecord, PendingChange, PendingState, StoredValue,
+    AlertRecord, EventRetention, KillSwitch, Obstacle, PauseRecord, PendingChange, PendingState,
+    StoredValue, Watermark,
 };
 
 type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
@@ -162,6 +163,22 @@ impl Machine {
         found
             .and_then(|found| PauseRecord::parse(&found.value).ok())
             .unwrap_or_default()
+    }
+
+    /// A watermark. The planner stores only those that can be read.
+    #[doc(hidden)]
+    pub fn watermark(&self, object: &ObjectId) -> Option<Watermark> {
+        Watermark::parse(&self.object(object)?.value).ok()
+    }
+
+    /// The retention that is set for an environment's events, with its version.
+    #[doc(hidden)]
+    pub fn event_retention(&self, environment: &str) -> Option<(EventRetention, u64)> {
+        let found = self.object(&ObjectId::unchecked(Kind::Retention, None, environment))?;
+        Some((
+            EventRetention::parse(&found.value).ok()?,
+            found.version.get(),
+        ))
     }
 
     /// The alerts that have disabled a policy.

@@ -12,10 +12,11 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES};
+use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES, WATERMARKS};
 use super::values::{
     AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch,
-    MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue, Webhook,
+    MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue, Watermark, Webhook,
+    check_event_name,
 };
 
 /// One row of the table.
@@ -201,6 +202,14 @@ object_kinds! {
         check_key: Erasure::check_key,
         check_value: |_, json| Erasure::parse(json).map(drop),
     },
+    /// How far the outcomes with this name have arrived.
+    Watermark => KindSpec {
+        name: "watermark",
+        scoped: true,
+        level: WATERMARKS,
+        check_key: check_event_name,
+        check_value: |_, json| Watermark::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -222,6 +231,7 @@ impl Kind {
                 | Self::Alert
                 | Self::Pause
                 | Self::Erasure
+                | Self::Watermark
         )
     }
 

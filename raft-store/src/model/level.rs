@@ -28,7 +28,7 @@
 //! | 11 | tails of tagged fields on origins, events, side records and peer messages |
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
-//! | 14 | rollouts that grow in place, and take the buckets of another split; the values that stay of trimmed history; a canary in each service |
+//! | 14 | rollouts that grow in place, and take the buckets of another split; the values that stay of trimmed history; a canary in each service; watermarks; one exposure per subject |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -65,6 +65,13 @@ pub const SPARED_HISTORY: u32 = 14;
 /// The level from which a canary records the services that it tests, and can take a host of each.
 #[doc(hidden)]
 pub const CANARY_COVERAGE: u32 = 14;
+
+/// The level from which experiments wait for watermarks.
+pub(crate) const WATERMARKS: u32 = 14;
+
+/// The level from which an environment can keep one exposure per subject.
+#[doc(hidden)]
+pub const FIRST_EXPOSURES: u32 = 14;
 
 /// The level from which the leader writes explicit fallbacks into rollouts.
 pub(crate) const EXPLICIT_FALLBACKS: u32 = 3;

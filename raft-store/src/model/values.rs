@@ -15,6 +15,7 @@ mod predecessor;
 mod ramp;
 mod retention;
 mod sums;
+mod watermark;
 mod webhook;
 
 use pennon_evaluator::Fault;
@@ -24,7 +25,7 @@ use serde_path_to_error::Segment;
 pub use self::{
     alert::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*, kill_switch::*,
     metric::*, pause::*, pending::*, pending_write::*, predecessor::*, ramp::*, retention::*,
-    sums::*, webhook::*,
+    sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

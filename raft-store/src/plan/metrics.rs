@@ -8,12 +8,14 @@ use super::{Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::level::{
-    ANALYSIS, CANARIES, GUARDS, IMPORT_RECORDS, PAUSES, PLANNED_TESTS, PROJECTS, SERVER_ONLY,
+    ANALYSIS, CANARIES, FIRST_EXPOSURES, GUARDS, IMPORT_RECORDS, PAUSES, PLANNED_TESTS, PROJECTS,
+    SERVER_ONLY,
 };
 use crate::model::values::{Metric, StoredValue};
 
 /// The feature level of each field that is not in the first form of its object. An older node cannot read it even as null.
-const FIELDS: [(Kind, &str, u32); 28] = [
+const FIELDS: [(Kind, &str, u32); 29] = [
+    (Kind::Retention, "repeats", FIRST_EXPOSURES),
     (Kind::Experiment, "stop_early", PLANNED_TESTS),
     (Kind::Experiment, "auto_end", PLANNED_TESTS),
     (Kind::Experiment, "auto_ends_ms", PLANNED_TESTS),
@@ -47,7 +49,7 @@ const FIELDS: [(Kind, &str, u32); 28] = [
 pub(super) fn check(draft: &Draft, decided: &Decided) -> Result<(), Refused> {
     for Write { object, value, .. } in &decided.writes {
         let is_checked = match object.stored_kind() {
-            Kind::Metric | Kind::Experiment => true,
+            Kind::Metric | Kind::Experiment | Kind::Retention => true,
             Kind::Flag => draft.machine.level() < CANARIES,
             // Segments can be large, so only one that may name a new field is parsed.
             Kind::Policy | Kind::Segment => {

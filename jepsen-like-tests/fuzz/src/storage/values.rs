@@ -11,6 +11,7 @@ use pennon_raft_store::plan::{ChangeRequest, Draft, Planned};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::{
     AlertRecord, Erasure, ExperimentConfig, KillSwitch, PauseRecord, Predecessor, StoredValue,
+    Watermark,
 };
 use serde::Serialize;
 
@@ -23,6 +24,7 @@ pub(crate) fn stored_value(bytes: &[u8], seen: &mut Seen) {
     let json = String::from_utf8_lossy(bytes);
     round_trip::<AlertRecord>(&json, seen);
     round_trip::<Erasure>(&json, seen);
+    round_trip::<Watermark>(&json, seen);
     round_trip::<ExperimentConfig>(&json, seen);
     round_trip::<KillSwitch>(&json, seen);
     round_trip::<PauseRecord>(&json, seen);

@@ -138,16 +138,8 @@ impl<'a> Table<'a> {
 
     /// The test of a variant against the control, or what it lacks.
     pub(super) fn test(&self, arm: &Arm, column: usize) -> Result<Test, String> {
-        if self.report.summed.is_partial {
-            return Err("not all events have been summed".into());
-        }
-        if self
-            .report
-            .flaw()
-            .or_else(|| self.report.metric_flaw(column))
-            .is_some()
-        {
-            return Err("the variants cannot be compared".into());
+        if let Some(why) = self.report.obstacle(column) {
+            return Err(why.into());
         }
         let (metric, both) = (self.metric(column), [&self.arms[0], arm]);
         let needed = self.report.config.min_subjects.unwrap_or(SUBJECTS_MIN);
@@ -212,7 +204,7 @@ impl<'a> Table<'a> {
             interval,
             relative_interval
         });
-        if self.report.flaw().is_some() {
+        if self.report.flaw().is_some() || self.report.is_evicted() {
             return comparison;
         }
         let pair = self.pair(arm, column);

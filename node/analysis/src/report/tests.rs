@@ -44,6 +44,7 @@ impl Trial {
             is_per_unit: false,
             selection: None,
             erased: Default::default(),
+            watermarks: Default::default(),
             now_ms: START_MS + 30 * DAY_MS,
             variants: variants.clone(),
             design: ExperimentDesign::default(),
@@ -105,11 +106,11 @@ impl Trial {
         self.add(subject, after_ms as i64, context, body);
     }
 
-    fn expose(&mut self, subject: usize, after_ms: u64) {
+    pub(super) fn expose(&mut self, subject: usize, after_ms: u64) {
         self.expose_in(subject, after_ms, &Context::default());
     }
 
-    fn track(&mut self, subject: usize, after_ms: i64, metric: &str, value: f64) {
+    pub(super) fn track(&mut self, subject: usize, after_ms: i64, metric: &str, value: f64) {
         self.add(
             subject,
             after_ms,
@@ -134,7 +135,7 @@ impl Trial {
         Phase::new(&self.index, &self.query).summed()
     }
 
-    fn results(&self) -> ExperimentResults {
+    pub(super) fn results(&self) -> ExperimentResults {
         self.report(&self.summed()).results()
     }
 

@@ -10,14 +10,49 @@ const PAUSED_SHARE_MAX: f64 = 0.1;
 
 pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let mut verdict = conclude(report, results);
+    verdict.text.insert_str(0, &alerts(results, &verdict));
     if report.is_exploratory {
         verdict.text.insert_str(0, "Exploratory. ");
     }
     verdict.provisional = results.final_at.as_ref().map(|_| true);
-    if results.incomplete {
+    if let Some(awaited) = report.overdue() {
+        verdict.text += &format!(
+            " The final answer waits for the outcomes of {}.",
+            awaited.event
+        );
+    }
+    if results.incomplete && !report.is_evicted() {
         verdict.text += " The data is incomplete.";
+    } else if !report.summed.arrivals.stalled.is_empty() {
+        verdict.text += " Outcomes seem to be missing.";
     }
     verdict
+}
+
+/// What is wrong already, unless the verdict says it.
+fn alerts(results: &ExperimentResults, verdict: &Verdict) -> String {
+    let mut text = String::new();
+    if results.srm.mismatch && verdict.outcome != "invalid" {
+        text +=
+            "Warning: the subjects per variant do not match the weights (sample ratio mismatch). ";
+    }
+    let control = &results.control;
+    for arm in &results.variants {
+        let variant = &arm.variant;
+        let has_won = verdict.winner.as_ref() == Some(variant);
+        let worse = results.comparisons.iter().filter(|one| {
+            let is_told =
+                verdict.winner.as_ref() == Some(control) || has_won && one.outcome == "worse";
+            one.variant == *variant && one.worse_so_far.is_some() && !is_told
+        });
+        let metrics = Vec::from_iter(worse.map(|one| one.metric.as_str())).join(", ");
+        if !metrics.is_empty() {
+            text += &format!(
+                "Warning: so far, variant {variant} is worse than {control} on {metrics}; it may be broken, or only slower. "
+            );
+        }
+    }
+    text
 }
 
 fn new(outcome: &str, winner: Option<&String>, text: String) -> Verdict {
@@ -33,6 +68,11 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         let text = "Not enough data: only the control is served.";
         return new("not_enough_data", None, text.into());
     };
+    if report.is_evicted() {
+        let text = "This experiment cannot have a winner: some of its events were evicted, so later visits pass for first ones. \
+                    Raise the retention or keep one exposure per subject, and start a new experiment.";
+        return new("invalid", None, text.into());
+    }
     if let Some(flaw) = report.flaw().or_else(|| report.metric_flaw(0)) {
         return new(
             "invalid",
@@ -56,6 +96,9 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         .decides_ms()
         .filter(|_| !report.is_decided() && !report.config.stop_early)
     {
+        if ms <= report.now_ms {
+            return new("not_enough_data", None, "No verdict yet.".into());
+        }
         let text = format!(
             "No verdict before {}: this is a fixed-length test. Stopping earlier uses the sequential interval.",
             time(ms)

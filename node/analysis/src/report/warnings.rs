@@ -109,7 +109,18 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
     let quoted = |keys: &[String]| {
         Vec::from_iter(keys.iter().map(|key| format!("{:?}", format!("{key:.64}")))).join(", ")
     };
-    let mut warnings = Vec::new();
+    let arrivals = report.summed.arrivals.clone();
+    let mut warnings = Vec::from_iter(
+        report
+            .overdue()
+            .map(|awaited| Code::AwaitingOutcomes.warning(awaited.explain())),
+    );
+    warnings.extend(
+        arrivals
+            .stalled
+            .into_iter()
+            .map(|why| Code::StalledOutcomes.warning(why)),
+    );
     for (metric, counts) in &report.sums().outcomes {
         // The outcomes of unselected subjects are unmatched, and so are those of an earlier phase's.
         let has_others = report.is_exploratory || report.phase.number > 1 && counts.used > 0;
@@ -137,6 +148,18 @@ fn about_outcomes(report: Report<'_>) -> Vec<Warning> {
                 counts.just_early
             )));
         }
+    }
+    // A slow clock is the more specific cause.
+    if !warnings
+        .iter()
+        .any(|one| one.code == Code::EarlyOutcomes.as_str())
+    {
+        warnings.extend(
+            arrivals
+                .misdated
+                .into_iter()
+                .map(|why| Code::EarlyOutcomes.warning(why)),
+        );
     }
     warnings
 }

@@ -25,7 +25,7 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         ..
     } = results;
     let state = match state.as_str() {
-        "running" if results.fixed_interval.is_some() => "test ended",
+        "running" if results.fixed_interval.is_some() => "ended, still serving",
         state => state,
     };
     let more = if results.backend == "final" {
@@ -39,10 +39,16 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         "{experiment}: flag {flag}, {state}, phase {phase}{more}"
     ))];
     lines.extend(results.description.as_deref().map(shown));
-    lines.push(format!(
-        "\n{}",
-        terminal.paint(shown(&verdict.text), Paint::Bold)
-    ));
+    let is_harmed = results
+        .comparisons
+        .iter()
+        .any(|one| one.worse_so_far.is_some());
+    let paint = if is_harmed || results.srm.mismatch {
+        Paint::Bad
+    } else {
+        Paint::Bold
+    };
+    lines.push(format!("\n{}", terminal.paint(shown(&verdict.text), paint)));
     lines.extend(plan(results));
     lines.extend(schedule(results).as_deref().map(shown));
     lines.extend(results.final_at.as_deref().map(|time| {
@@ -79,10 +85,25 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         let title = shown(&format!("{} ({kind}{mark})", metric.metric));
         lines.push(format!("\n{}", terminal.paint(title, Paint::Bold)));
         let scale = scale(results.comparisons.iter(), &metric.metric);
-        lines.push(terminal.table(
-            &COLUMNS,
-            rows(&results.variants, &results.comparisons, at, scale),
-        ));
+        let mut columns = COLUMNS.to_vec();
+        let mut rows = Vec::from_iter(rows(&results.variants, &results.comparisons, at, scale));
+        let own = results
+            .variants
+            .iter()
+            .filter_map(|one| one.metrics.get(at));
+        if own
+            .clone()
+            .any(|one| one.mean_so_far.is_some() && one.mean_so_far != one.matured_mean)
+        {
+            columns.insert(1, "SO FAR");
+            for (row, one) in rows.iter_mut().zip(own) {
+                row.insert(
+                    1,
+                    or_dash(one.mean_so_far.map(|mean| amount(one, mean))).into(),
+                );
+            }
+        }
+        lines.push(terminal.table(&columns, rows));
         lines.extend(
             notes(results, at, metric)
                 .iter()
@@ -227,7 +248,7 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
     let mut notes = Vec::new();
     if results.variants.iter().any(|one| matured(one) < units(one)) {
         notes.push(format!(
-            "Only the {} whose window has closed: {}",
+            "MEAN and LIFT have only the {} whose window has closed: {}",
             if results.unit.is_some() {
                 "units"
             } else {
@@ -263,7 +284,14 @@ fn notes(results: &ExperimentResults, at: usize, metric: &MetricResult) -> Vec<S
         ];
         let others = others.iter().filter(|(count, _)| *count > 0);
         let others = String::from_iter(others.map(|(count, what)| format!(", {count} {what}")));
-        notes.push(format!("Outcomes{of}: {} used{others}", counts.used));
+        let complete = counts
+            .complete_until
+            .as_ref()
+            .map_or(String::new(), |time| format!("; complete until {time}"));
+        notes.push(format!(
+            "Outcomes{of}: {} used{others}{complete}",
+            counts.used
+        ));
     }
     notes
 }
@@ -379,11 +407,15 @@ fn mean(metric: &MetricResult) -> Option<String> {
     } else {
         metric.mean
     };
-    mean.map(|mean| match metric.kind.as_str() {
+    mean.map(|mean| amount(metric, mean))
+}
+
+fn amount(metric: &MetricResult, mean: f64) -> String {
+    match metric.kind.as_str() {
         "conversion" => format!("{:.2}%", 100.0 * mean),
         _ if mean != 0.0 && mean.abs() < 1.0 => format!("{mean:.4}"),
         _ => format!("{mean:.2}"),
-    })
+    }
 }
 
 /// An interval on an axis from `-scale` to `scale`. It touches the middle column only if it contains zero.

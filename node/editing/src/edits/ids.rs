@@ -26,14 +26,33 @@ const ID_HEADERS: [&str; 11] = [
     "email",
 ];
 
+/// What a subject can be.
+const OWNERS: &str =
+    "user member customer account subject device visitor client tenant org organization company";
+
+/// Whether the first entry of a list names the others, as `customer` does above numbers, UUIDs or addresses.
+fn has_heading(list: &[String]) -> bool {
+    let [first, rest @ ..] = list else {
+        return false;
+    };
+    let name = plain(first);
+    let is_owner = OWNERS
+        .split(' ')
+        .any(|owner| owner == name.strip_suffix('s').unwrap_or(&name));
+    let is_id = |id: &String| {
+        id.contains(|c: char| c.is_ascii_digit() || c == '@') && !id.starts_with(first)
+    };
+    is_owner && !rest.is_empty() && rest.iter().all(is_id)
+}
+
 /// Whether a name is that of an id column, in a table that has none of [`ID_HEADERS`].
 fn names_subjects(name: &str) -> bool {
-    const OWNERS: &str = "user member customer account subject device visitor client tenant org";
     const KEYS: &str = "id uid uuid guid key email emailaddress identifier";
     let name = plain(name);
     let key = OWNERS
         .split(' ')
-        .find_map(|owner| name.strip_prefix(owner))
+        .filter_map(|owner| name.strip_prefix(owner))
+        .min_by_key(|rest| rest.len())
         .unwrap_or(&name);
     name == "username"
         || KEYS
@@ -251,6 +270,9 @@ impl Ids {
             }
             cells().try_for_each(|cell| self.add(&cell::unescape(cell)))?;
         }
+        if !is_wide && has_heading(&self.all) {
+            self.source = Some(self.all.remove(0));
+        }
         Ok(())
     }
 }
@@ -280,6 +302,8 @@ mod tests {
             "id,note\n007,\"x\n| a |\n|---|\n\"\nauth0|b,y",
             "Beta users\n\"\"\nuid\n007\nauth0|b",
             "shop_id\n007\nauth0|b",
+            "Customer\n007\nauth0|b",
+            "orgs\r\n007\r\nauth0|b",
             "name,memberId\nx,007\ny,auth0|b",
             "member_id,id\n1,007\n2,auth0|b",
             "Member IDs\nid\n007\nauth0|b",
@@ -310,6 +334,8 @@ mod tests {
             ["x", "key"],
             ["david", "x"],
             ["user", "x"],
+            ["user", "user2"],
+            ["admin", "7"],
             ["test-id", "x"],
             ["[a]", "x"],
         ] {

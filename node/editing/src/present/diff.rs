@@ -173,8 +173,9 @@ fn phase(phase: &ExperimentPhase) -> String {
         format!("{percent}% {}", name(variant))
     });
     let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
-        (None, _, None) => "running",
-        (None, ..) => "running, with final results",
+        (None, None, _) => "running",
+        (None, _, None) => "ended, still serving, with provisional results",
+        (None, ..) => "ended, still serving, with final results",
         (_, None, _) => "ended",
         (_, _, None) => "ended, with provisional results",
         _ => "ended, with final results",

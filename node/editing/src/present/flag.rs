@@ -8,7 +8,9 @@ use pennon_evaluator::document::{Flag, Policy, Rule};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
-use pennon_raft_store::values::{KillSwitch, Obstacle, PendingChange, PendingState, PendingWrite};
+use pennon_raft_store::values::{
+    ExperimentConfig, KillSwitch, Obstacle, PendingChange, PendingState, PendingWrite, StoredValue,
+};
 
 use super::diff::{self, Outline};
 use super::words::{self, name};
@@ -59,7 +61,12 @@ pub fn describe(
         .into_iter()
         .filter(|(key, _)| seen.insert(*key) && caller.may_see_pending(view, key)) // I12
         .map(|(key, change)| activity(view, &flag, key, change, now_ms))
-        .chain(owners.0.iter().filter_map(experiment));
+        .chain(
+            owners
+                .0
+                .iter()
+                .filter_map(|owner| experiment(view, object, owner)),
+        );
     let rules = policy.rules.iter().enumerate().take_while(|_| detailed);
     let shares = RuleShare::stored(view, object, &policy);
     let rules = rules.map(|(at, one)| {
@@ -193,13 +200,22 @@ fn summary(policy: &Policy, owners: &Owners, shares: &[RuleShare], exists: bool)
     }
 }
 
-fn experiment(owner: &Owner) -> Option<FlagActivity> {
+fn experiment(view: &Machine, policy: &ObjectId, owner: &Owner) -> Option<FlagActivity> {
     let Owner::Experiment { key } = owner else {
         return None;
     };
+    let stored = view.object(&ObjectId::experiment(
+        policy.environment()?.clone(),
+        key.as_str(),
+    ))?;
+    let text = match ExperimentConfig::parse(&stored.value).is_ok_and(|config| config.awaits_stop())
+    {
+        true => format!("Ended, still serving: experiment {key}"),
+        false => format!("Running experiment {key}"),
+    };
     Some(build!(FlagActivity {
-        text: format!("Running experiment {key}"),
-        title: Some(format!("Running experiment {key}")),
+        title: Some(text.clone()),
+        text,
         experiment: Some(key.clone())
     }))
 }

@@ -5,7 +5,7 @@ use pennon_client::api::{Comparison, ExperimentResults, VariantResult};
 use crate::table::cell;
 
 const HEADER: &str = "experiment,phase,breakdown,value,metric,variant,subjects,matured,mean,\
-    lift,lift_low,lift_high,difference,difference_low,difference_high,result,exploratory,incomplete,final,verdict";
+    lift,lift_low,lift_high,difference,difference_low,difference_high,result,exploratory,incomplete,final,verdict,mean_so_far";
 
 pub fn text(results: &ExperimentResults) -> String {
     let mut lines = vec![HEADER.to_owned()];
@@ -67,6 +67,7 @@ fn rows(
                 results.incomplete.to_string(),
                 (results.backend == "final").to_string(),
                 quoted(&results.verdict.text),
+                number(metric.mean_so_far),
             ];
             rows.push(cells.join(","));
         }

@@ -26,6 +26,8 @@ pub mod calls;
 #[doc(hidden)]
 pub mod catalog;
 #[doc(hidden)]
+pub mod forecast;
+#[doc(hidden)]
 pub mod json;
 mod mending;
 #[doc(hidden)]
@@ -38,6 +40,7 @@ pub mod rate;
 #[doc(hidden)]
 pub mod recorder;
 mod refusals;
+mod repeats;
 #[doc(hidden)]
 pub mod retention;
 #[doc(hidden)]

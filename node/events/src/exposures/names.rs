@@ -98,14 +98,7 @@ pub(super) fn is_awaited(view: &Machine, environment: &EnvironmentKey, event: &s
     let mut sums = configs
         .flat_map(|config| config.phases)
         .filter_map(|phase| phase.sums);
-    sums.any(|sums| {
-        let mut metrics = sums
-            .metrics
-            .iter()
-            .zip(&sums.definitions)
-            .chain(&sums.denominators);
-        sums.provisional_at_ms.is_some() && metrics.any(|(key, metric)| metric.event(key) == event)
-    })
+    sums.any(|sums| sums.provisional_at_ms.is_some() && sums.reads(event))
 }
 
 /// Why an outcome that no metric reads is rejected.

@@ -91,8 +91,30 @@ pub(super) fn begin_epochs(
     Ok(())
 }
 
+/// The command that makes a change to an environment's retention, and keeps the rest of it.
+pub(super) fn put_command(
+    view: &Machine,
+    environment: &str,
+    change: impl FnOnce(&mut EventRetention),
+) -> String {
+    let (value, version) = view.event_retention(environment).unzip();
+    let mut value = value.unwrap_or_default();
+    change(&mut value);
+    let condition = version.map_or(String::new(), |version| format!(" --if-version {version}"));
+    format!(
+        "pennon retention put {environment} --value '{}'{condition}",
+        serde_json::json!(value)
+    )
+}
+
+fn doubling_command(view: &Machine, environment: &str, budget: Budget) -> String {
+    put_command(view, environment, |value| {
+        value.events = Some(budget.events.saturating_mul(2).clamp(10_000, 1_000_000_000))
+    })
+}
+
 /// The reasons for which an environment rejects events, or has lately lost some.
-pub fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warning> {
+pub fn refusals(view: &Machine, store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warning> {
     let mut found = Vec::new();
     let is_recent = |loss: &Loss| {
         loss.cause == LossCause::BrowserBudget
@@ -100,8 +122,8 @@ pub fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warnin
     };
     if store.losses(environment, None).iter().any(is_recent) {
         found.push(Code::BrowserBudgetFull.warning(format!(
-            "browser events were rejected, because their budget is full; \
-             raise it with: pennon retention put {environment} --value '{{\"events\": N}}'"
+            "browser events were rejected, because their budget is full; raise it with: {}",
+            doubling_command(view, environment, store.usage(environment).budget)
         )));
     }
     let is_lost = |loss: &Loss| {
@@ -130,7 +152,7 @@ pub fn refusals(store: &Exposures, environment: &str, now_ms: u64) -> Vec<Warnin
 }
 
 /// Warns if the size limit evicts events before their age does, or soon will.
-pub fn warning(environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
+pub fn warning(view: &Machine, environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
     let Usage {
         retained,
         evicted,
@@ -146,7 +168,8 @@ pub fn warning(environment: &str, usage: Usage, now_ms: u64) -> Option<String> {
         _ => return None,
     };
     Some(format!(
-        "{problem}, with a limit of {}; raise it with: pennon retention put {environment} --value '{{\"events\": N}}'",
-        budget.events
+        "{problem}, with a limit of {}; raise it with: {}",
+        budget.events,
+        doubling_command(view, environment, budget)
     ))
 }

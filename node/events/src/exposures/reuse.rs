@@ -15,6 +15,9 @@ pub enum Reuse {
         "this id was already used for another metric, which needs all nodes to be upgraded first"
     )]
     OtherMetric,
+    /// It is a duplicate, and keeps this time.
+    #[error("this outcome was already recorded with another time")]
+    OtherTime(u64),
 }
 
 /// For each event, whether a node below feature level 9 would take it for a duplicate of another metric's outcome.
@@ -36,21 +39,28 @@ pub(super) fn of_other_metrics<'a>(
 }
 
 /// What came of the events that the store was given. One with a reused id loses its period, and so is not shared.
+/// `sent_ms` has the times that their sender gave them, or 0.
 pub(super) fn sort_out(
     store: &Exposures,
     events: &mut [(Option<u64>, Event)],
     stored: Vec<Stored>,
+    sent_ms: &[u64],
 ) -> Vec<Taken> {
-    let taken = events
-        .iter_mut()
-        .zip(stored)
-        .map(|((period, event), stored)| {
-            if matches!(stored, Stored::Held(_)) && store.has_other_contents(event) {
-                *period = None;
-                return Err(Reuse::OtherContents);
-            }
-            Ok(stored)
-        });
+    let taken =
+        events
+            .iter_mut()
+            .zip(stored)
+            .zip(sent_ms)
+            .map(|(((period, event), stored), sent_ms)| {
+                if matches!(stored, Stored::Held(_)) && store.has_other_contents(event) {
+                    *period = None;
+                    return Err(Reuse::OtherContents);
+                }
+                if event.is_outcome() && ![0, event.time_ms].contains(sent_ms) {
+                    return Err(Reuse::OtherTime(event.time_ms));
+                }
+                Ok(stored)
+            });
     taken.collect()
 }
 

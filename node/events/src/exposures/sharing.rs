@@ -29,6 +29,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::progress::Progress;
 use super::quorum::is_majority;
+use super::repeats::Repeats;
 use super::retention::{self, Retention};
 use super::reuse::{self, Taken};
 use super::scrub::Scrub;
@@ -189,22 +190,20 @@ impl Sharing {
             .into_iter()
             .zip(&is_reused)
             .filter(|(_, is_reused)| !**is_reused);
-        let events = events.map(|(event, _)| match event.time_ms {
-            0 => (
-                None,
-                Event {
-                    time_ms: first_sent_ms,
-                    ..event
-                },
-            ),
-            _ => (None, event),
-        });
-        let batch = Input {
-            events: events.collect(),
-            tried,
-            copied: None,
-        };
-        let taken = timeout_at(deadline, self.exposures.submit(batch)).await;
+        let mut events = Vec::from_iter(events.map(|(event, _)| (None, event)));
+        let sent_ms = Vec::from_iter(events.iter().map(|(_, event)| event.time_ms));
+        for (_, event) in events.iter_mut().filter(|(_, event)| event.time_ms == 0) {
+            event.time_ms = first_sent_ms;
+        }
+        let taken = timeout_at(
+            deadline,
+            self.store_here(Input {
+                events,
+                tried,
+                copied: None,
+            }),
+        )
+        .await;
         let (Input { mut events, .. }, said) = taken.unwrap_or(Err(ExposureError::NoMajority))?;
         let rejected = events
             .iter()
@@ -214,7 +213,10 @@ impl Sharing {
             let loss = Loss::new(LossCause::BrowserBudget, first_sent_ms, self.time_ms());
             store.record_loss(&loss.only(environment, None));
         }
-        let said = reuse::merged(&is_reused, reuse::sort_out(&store, &mut events, said));
+        let said = reuse::merged(
+            &is_reused,
+            reuse::sort_out(&store, &mut events, said, &sent_ms),
+        );
         events.retain(|(period, _)| period.is_some());
         if events.is_empty() {
             return Ok(said);
@@ -232,6 +234,42 @@ impl Sharing {
             self.share(HoldCall { events }, deadline).await?;
         }
         Ok(said)
+    }
+
+    /// Stores a client's events on this node, without the [repeats](Repeats) that their environment does not keep.
+    async fn store_here(&self, mut batch: Input) -> Result<(Input, Vec<Stored>), ExposureError> {
+        let view = self.raft.view();
+        let mut repeats = Repeats::new(&view);
+        let events = batch.events.iter_mut().enumerate();
+        let mut renamed = Vec::from_iter(
+            events.filter_map(|(at, (_, event))| Some((at, repeats.rename(event)?, event.time_ms))),
+        );
+        let (mut batch, mut said) = self.exposures.submit(batch).await?;
+        // A duplicate now has the stored time. One that was earlier is no repeat, and is stored with its own id.
+        renamed.retain(|(at, _, time_ms)| *time_ms < batch.events[*at].1.time_ms);
+        if renamed.is_empty() {
+            return Ok((batch, said));
+        }
+        let earlier = renamed.iter().cloned().map(|(at, id, time_ms)| {
+            (
+                None,
+                Event {
+                    id,
+                    time_ms,
+                    ..batch.events[at].1.clone()
+                },
+            )
+        });
+        let earlier = Input {
+            events: earlier.collect(),
+            ..batch
+        };
+        let (earlier, results) = self.exposures.submit(earlier).await?;
+        for (((at, ..), event), stored) in renamed.into_iter().zip(earlier.events).zip(results) {
+            batch.events[at] = event;
+            said[at] = stored;
+        }
+        Ok((batch, said))
     }
 
     /// Has the other voters hold events, and waits until a majority does. (I10)

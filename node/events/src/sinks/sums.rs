@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_analysis::query::Query;
-use pennon_analysis::sums::{Summed, describe};
+use pennon_analysis::sums::{EVICTED_ROWS, EVICTED_UNSENT, Summed, describe};
 use pennon_cluster::outbound::{attempt, explained};
 use pennon_raft_store::exposures::Exposures;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -140,11 +140,8 @@ fn lost(ledger: Ledger<'_>, expected: &Expected, query: &Query) -> Option<String
         .filter(|(_, until_ms)| *until_ms >= needed.start);
     let lost =
         relevant.map(|(lost, _)| lost).sum::<u64>() + ledger.lost_by_name("", &query.experiment).0;
-    (lost > 0).then(|| {
-        format!(
-            "ClickHouse lacks {lost} events of the experiment's days that the nodes have evicted"
-        )
-    })
+    (lost > 0)
+        .then(|| format!("ClickHouse lacks {lost} events of the experiment's days {EVICTED_ROWS}"))
 }
 
 fn mark_incomplete(
@@ -168,7 +165,7 @@ fn mark_incomplete(
     }
     incomplete.extend(query.losses(ledger.store).iter().map(describe));
     if has_gap {
-        incomplete.push("events were evicted before ClickHouse received them".into());
+        incomplete.push(EVICTED_UNSENT.into());
     } else if lag == 0 {
         incomplete.extend_from_slice(&absent.reasons);
     }

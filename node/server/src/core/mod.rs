@@ -39,6 +39,7 @@ use crate::hub::{Hub, Streaming, Subscription};
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
+mod experiment_health;
 mod lost_kill_switches;
 mod peer_handler;
 pub(crate) mod restarts;
@@ -324,9 +325,10 @@ impl Core {
             self.sinks.status(store, environment),
         );
         let now_ms = self.sharing.time_ms();
-        let eviction = retention::warning(environment, usage, now_ms);
+        let view = self.view();
+        let eviction = retention::warning(&view, environment, usage, now_ms);
         let mut warnings = Vec::from_iter(eviction.map(|why| Code::ShortRetention.warning(why)));
-        warnings.extend(retention::refusals(store, environment, now_ms));
+        warnings.extend(retention::refusals(&view, store, environment, now_ms));
         for SinkStatus {
             name,
             lag,

@@ -7,8 +7,8 @@ use pennon_analysis::erased::Erased;
 use pennon_analysis::index::Index;
 use pennon_analysis::local;
 use pennon_analysis::query::{Query, Selection, final_ms};
-use pennon_analysis::sums::{Summed, time};
-use pennon_cluster::clock::Clock;
+use pennon_analysis::sums::{Summed, is_after_eviction, time};
+
 use pennon_events::exposures::ExposureError;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
@@ -136,7 +136,13 @@ impl Core {
         if backend.is_none() && (local.lacks_events || local.lacks_history) {
             match self.clickhouse_sums(&query, deadline).await {
                 Ok(summed) if local.lacks_events || summed.sums.incomplete.is_empty() => {
-                    return Ok((Backend::ClickHouse, summed));
+                    return Ok((
+                        Backend::ClickHouse,
+                        Summed {
+                            arrivals: local.arrivals,
+                            ..summed
+                        },
+                    ));
                 }
                 Err(SumsError::ClickHouse(why)) if local.lacks_events => {
                     local.awaits_clickhouse = true;
@@ -174,10 +180,15 @@ impl Core {
         let kept = config.phases[at].sums.as_ref().filter(|kept| {
             selection.is_none()
                 && backend.is_none()
-                && kept.incomplete.is_empty()
                 && !kept.predate_stop()
-                && !summed.sums.incomplete.is_empty()
-                && (summed.lacks_events || subjects(&summed.sums) < subjects(kept))
+                && match summed.lacks_events {
+                    true => !is_after_eviction(kept),
+                    false => {
+                        kept.incomplete.is_empty()
+                            && !summed.sums.incomplete.is_empty()
+                            && subjects(&summed.sums) < subjects(kept)
+                    }
+                }
         });
         let Some((kept, Some(at_ms))) = kept.map(|kept| (kept, kept.provisional_at_ms)) else {
             return Ok((used, summed));
@@ -192,6 +203,7 @@ impl Core {
             Summed {
                 sums: kept,
                 is_partial: false,
+                lacks_events: false,
                 ..summed
             },
         ))
@@ -218,10 +230,14 @@ impl Core {
             let mut sums = summed.sums;
             // The end of a running experiment may still wait for its time or for an approval.
             let is_final = !summed.is_partial
+                && summed.awaited.is_none()
                 && final_ms(experiment.config, phase, &sums)
                     .is_some_and(|ms| ms + patience_ms <= now_ms);
             match (is_final, used) {
-                (true, _) => sums.provisional_at_ms = None,
+                (true, _) => {
+                    sums.provisional_at_ms = None;
+                    sums.incomplete.extend(summed.arrivals.stalled);
+                }
                 (false, Backend::Provisional) => continue,
                 (false, _) => sums.provisional_at_ms = Some(now_ms),
             }
@@ -234,25 +250,6 @@ impl Core {
             });
         }
         Ok(config)
-    }
-
-    /// How long an environment's events are kept at their recent rate, unless ClickHouse keeps them.
-    pub(crate) fn retention_at_rate(&self, environment: &str) -> Option<Duration> {
-        /// A few events, or a burst in a new store, say little about a rate.
-        const EVENTS_MIN: u64 = 1_000;
-        const SPAN_MIN: Duration = Duration::from_secs(600);
-        let store = self.exposures().store().ok()?;
-        let budget = store.usage(environment).budget;
-        let arrivals = store.recent_arrivals(environment, self.sharing.clock.monotonic());
-        let by_size = arrivals
-            .filter(|(events, _)| *events >= EVENTS_MIN)
-            .map(|(events, span)| {
-                let seconds =
-                    span.max(SPAN_MIN).as_secs_f64() * budget.events as f64 / events as f64;
-                Duration::from_secs(seconds as u64)
-            });
-        let kept = by_size.map_or(budget.age, |kept| kept.min(budget.age));
-        (!self.sinks.has_clickhouse(environment)).then_some(kept)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use pennon_analysis::query::{self, Query, Selection};
 use pennon_analysis::report::Report;
@@ -9,6 +10,7 @@ use pennon_analysis::sums::{self, Summed};
 use pennon_client::api::{ExperimentResults, PhaseVerdict};
 use pennon_editing::stored;
 use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentDesign, PhaseSums};
@@ -16,6 +18,9 @@ use tokio::time::Instant;
 
 use super::Core;
 use super::results::{Backend, Experiment, SUMS_MAX, SumsError};
+
+/// How long final results wait for the search for later outcomes.
+const LATE_CHECK_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) type JobOutcome = Arc<Result<ExperimentResults, SumsError>>;
 
@@ -105,6 +110,9 @@ impl ResultsJob {
                 self.report(self.at, backend, summed, now_ms).await?,
             );
         }
+        for warning in self.late_outcomes(now_ms).await {
+            results.warn(warning);
+        }
         for at in (0..self.at).filter(|_| self.selection.is_none()) {
             let ExperimentResults { phase, verdict, .. } = self.phase(at, deadline).await?;
             results
@@ -113,6 +121,36 @@ impl ResultsJob {
                 .push(build!(PhaseVerdict { phase, verdict }));
         }
         Ok(results)
+    }
+
+    /// Warns of the outcomes that this node holds, and that the final sums lack.
+    async fn late_outcomes(&self, now_ms: u64) -> Vec<Warning> {
+        let (Some(kept), Ok(store)) = (self.final_sums(self.at), self.core.exposures().store())
+        else {
+            return Vec::new();
+        };
+        let mut query = Query::new(&self.view, &self.object, &self.config, self.at, now_ms);
+        query.take_metrics_of(kept);
+        if query.lacks_events(&store, kept.first_ms, u64::MAX) {
+            return Vec::new();
+        }
+        let Ok(Ok(current)) =
+            tokio::time::timeout(LATE_CHECK_MAX, self.core.local_sums(query.into())).await
+        else {
+            return vec![
+                Code::Note.warning(
+                    "this node has not yet checked for outcomes that arrived after these results"
+                        .into(),
+                ),
+            ];
+        };
+        Vec::from_iter(kept.outcomes.iter().filter_map(|(metric, counts)| {
+let late = current.sums.outcomes.get(metric)?.used.saturating_sub(counts.used);
+(late > 0).then(|| Code::LateOutcomes.warning(format!(
+                    "{late} outcomes of {metric} arrived after these results became final, which use {}; \
+                     to include them, run pennon experiment results with --backend local",
+counts.used)))
+}))
     }
 
     /// Results without data, for a caller that cannot wait for the first ones.
@@ -164,7 +202,27 @@ impl ResultsJob {
                 .incomplete
                 .push("this node could not copy the latest events from a majority".into());
         }
-        self.report(at, backend, summed, now_ms).await
+        if summed.needs_sums_so_far() && backend != Backend::Provisional && at == self.at {
+            let mut query = Query::of(&self.view, &self.object, &self.config, at, now_ms)
+                .map_err(SumsError::Missing)?
+                .so_far();
+            query.selection.clone_from(&self.selection);
+            let (_, so_far) = self
+                .core
+                .sums(query.into(), Some(backend), deadline)
+                .await?;
+            summed.so_far = Some(so_far.sums);
+        }
+        let is_at_risk = at + 1 == self.config.phases.len() && !summed.lacks_events;
+        let mut results = self.report(at, backend, summed, now_ms).await?;
+        if is_at_risk
+            && let Some(warning) =
+                self.core
+                    .eviction_forecast(&self.view, &self.object, &self.config)
+        {
+            results.warn(warning);
+        }
+        Ok(results)
     }
 
     async fn report(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_analysis::query::{Query, final_ms, possible_ends_ms, test_end_ms};
+use pennon_analysis::query::{self, Query, final_ms, possible_ends_ms, test_end_ms};
 use pennon_analysis::report::Report;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
@@ -23,6 +23,7 @@ use crate::core::results::{Experiment, SUMS_MAX, SumsError};
 const TICK: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 const RETRY_MS: u64 = 30_000;
+const REASON_LEN_MAX: usize = 1_000;
 
 /// What the leader remembers of an experiment.
 #[derive(Default)]
@@ -84,6 +85,31 @@ fn sums_due_ms(view: &Machine, config: &ExperimentConfig, phase: &ExperimentPhas
     }
 }
 
+/// Whether the outcomes that the phase at index `at` reads have arrived up to a time.
+fn has_outcomes(experiment: Experiment<'_>, at: usize, until_ms: u64) -> bool {
+    // Summing reports a missing metric.
+    let query = Query::of(
+        experiment.view,
+        experiment.object,
+        experiment.config,
+        at,
+        until_ms,
+    )
+    .ok();
+    query
+        .and_then(|query| query.awaited())
+        .is_none_or(|awaited| awaited.complete_ms >= until_ms)
+}
+
+/// The numbers of the phases whose sums can be stored now.
+fn ready_phases(experiment: Experiment<'_>, now_ms: u64) -> Vec<u32> {
+    let phases = experiment.config.phases.iter().enumerate();
+    Vec::from_iter(phases.filter_map(|(at, phase)| {
+        let due_ms = sums_due_ms(experiment.view, experiment.config, phase)?;
+        (due_ms <= now_ms && has_outcomes(experiment, at, due_ms)).then_some(phase.number)
+    }))
+}
+
 #[derive(Debug, thiserror::Error)]
 enum FinalizeError {
     #[error("this node could not copy the latest events from a majority")]
@@ -117,10 +143,11 @@ async fn attend(
         .iter()
         .filter_map(|phase| sums_due_ms(view, config, phase));
     agenda.due_ms = sums_ms.chain(next_end.map(|(_, end_ms)| end_ms)).min();
-    let due_end = next_end.filter(|(_, end_ms)| *end_ms <= now_ms);
+    let due_end =
+        next_end.filter(|(at, end_ms)| *end_ms <= now_ms && has_outcomes(experiment, *at, *end_ms));
     // New sums would conflict with those of a stop that waits.
-    let is_blocked = due_end.is_none() && view.pending_on(object).next().is_some();
-    if agenda.due_ms.is_none_or(|ms| ms > now_ms) || is_blocked {
+    let is_blocked = view.pending_on(object).next().is_some();
+    if due_end.is_none() && (is_blocked || ready_phases(experiment, now_ms).is_empty()) {
         return Ok(());
     }
     agenda.due_ms = Some(now_ms + RETRY_MS);
@@ -131,7 +158,7 @@ async fn attend(
         Some((at, end_ms)) if ends_at(core, experiment, at, end_ms).await? => {
             let mut next = config.clone();
             next.auto_ends_ms.push(end_ms);
-            (next, "end the test as planned")
+            (next, "end the test as planned".into())
         }
         Some((_, end_ms)) => {
             agenda.checked_ms = end_ms;
@@ -146,12 +173,7 @@ async fn attend(
         put,
         Expected::At(version),
     )];
-    write(
-        core,
-        writes,
-        origin(PendingChange::SCHEDULER, reason.into()),
-    )
-    .await;
+    write(core, writes, origin(PendingChange::SCHEDULER, reason)).await;
     Ok(())
 }
 
@@ -187,7 +209,7 @@ async fn with_due_sums(
     core: &Core,
     experiment: Experiment<'_>,
     now_ms: u64,
-) -> Result<(ExperimentConfig, &'static str), FinalizeError> {
+) -> Result<(ExperimentConfig, String), FinalizeError> {
     let Experiment { view, config, .. } = experiment;
     let due_ms = |phase: &ExperimentPhase| sums_due_ms(view, config, phase);
     let stage = |phase: &ExperimentPhase| {
@@ -196,17 +218,62 @@ async fn with_due_sums(
             .as_ref()
             .map(|sums| (sums.predate_stop(), due_ms(phase)))
     };
+    let ready = ready_phases(experiment, now_ms);
     let next = core
-        .with_sums(experiment, None, |phase| {
-            due_ms(phase).is_some_and(|ms| ms <= now_ms)
-        })
+        .with_sums(experiment, None, |phase| ready.contains(&phase.number))
         .await?;
     let mut pairs = next.phases.iter().zip(&config.phases);
-    let reason = match pairs.rfind(|(after, before)| stage(after) != stage(before)) {
-        None => return Err(FinalizeError::ClickHouse),
-        Some((after, _)) if after.final_sums().is_some() => "store the final results",
-        Some((_, before)) if before.sums.is_some() => "store the results at the stop",
-        Some(_) => "store the results at the end of the test",
+    let at = pairs
+        .rposition(|(after, before)| stage(after) != stage(before))
+        .ok_or(FinalizeError::ClickHouse)?;
+    let occasion = match &config.phases[at].sums {
+        _ if next.phases[at].final_sums().is_some() => "final results",
+        Some(_) => "results at the stop",
+        None => "results at the end of the test",
     };
+    let phase = match next.phases.len() {
+        1 => String::new(),
+        _ => format!(" (phase {})", next.phases[at].number),
+    };
+    let verdict = stored_verdict(
+        core,
+        Experiment {
+            config: &next,
+            ..experiment
+        },
+        at,
+    )
+    .await?;
+    let mut reason = format!("{occasion}{phase}: {verdict}");
+    reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
     Ok((next, reason))
+}
+
+/// The verdict that readers get once the sums of the phase at index `at` are stored.
+async fn stored_verdict(
+    core: &Core,
+    experiment: Experiment<'_>,
+    at: usize,
+) -> Result<String, SumsError> {
+    let Experiment {
+        view,
+        object,
+        config,
+        ..
+    } = experiment;
+    let phase = &config.phases[at];
+    let summed = match phase.final_sums() {
+        Some(sums) => sums.clone().into(),
+        None => core.phase_sums(experiment, at, None).await?.1,
+    };
+    let report = Report {
+        config,
+        phase,
+        design: &query::design(view, object, config, at),
+        summed: &summed,
+        pauses: &query::pauses(view, object, config, phase),
+        is_exploratory: false,
+        now_ms: core.sharing.time_ms(),
+    };
+    Ok(report.results().verdict.text)
 }

@@ -193,6 +193,12 @@ impl ExperimentConfig {
             .is_some_and(|phase| phase.sums.is_some())
     }
 
+    /// Whether its test has ended with stored results, while its rule is still served.
+    #[doc(hidden)]
+    pub fn awaits_stop(&self) -> bool {
+        self.is_running() && self.phases.last().is_some_and(|phase| phase.sums.is_some())
+    }
+
     /// When the test of a phase ends, if the phase lasts until then. `until_ms` applies only to the first phase.
     pub fn fixed_end_ms(&self, phase: &ExperimentPhase) -> Option<u64> {
         let lasts = |until_ms: &u64| phase.ended_ms.is_none_or(|ended_ms| ended_ms >= *until_ms);

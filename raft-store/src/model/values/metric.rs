@@ -139,13 +139,9 @@ impl StoredValue for Metric {
             "/any_event",
             "cannot be combined with a threshold",
         )?;
-        require(
-            self.event.as_deref().is_none_or(is_event_name),
-            "/event",
-            format!(
-                "must have 1 to {KEY_LEN_MAX} bytes, without control characters or surrounding spaces"
-            ),
-        )?;
+        if let Some(Err(why)) = self.event.as_deref().map(check_event_name) {
+            return Err(Fault::new("/event", why));
+        }
         if let Some(Err(why)) = self.denominator.as_deref().map(FlagKey::try_from) {
             return Err(Fault::new("/denominator", why.to_string()));
         }
@@ -153,8 +149,14 @@ impl StoredValue for Metric {
     }
 }
 
-fn is_event_name(name: &str) -> bool {
-    (1..=KEY_LEN_MAX).contains(&name.len())
+pub(crate) fn check_event_name(name: &str) -> Result<(), String> {
+    if (1..=KEY_LEN_MAX).contains(&name.len())
         && name.trim() == name
         && !name.contains(char::is_control)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "must have 1 to {KEY_LEN_MAX} bytes, without control characters or surrounding spaces"
+    ))
 }

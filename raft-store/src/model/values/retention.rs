@@ -17,6 +17,9 @@ pub struct EventRetention {
     /// The maximum number of events. Default: the node's `--exposures-held`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub events: Option<u64>,
+    /// With false, an experiment keeps only the first exposure of each subject. Its results stay the same. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats: Option<bool>,
 }
 
 impl StoredValue for EventRetention {

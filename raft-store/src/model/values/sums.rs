@@ -135,6 +135,15 @@ pub(super) fn is_small(number: u64) -> bool {
 }
 
 impl PhaseSums {
+    /// Whether one of the metrics or their denominators reads the outcomes with this name.
+    #[doc(hidden)]
+    pub fn reads(&self, event: &str) -> bool {
+        let metrics = self.metrics.iter().zip(&self.definitions);
+        metrics
+            .chain(&self.denominators)
+            .any(|(key, metric)| metric.event(key) == event)
+    }
+
     /// Notes what a check has found.
     pub fn add_finding(&mut self, metric: &str, kind: FindingKind) {
         self.findings.push(Finding {

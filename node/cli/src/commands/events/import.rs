@@ -14,6 +14,7 @@ mod report;
 mod tests;
 mod time;
 mod upload;
+mod watermark;
 
 use std::io;
 use std::path::PathBuf;
@@ -25,6 +26,7 @@ use serde_json::json;
 use self::reader::{EventReader, ReadOptions};
 use self::report::Report;
 use self::upload::Upload;
+use self::watermark::Advance;
 use super::FileFormat;
 use super::writer::EventWriter;
 use crate::failure::{Exit, Failure};
@@ -52,6 +54,10 @@ pub struct Import {
     file: PathBuf,
     #[command(flatten)]
     options: Box<ReadOptions>,
+    /// State that all outcomes with the file's event names are now imported up to this time. From then on, experiments
+    /// wait for these imports. Needs a writer token
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true)]
+    complete_until: Option<String>,
     /// Check the file as an import does and print its events as NDJSON, without recording them
     #[arg(long)]
     dry_run: bool,
@@ -67,6 +73,7 @@ impl Import {
     pub(super) async fn run(&self, asking: &Asking) -> Result<(), Failure> {
         let report = Report::new(asking.terminal, self.all_rejections);
         let source = Source::open(&self.file).map_err(|why| self.unreadable(why))?;
+        let is_empty = is_blank(&source).map_err(|why| self.unreadable(why))?;
         let mut reader =
             EventReader::new(source, &self.options, &report).map_err(|why| self.unreadable(why))?;
         let is_terminal = io::IsTerminal::is_terminal(&io::stdout());
@@ -76,10 +83,17 @@ impl Import {
         let mut upload = Upload::new(asking, &self.env.env, &report, printer.transpose()?);
         // An empty batch finds a wrong environment or token before a large file is read.
         upload.send().await?;
+        let advance = match &self.complete_until {
+            Some(text) => Some(Advance::prepare(asking, &self.env.env, text, &self.options).await?),
+            None => None,
+        };
         let exposed = reader.check().map_err(|why| self.unreadable(why))?;
         let names = upload.needing_values(&reader.without_value).await?;
         reader.require_values(names).map_err(Failure::usage)?;
         exposed.check(asking, &self.env.env, &report).await;
+        if is_empty {
+            report.note("warning: the file is empty; check the export that wrote it");
+        }
         report.print_warnings();
 
         let done = self.send(&mut reader, &mut upload, &report).await;
@@ -97,6 +111,23 @@ impl Import {
             let counts =
                 json!({"accepted": accepted, "duplicate": duplicate, "rejected": rejected});
             asking.terminal.value(&counts)?;
+        }
+        if !self.dry_run {
+            experiments::check_final(asking, &self.env.env, &upload.spans, &report).await;
+        }
+        let skip = |why| {
+            report.note(&format!(
+                "warning: --complete-until is not applied, because {why}"
+            ))
+        };
+        match advance {
+            Some(_) if is_empty => skip("the file is empty; without rows, it needs a header or []"),
+            Some(_) if rejected > 0 => skip("rows were rejected"),
+            Some(_) if reader.names.is_empty() => {
+                skip("the file has no outcomes; name them with --set metric=NAME")
+            }
+            Some(advance) if !self.dry_run => advance.commit(&reader.names, &report).await?,
+            _ => {}
         }
         match rejected {
             0 => Ok(()),
@@ -122,4 +153,15 @@ impl Import {
         }
         upload.send().await
     }
+}
+
+fn is_blank(source: &Source) -> io::Result<bool> {
+    let mut lines = source.lines()?;
+    let mut line = Vec::new();
+    while lines.read_line(&mut line)? {
+        if !line.trim_ascii().is_empty() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

@@ -48,6 +48,7 @@ An application receives the flags with any of its tags, plus their segments and 
 const RETENTION_HELP: &str = r#"Example:
   pennon retention put production --value '{"days": 120, "events": 50000000}'
 
+A put replaces the whole value. With "repeats": false, experiments keep one exposure per subject.
 The defaults are 90 days and the node's --exposures-held. To see the usage: pennon events status"#;
 
 const SETTING_HELP: &str = r#"Examples:
@@ -216,6 +217,7 @@ fn is_bookkeeping(kind: Kind, verb: &str) -> bool {
     match kind {
         Kind::Flag | Kind::Policy | Kind::Segment | Kind::Token | Kind::Pending => false,
         Kind::Erasure => !matches!(verb, "list" | "delete"),
+        Kind::Watermark => !matches!(verb, "list" | "get" | "delete"),
         Kind::KillSwitch => verb != "list",
         Kind::Environment => matches!(verb, "diff" | "undo"),
         Kind::Autopilot if matches!(verb, "list" | "put" | "delete") => true,

@@ -174,6 +174,13 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
             "RECORD",
             Decoded(|value| Ok(decode::<KillSwitch>(value)?.to_string().into())),
         )],
+        Kind::Watermark => &[
+            (
+                "COMPLETE UNTIL",
+                Stored(|item| label(item, "complete_until")),
+            ),
+            UPDATED,
+        ],
         Kind::Alert => &[VERSION, UPDATED, ("LATEST ALERT", Decoded(latest_alert))],
         Kind::Policy => &[STATUS, VERSION, UPDATED, SERVES, ACTIVITY],
         _ => &[VERSION, UPDATED, ("VALUE", Stored(stored_value))],
@@ -331,14 +338,7 @@ fn experiment_state(value: &Value) -> Result<Cell, Failure> {
     let config: ExperimentConfig = decode(value)?;
     Ok(match &config.shipped {
         Some(variant) => format!("shipped {variant}").into(),
-        None if config.is_running()
-            && config
-                .phases
-                .last()
-                .is_some_and(|phase| phase.sums.is_some()) =>
-        {
-            "test ended".into()
-        }
+        None if config.awaits_stop() => "ended, still serving".into(),
         None => config.state().into(),
     })
 }

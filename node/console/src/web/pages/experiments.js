@@ -11,7 +11,7 @@ import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, explained, field, form, numberField, option, select, submit } from '../ui/controls.js';
 import { nameWithLabel, variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { badge, card, createLink, environmentBadge, heading, hint, linkTo, notice, objectTable, refill, row, watch } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, notice, objectTable, refill, row, watch } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
@@ -24,13 +24,14 @@ import { figures, outlook, recency } from './results.js';
 const POLL_MS = 1000;
 /** Opening the page does not compute results again that are this recent. */
 const RECENT_MS = 10_000;
+const ENDED = 'Ended, still serving';
 
 /** @param {ExperimentConfig} value @param {FlagConfig} [flag] @param {PauseRecord} [record] */
 const stateOf = ({ shipped, phases = [] }, flag, record) => {
   if (shipped) return `shipped ${variantLabel(flag, shipped)}`;
   const last = phases.at(-1);
   if (!last || last.ended_ms) return last?.sums ? 'stopped' : 'ended';
-  if (last.sums) return 'test ended';
+  if (last.sums) return ENDED;
   return record?.pauses.some((pause) => !pause.until_ms) ? 'paused' : 'running';
 };
 
@@ -114,6 +115,22 @@ function audienceCard(values, segments, suggestions) {
   ));
 }
 
+/** Offers to drop repeated exposures, while the environment stores them. @param {Page} page */
+async function storageCard(page) {
+  const retentions = await page.store.list('retention');
+  const label = 'Keep one exposure per subject';
+  const save = () => {
+    const stored = retentions.get(page.env);
+    const body = [{ op: 'put', kind: 'retention', key: page.env, value: { ...stored?.value, repeats: false }, expected_version: stored?.version ?? 0 }];
+    return act(page, page.env, path('changes'), { title: `${label} in ${page.env}?`, label: 'Save', body });
+  };
+  return live(page, () => retentions.get(page.env)?.value.repeats !== false && card(
+    'Storage',
+    hint(`${page.env} stores every exposure. Without repeats, experiments have the same results and fit about ten times the users, but counts and exports have fewer exposures.`),
+    lackNotice(lackedEditor('*') ?? lackedEditor(page.env), 'Changing that') || row(button(label, save)),
+  ));
+}
+
 /** @param {Page} page @param {string} [wanted] The flag from whose page the user came. */
 async function creation(page, wanted = '') {
   const [flags, metrics, segments] = await Promise.all([page.store.list('flag'), page.store.list('metric'), page.store.list('segment', page.env)]);
@@ -123,15 +140,15 @@ async function creation(page, wanted = '') {
     return [hint('An experiment needs a metric, and a flag that you may edit.'), createLink(page, keys.length === 0 ? 'flag' : 'metric')];
   }
   if (wanted && !keys.includes(wanted)) return notice(`The flag ${wanted} does not exist, is archived, or is not yours to edit.`);
-  const suggestions = await ruleSuggestions(page);
+  const [suggestions, storage] = await Promise.all([ruleSuggestions(page), storageCard(page)]);
   const initial = { primary: sorted(metrics)[0].key, metrics: [], when: [], length: LENGTHS[0], target: 5, ...armsOf(wanted || keys[0], flags) };
   return keptForm(page.link('experiments', '+', wanted), initial, (kept) => creationForm(
-    page, kept, variantsCard(page, kept.values, flags, keys), audienceCard(kept.values, [...segments.keys()], suggestions), [...metrics.keys()],
+    page, kept, variantsCard(page, kept.values, flags, keys), audienceCard(kept.values, [...segments.keys()], suggestions), [...metrics.keys()], storage,
   ));
 }
 
-/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {HTMLElement} audience @param {string[]} metrics */
-function creationForm(page, { values, reset }, variants, audience, metrics) {
+/** @param {Page} page @param {Kept<Json>} kept @param {HTMLElement} variants @param {HTMLElement} audience @param {string[]} metrics @param {HTMLElement} storage */
+function creationForm(page, { values, reset }, variants, audience, metrics, storage) {
   const start = async () => {
     const { key, primary, weights, target, cupedDays, attributes, length, ends, ...body } = values;
     if (length === LENGTHS[0]) body.until = 'auto';
@@ -164,6 +181,7 @@ function creationForm(page, { values, reset }, variants, audience, metrics) {
       explained(option('Means per bucketing value', values, 'per_unit'), 'For example, compares revenue per company instead of per user.'),
       explained(option('One-time treatment, such as an email', values, 'one_time'), 'Outcomes still count after you stop the test.'),
     ), hint('Exposures carry the values of the bucketing attribute and of the breakdowns.')),
+    storage,
     row(submit('Start experiment'), button('Discard', reset)),
   );
 }
@@ -202,12 +220,14 @@ export async function experimentPage(page, key, flag) {
     const config = flags.get(results.flag)?.value;
     const hasData = !results.computing || results.age_seconds !== undefined;
     const others = [...metrics.keys()].filter((metric) => !shown?.value.metrics.includes(metric));
+    const running = (results.fixed_interval && ENDED) || (results.paused ? 'paused' : 'running');
+    const isAlarming = results.srm.mismatch || results.comparisons.some((one) => one.worse_so_far);
     return [
-      hint(badge(results.paused && results.state === 'running' ? 'paused' : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
+      hint(badge(results.state === 'running' ? running : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
       results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
       hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)),
       card(
-        'Verdict', h('p', null, results.verdict.text), outlook(results),
+        'Verdict', h('p', { class: isAlarming && 'no' }, results.verdict.text), outlook(results),
         shown?.value.shipped && h('p', null, 'The variant ', h('b', null, nameWithLabel(config, shown.value.shipped)), ' was shipped.'),
         results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.text)),
         lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),

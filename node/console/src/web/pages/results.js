@@ -24,7 +24,7 @@ function judged(comparison, limit) {
   const difference = interval?.map((bound) => bound.toPrecision(3)).join(' to ');
   const figures = lift ? [h('b', null, signed(lift.estimate)), hint(lift.interval.map(signed).join(' to '))] : difference;
   const cuped = reduction !== undefined && `CUPED removes ${Math.round(100 * Math.max(0, reduction))}% of the variance`;
-  return [figures, lift && intervalPlot(lift, limit, tone), [badge(outcome.replaceAll('_', ' '), tone), hint(detail ?? cuped)]];
+  return [figures, lift && intervalPlot(lift, limit, tone), [badge(outcome.replaceAll('_', ' '), tone), comparison.worse_so_far && outcome !== 'worse' && badge('worse so far', 'no'), hint(detail ?? cuped)]];
 }
 
 /** @param {number} effect */
@@ -66,9 +66,8 @@ export function outlook(results) {
 /** @param {MetricResult} result */
 const isRate = ({ kind, denominator }) => kind === 'conversion' && !denominator;
 
-/** @param {MetricResult} result */
-function meanText(result) {
-  const mean = result.matured_mean ?? undefined;
+/** @param {MetricResult} result @param {number} [mean] */
+function meanText(result, mean) {
   if (mean === undefined) return '–';
   return isRate(result) ? `${(100 * mean).toPrecision(4)}%` : mean.toPrecision(4);
 }
@@ -79,10 +78,14 @@ function variantTable({ variants, control, unit }, flag) {
   return table(['Variant', 'Subjects', ...titles], variants.map((arm) => [
     [nameWithLabel(flag, arm.variant), ' ', arm.variant === control && badge('control')],
     [grouped(arm.subjects), unit && hint(`${grouped(arm.units ?? 0)} values of ${unit}`)],
-    ...arm.metrics.map((one) => [
-      meanText(one),
-      one.matured !== undefined && one.matured < (arm.units ?? arm.subjects) && hint(`of ${grouped(one.matured)} whose window has closed`),
-    ]),
+    ...arm.metrics.map((one) => {
+      const matured = meanText(one, one.matured_mean ?? undefined);
+      if (one.matured === undefined || one.matured >= (arm.units ?? arm.subjects)) return matured;
+      return [
+        one.mean_so_far !== undefined && `${meanText(one, one.mean_so_far)} so far`,
+        hint(one.matured > 0 ? `${matured} of ${grouped(one.matured)} whose window has closed` : 'No window has closed yet'),
+      ];
+    }),
   ]));
 }
 
@@ -99,7 +102,10 @@ function breakdownCard({ attribute, groups, omitted_subjects: omitted }, flag) {
 /** @param {OutcomeCounts[]} outcomes */
 const outcomeCard = (outcomes) => card('Outcomes', table(
   ['Metric', 'Used', 'Too early', 'Too late', 'Matching no subject', 'Excluded or in a pause'],
-  outcomes.map((one) => [one.metric, ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped)]),
+  outcomes.map((one) => [
+    [one.metric, one.complete_until && hint(`Complete until ${shortTime(one.complete_until)}`)],
+    ...[one.used, one.too_early, one.too_late, one.unmatched, one.excluded].map(grouped),
+  ]),
 ));
 
 /** @param {ExperimentResults} results @param {FlagConfig} [flag] */

@@ -22,6 +22,7 @@ const CHECKS = {
   releases: ['Release', 'releases'],
   policies: ['Targeting'],
   events: ['Events'],
+  experiments: ['Experiment'],
   recovery: ['Recovery'],
   webhooks: ['Webhook', 'webhooks'],
   freshness: ['Cluster', 'cluster'],
@@ -40,14 +41,15 @@ export function setItems(element, items) {
 }
 
 /** @param {Page} page @param {CheckFinding} finding */
-function findingItem(page, { check, severity, text, remedy, flag, pending, changes = [] }) {
+function findingItem(page, { check, severity, text, remedy, flag, pending, experiment, changes = [] }) {
   const [label, place] = CHECKS[check] ?? [check];
-  const href = (pending && page.link('releases', pending)) || (flag && page.link('flags', flag)) || (place && page.link(place));
+  const href = (pending && page.link('releases', pending)) || (experiment && page.link('experiments', experiment))
+    || (flag && page.link('flags', flag)) || (place && page.link(place));
   const title = text.replace(`environment ${page.env}: `, '');
   return item(label, severity === 'bad' ? 'no' : 'warn', [
     href ? h('a', { href }, title) : title,
     changes.map((one) => h('p', null, `${one.text}: `, h('code', null, one.undo))),
-  ], remedy);
+  ], !experiment && remedy);
 }
 
 /** The crash loops of the other environments. @param {Page} page */

@@ -35,6 +35,7 @@ impl Editor {
             Kind::Alert,
             Kind::Pause,
             Kind::Erasure,
+            Kind::Watermark,
             Kind::Token,
             Kind::Pending,
         ];

@@ -206,7 +206,7 @@ impl Filter {
                         .is_some_and(|text| KillSwitch::parse(text).is_ok_and(|record| record.hold))
                         || policy_then(environment)?.0 != change.version
                 }
-                (Kind::Alert | Kind::Pause, _) => self.kind.is_some(),
+                (Kind::Alert | Kind::Pause | Kind::Watermark, _) => self.kind.is_some(),
                 (Kind::Flag, Some(environment)) if self.inputs.is_none() => {
                     let (version, exists) = policy_then(environment)?;
                     exists || version == change.version

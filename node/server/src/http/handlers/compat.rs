@@ -33,7 +33,7 @@ pub(super) fn is_release_0_2(call: &Call) -> bool {
 /// The feature level of a backup, if not the cluster's. An earlier CLI keeps only a file that it can load.
 pub(super) fn backup_level(call: &Call, view: &Machine) -> Option<u32> {
     let agent = call.header(USER_AGENT.as_str()).ok()??;
-    // Later levels have no further kinds, so these lack no object.
+    // These lack only watermarks, which describe events that no backup has.
     match agent {
         "pennon-client/0.4.0" => return Some(KILL_SWITCHES),
         "pennon-client/0.5.0" => return Some(SERVICES),

@@ -35,9 +35,6 @@ use crate::http::framework::problem::Problem;
 use crate::http::framework::read::{self, Consistency, EnvironmentRead};
 use crate::http::framework::route::WAIT_DEFAULT;
 
-/// How long a typical experiment runs.
-const RUNS_FOR: Duration = Duration::from_secs(14 * 86_400);
-
 /// How long a stop waits for ClickHouse. The final results add what a stop could not get.
 const STOP_WAIT: Duration = Duration::from_secs(5);
 
@@ -274,36 +271,6 @@ impl Request {
             in_words(last_ms)
         )))
     }
-
-    /// Says so if the experiment's first events will be evicted before it is likely to end.
-    fn retention_warning(&self, config: &ExperimentConfig) -> Result<Option<Warning>, Problem> {
-        let environment = self.read.key.as_str();
-        let metrics = config
-            .metrics
-            .iter()
-            .filter_map(|key| pennon_editing::stored::metric(&self.read.view, key));
-        let wait_ms = metrics.map(|metric| query::wait_ms(&metric)).max();
-        let now_ms = self.call.core()?.sharing.time_ms();
-        let planned_ms = config.until_ms.map(|end_ms| end_ms.saturating_sub(now_ms));
-        let needed = match planned_ms.or(config.auto_end.then_some(AUTO_MAX_MS)) {
-            Some(length_ms) => Duration::from_millis(length_ms),
-            None => RUNS_FOR + Duration::from_millis(wait_ms.unwrap_or_default()),
-        };
-        let kept = self.call.core()?.retention_at_rate(environment);
-        Ok(kept.filter(|kept| *kept < needed).map(|kept| {
-            let kept = match kept.as_secs() {
-                seconds @ ..7_200 => format!("{} minutes", seconds / 60),
-                seconds @ ..172_800 => format!("{} hours", seconds / 3_600),
-                seconds => format!("{} days", seconds / 86_400),
-            };
-            let message = format!(
-                "at the current rate, {environment} keeps events for about {kept}, \
-                 and later results will be incomplete; add a ClickHouse sink, \
-                 or raise the limits with: pennon retention put {environment}"
-            );
-            Code::ShortRetention.warning(message)
-        }))
-    }
 }
 
 pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
@@ -370,7 +337,12 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     if let Some(note) = request.check_end(&config, is_new)? {
         edit.note(Code::Note.warning(note));
     }
-    if let Some(warning) = request.retention_warning(&config)? {
+    if let Some(warning) =
+        request
+            .call
+            .core()?
+            .eviction_forecast(&request.read.view, &request.object, &config)
+    {
         edit.note(warning);
     }
     config.excludes_history = is_new && request.was_key_used(&config).await?;

@@ -1,5 +1,6 @@
 //! The one list of what is wrong. It needs no leader, and a check that takes too long is reported as unknown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -56,7 +57,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         view,
         deadline,
     };
-    let (environments, restarts, policies, events, releases, recovery, webhooks) = tokio::join!(
+    let (environments, restarts, policies, events, experiments, releases, recovery, webhooks) = tokio::join!(
         join_all(
             checks
                 .environments
@@ -66,6 +67,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         checks.run("restarts", checks.restarts()),
         checks.run("policies", checks.policies()),
         checks.run("events", checks.events()),
+        checks.run("experiments", checks.experiments()),
         checks.run("releases", async { checks.releases() }),
         checks.run("recovery", async { checks.recovery() }),
         checks.run("webhooks", checks.webhooks()),
@@ -75,6 +77,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
         restarts,
         policies,
         events,
+        experiments,
         releases,
         recovery,
         webhooks,
@@ -99,7 +102,7 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
 
 struct Checks<'a> {
     call: &'a Call,
-    core: &'a Core,
+    core: &'a Arc<Core>,
     view: View,
     /// Those that the caller asks for and may see.
     environments: Vec<EnvironmentKey>,
@@ -214,6 +217,24 @@ impl Checks<'_> {
             all.push((name, self.core.event_status(&store, name)));
         }
         Ok(findings::events(&all))
+    }
+
+    /// Stored results can be long, so they are parsed on a blocking thread.
+    async fn experiments(&self) -> Checked {
+        let core = self.core.clone();
+        let view = self.view.clone();
+        let environments = self.environments.clone();
+        let found = self.core.compute(move || {
+            let mut found = Vec::new();
+            for (id, object) in environments
+                .iter()
+                .flat_map(|key| view.objects_of(Kind::Experiment, Some(key), None))
+            {
+                found.extend(core.experiment_findings(&view, id, &parsed(id, &object.value)?));
+            }
+            Ok(found)
+        });
+        found.await?
     }
 
     fn releases(&self) -> Checked {

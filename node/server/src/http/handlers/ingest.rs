@@ -163,10 +163,15 @@ pub(super) fn results(
         "the event is older than the deduplication window and may already have been counted";
     let (mut stored, mut taken) = (stored.iter(), api::ExposuresTaken::default());
     for (id, rejection) in sent {
+        let mut recorded_at = None;
         let result = match rejection.ok_or_else(|| stored.next()) {
             Ok(rejection) => Err((rejection.code, rejection.detail)),
             Err(Some(Ok(Stored::New(_)))) => Ok(("accepted", &mut taken.accepted)),
             Err(Some(Ok(Stored::Held(_)))) => Ok(("duplicate", &mut taken.duplicate)),
+            Err(Some(Err(Reuse::OtherTime(ms)))) => {
+                recorded_at = jiff::Timestamp::from_millisecond(*ms as i64).ok();
+                Ok(("duplicate", &mut taken.duplicate))
+            }
             Err(Some(Err(why @ Reuse::OtherContents))) => Err((Code::IdReused, why.to_string())),
             Err(Some(Err(why @ Reuse::OtherMetric))) => {
                 Err((Code::FeatureNotEnabled, why.to_string()))
@@ -182,7 +187,10 @@ pub(super) fn results(
             id,
             outcome: outcome.into(),
             code: code.map(|code| code.as_str().into()),
-            detail
+            detail,
+            recorded_at: recorded_at
+                .filter(|_| !from_browser)
+                .map(|time| time.to_string())
         }));
     }
     taken

@@ -137,6 +137,26 @@ pub(super) fn evicted_events(core: &Core, write: &RequestedWrite) -> Option<Warn
     })
 }
 
+/// Warns of the metrics that these writes make outlast a test.
+pub(super) fn long_windows(
+    call: &Call,
+    writes: &[RequestedWrite],
+) -> Result<Vec<Warning>, Problem> {
+    let core = call.core()?;
+    // An invalid time is refused later, unless this is a retry.
+    let at_ms = super::pending::scheduled_ms(call)
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| core.sharing.time_ms());
+    let may_see = |id: &ObjectId| call.caller.may_see(id); // I12
+    Ok(pennon_analysis::windows::outlasting(
+        &core.view(),
+        writes,
+        at_ms,
+        may_see,
+    ))
+}
+
 /// A change set on its way to the leader.
 pub(super) struct Review {
     core: Arc<Core>,

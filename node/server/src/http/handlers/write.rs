@@ -141,7 +141,7 @@ pub(crate) async fn submit_noting(
     mut writes: Vec<RequestedWrite>,
     onto: Option<Digest>,
     in_list: bool,
-    notes: Vec<Warning>,
+    mut notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
     crate::http::framework::read::check_disk(call)?;
 
@@ -149,6 +149,7 @@ pub(crate) async fn submit_noting(
         webhooks::restore_secrets(call, write).await?;
     }
     check(call, &writes, in_list).await?;
+    notes.extend(super::warnings::long_windows(call, &writes)?);
     if pending::is_deferred(call) {
         return match onto {
             // Boxed like the dry run, so that the future of an ordinary write is small.

@@ -6,8 +6,6 @@
 #[cfg(test)]
 mod simulation;
 
-use std::cmp::Ordering;
-
 use pennon_analysis::statistics::{self, Sample, sequential_errors};
 use pennon_client::api::GuardGauge;
 use pennon_editing::releases::wording::amount;
@@ -17,9 +15,6 @@ use super::GuardVerdict;
 
 /// The total sample size at which the bound is tightest. It is below that of experiments, for the sake of early steps.
 const TUNING: f64 = 2_000.0;
-
-/// The subjects of each group from which a conversion can prove harm.
-const HARM_SUBJECTS_MIN: u64 = 50;
 
 /// The control and the variant.
 pub(crate) type Arms = [Sample; 2];
@@ -102,17 +97,8 @@ impl Terms {
         loss * 100.0 / self.percent
     }
 
-    fn is_harmed(&self, [control, variant]: Arms, tests: usize) -> bool {
-        let worse = match self.direction {
-            MetricDirection::Increase => Ordering::Less,
-            MetricDirection::Decrease => Ordering::Greater,
-        };
-        // A careful minimum for steps must not keep a broken variant live. The test has its own check for few conversions.
-        let subjects_min = self.subjects_min.min(match self.kind {
-            MetricKind::Conversion => HARM_SUBJECTS_MIN,
-            _ => statistics::SUBJECTS_MIN,
-        });
-        statistics::decide(control, variant, tests, subjects_min) == Ok(worse)
+    fn is_harmed(&self, arms: Arms, tests: usize) -> bool {
+        statistics::is_harmed(arms, self.kind, self.direction, tests, self.subjects_min)
     }
 
     /// Whether the data shows that the variant loses less than `loss`.

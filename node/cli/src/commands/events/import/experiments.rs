@@ -1,4 +1,4 @@
-//! Warns about exposures that no experiment will count.
+//! Warns about events that no experiment will count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +14,42 @@ use crate::remote::connection::{Asking, decode};
 
 /// Bounds memory and requests. Further pairs of flag and experiment are not checked.
 const PAIRS_MAX: usize = 1_000;
+
+/// Names the final results that new outcomes come too late for. `spans` has their first and last times, by event name.
+pub(super) async fn check_final(
+    asking: &Asking,
+    environment: &str,
+    spans: &BTreeMap<String, [u64; 2]>,
+    report: &Report,
+) {
+    if spans.is_empty() {
+        return;
+    }
+    // A server token cannot read experiments. Their results give the same warning.
+    let Ok(experiments) = asking.list(Kind::Experiment, Some(environment)).await else {
+        return;
+    };
+    for object in experiments.into_inner().items {
+        let Ok(config) = decode::<ExperimentConfig>(&object.value) else {
+            continue;
+        };
+        let late = spans.iter().find(|(name, [first_ms, last_ms])| {
+            config.phases.iter().any(|phase| {
+                let end_ms = config.fixed_end_ms(phase).or(phase.ended_ms);
+                phase.final_sums().is_some_and(|sums| {
+                    sums.reads(name) && sums.first_ms <= Some(*last_ms) && Some(*first_ms) <= end_ms
+                })
+            })
+        });
+        if let Some((name, _)) = late {
+            report.note(&format!(
+                "warning: the results of {0} are final, and leave out these outcomes of {name}; \
+                 see: pennon experiment results {0} --env {environment} --backend local",
+                object.key
+            ));
+        }
+    }
+}
 
 /// The first line and the number of rows of each flag and experiment in a file.
 #[derive(Default)]

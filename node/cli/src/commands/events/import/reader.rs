@@ -73,6 +73,8 @@ pub(super) struct EventReader<'a> {
     pub(super) without_value: BTreeSet<String>,
     /// Those whose value a metric reads.
     needing_value: Vec<String>,
+    /// The event names of its outcomes, and that of `--set`.
+    pub(super) names: BTreeSet<String>,
 }
 
 impl<'a> EventReader<'a> {
@@ -104,6 +106,12 @@ impl<'a> EventReader<'a> {
             unselected: 0,
             without_value: BTreeSet::new(),
             needing_value: Vec::new(),
+            names: options
+                .set
+                .iter()
+                .filter(|(field, _)| field == "metric")
+                .map(|(_, name)| name.clone())
+                .collect(),
         })
     }
 
@@ -134,6 +142,14 @@ impl<'a> EventReader<'a> {
                 let name = event.metric.clone();
                 self.without_value
                     .extend(name.filter(|name| name.len() <= NAME_LEN_MAX));
+            }
+            if self.names.len() < NAMES_MAX {
+                self.names.extend(
+                    event
+                        .metric
+                        .clone()
+                        .filter(|name| name.len() <= NAME_LEN_MAX),
+                );
             }
             exposed.observe(line, event);
         }

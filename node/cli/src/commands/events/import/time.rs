@@ -27,7 +27,7 @@ pub(super) fn parse_zone(text: &str) -> Result<TimeZone, String> {
 
 /// Why a time cannot be used.
 #[derive(Debug, thiserror::Error)]
-enum TimeError {
+pub(super) enum TimeError {
     #[error("is not a known form of time; write it like 2026-03-01T12:00:00Z")]
     Unknown,
     #[error("has no time zone; pass --timezone, such as UTC or Europe/Berlin")]
@@ -58,7 +58,7 @@ pub(super) fn lacks_seconds(text: &str) -> bool {
     }
 }
 
-fn instant(
+pub(super) fn instant(
     text: &str,
     default_zone: Option<&TimeZone>,
     order: Option<DateOrder>,

@@ -1,11 +1,12 @@
 //! Sends events in batches, to be recorded or only checked.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Stdout;
 use std::time::Duration;
 
 use pennon_client::api::{Event, Events, ExposuresTaken, ops};
 use pennon_editing::limits::EVENTS_MAX;
+use pennon_raft_store::exposures::parse_time;
 use serde_json::json;
 
 use super::report::Report;
@@ -33,6 +34,8 @@ pub(super) struct Upload<'a> {
     is_unchecked: bool,
     pub(super) accepted: u64,
     pub(super) duplicate: u64,
+    /// By event name, the earliest and the latest time of the new outcomes.
+    pub(super) spans: BTreeMap<String, [u64; 2]>,
 }
 
 impl<'a> Upload<'a> {
@@ -52,6 +55,7 @@ impl<'a> Upload<'a> {
             is_unchecked: false,
             accepted: 0,
             duplicate: 0,
+            spans: BTreeMap::new(),
         }
     }
 
@@ -92,10 +96,24 @@ impl<'a> Upload<'a> {
         };
         let mut results = taken.results.into_iter();
         for (line, event) in lines.into_iter().zip(events.events) {
-            match (
-                results.next().and_then(|result| result.detail),
-                &mut self.printer,
-            ) {
+            let result = results.next().unwrap_or_default();
+            if let Some(time) = result.recorded_at {
+                let warning = format!(
+                    "this outcome was already recorded with the time {time} and keeps it; \
+                     to correct times, import them under a new event name"
+                );
+                self.report.warn(line, 1, &warning);
+            }
+            if result.outcome == "accepted"
+                && let Some((name, ms)) = event
+                    .metric
+                    .clone()
+                    .zip(event.at.as_deref().and_then(parse_time))
+            {
+                let span = self.spans.entry(name).or_insert([ms; 2]);
+                *span = [span[0].min(ms), span[1].max(ms)];
+            }
+            match (result.detail, &mut self.printer) {
                 (Some(why), _) => self.report.reject(line, &why),
                 (None, Some(printer)) => {
                     self.report.clear_progress();

@@ -1,0 +1,131 @@
+//! Says when retention will evict an experiment's events, and which setting keeps them.
+
+use std::time::Duration;
+
+use pennon_raft_store::exposures::{Budget, Headroom, PERIODS};
+use pennon_raft_store::level::FIRST_EXPOSURES;
+use pennon_raft_store::machine::Machine;
+
+use super::retention::{DAY, put_command};
+
+/// Advice leaves room for this much growth.
+const MARGIN: f64 = 1.25;
+
+pub struct Forecast {
+    pub budget: Budget,
+    pub headroom: Headroom,
+    /// The latest events, and the time in which they arrived.
+    pub arrivals: (u64, Duration),
+    /// How long the experiment still needs its events.
+    pub needed: Duration,
+}
+
+impl Forecast {
+    /// Events per second. A burst, such as an import, counts as a whole day's unless it has filled a period.
+    fn rate(&self) -> f64 {
+        let (events, span) = self.arrivals;
+        let span_min = if events > self.budget.events / PERIODS {
+            DAY / 24
+        } else {
+            DAY
+        };
+        events as f64 / span.max(span_min).as_secs_f64()
+    }
+
+    /// The limit that keeps the events for long enough, if the current one does not.
+    fn events_needed(&self) -> Option<u64> {
+        let coming = self.rate() * self.needed.as_secs_f64();
+        if coming <= self.headroom.events as f64 {
+            return None;
+        }
+        // A higher limit enlarges only the periods that have not ended.
+        let lacking = (MARGIN * coming) as u64 - self.headroom.events;
+        let events = self.budget.events + lacking * PERIODS / self.headroom.periods.max(1);
+        let rounded = events.next_multiple_of(10_u64.pow(events.ilog10().saturating_sub(1)));
+        Some(rounded.clamp(10_000, 1_000_000_000))
+    }
+
+    /// The same for the age.
+    fn days_needed(&self) -> Option<u32> {
+        let lacking = self.needed.checked_sub(self.headroom.time)?;
+        let seconds =
+            self.budget.age.as_secs() + lacking.as_secs() * PERIODS / self.headroom.periods.max(1);
+        Some((seconds.div_ceil(DAY.as_secs()) + 1).min(3_650) as u32)
+    }
+
+    pub fn warning(&self, view: &Machine, environment: &str) -> Option<String> {
+        let (events, days) = (self.events_needed(), self.days_needed());
+        if events.is_none() && days.is_none() {
+            return None;
+        }
+        let by_size = self.headroom.events as f64 / self.rate();
+        let left = match by_size.min(self.headroom.time.as_secs_f64()) as u64 {
+            ..7_200 => "within two hours".into(),
+            seconds @ ..172_800 => format!("in about {} hours", seconds / 3_600),
+            seconds => format!("in about {} days", seconds / 86_400),
+        };
+        let raise = put_command(view, environment, |value| {
+            value.events = events.or(value.events);
+            value.days = days.or(value.days);
+        });
+        let thin = offer_first_exposures(view, environment)
+            .filter(|_| days.is_none())
+            .unwrap_or_default();
+        Some(format!(
+            "at the current rate, {environment} evicts this experiment's first events {left}, \
+             and it can then have no winner; {thin}add a ClickHouse sink, or raise the limit with: {raise}"
+        ))
+    }
+}
+
+/// The start of a list of remedies, if the environment stores repeats that it need not.
+fn offer_first_exposures(view: &Machine, environment: &str) -> Option<String> {
+    let (stored, _) = view.event_retention(environment).unwrap_or_default();
+    (stored.repeats != Some(false) && view.level() >= FIRST_EXPOSURES).then(|| {
+        let command = put_command(view, environment, |value| value.repeats = Some(false));
+        format!("keep one exposure per subject ({command}), ")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With the default budget, half of which is used.
+    fn forecast(events_per_day: u64, days: u32) -> Forecast {
+        Forecast {
+            budget: Budget {
+                events: 5_000_000,
+                age: 90 * DAY,
+            },
+            headroom: build!(Headroom {
+                periods: 4,
+                events: 2_500_000,
+                time: 50 * DAY
+            }),
+            arrivals: (2 * events_per_day, 2 * DAY),
+            needed: days * DAY,
+        }
+    }
+
+    #[test]
+    fn the_advised_limit_fits_into_the_periods_that_are_left() {
+        assert_eq!(forecast(100_000, 24).events_needed(), None);
+        assert_eq!(forecast(200_000, 20).events_needed(), Some(10_000_000));
+        assert_eq!(forecast(10, 49).days_needed(), None);
+        assert_eq!(forecast(10, 60).days_needed(), Some(111));
+    }
+
+    #[test]
+    fn one_import_is_not_taken_for_a_rate() {
+        let arrivals = (50_000, Duration::from_secs(5));
+        assert_eq!(
+            Forecast {
+                arrivals,
+                ..forecast(0, 28)
+            }
+            .events_needed(),
+            None
+        );
+    }
+}
