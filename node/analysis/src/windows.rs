@@ -97,8 +97,8 @@ fn of_experiment(
         .filter(|key| start_ms + wait_ms(key) >= end_ms);
     Some(BTreeSet::from_iter(long.map(|key| {
         format!(
-            "the {object} {ends} at {}, and then no subject counts for {key}, whose first window closes at {}; \
-             use a shorter window, or a longer test",
+            "the {object} {ends} at {}, and then no subject counts for {key}, \
+             whose first window closes at {}; use a shorter window, or a longer test",
             in_words(end_ms),
             in_words(start_ms + wait_ms(key))
         )

@@ -83,7 +83,9 @@ impl Twins {
                     .await["value"]
                     .take();
                 policy["rules"][0]["serve"]["rollout"]["weights"][0]["weight"] = weight.into();
-                changes.push(json!({"op": "put", "kind": "policy", "environment": environment, "key": key, "value": policy}));
+                let mut put = change("policy", key, policy);
+                put["environment"] = environment.into();
+                changes.push(put);
             }
         }
         self.write(changes).await;

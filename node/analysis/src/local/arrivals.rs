@@ -85,8 +85,9 @@ impl Phase<'_> {
         }
         (before >= EARLY_MIN && before > after).then(|| {
             format!(
-                "{before} outcomes of {} are dated up to a day before their exposure and do not count, \
-                 and only {after} after it; check their time zone, and that they have a time of day",
+                "{before} outcomes of {} are dated up to a day before their exposure \
+                 and do not count, and only {after} after it; \
+                 check their time zone, and that they have a time of day",
                 measure.event
             )
         })

@@ -145,12 +145,21 @@ impl ResultsJob {
             ];
         };
         Vec::from_iter(kept.outcomes.iter().filter_map(|(metric, counts)| {
-let late = current.sums.outcomes.get(metric)?.used.saturating_sub(counts.used);
-(late > 0).then(|| Code::LateOutcomes.warning(format!(
-                    "{late} outcomes of {metric} arrived after these results became final, which use {}; \
-                     to include them, run pennon experiment results with --backend local",
-counts.used)))
-}))
+            let late = current
+                .sums
+                .outcomes
+                .get(metric)?
+                .used
+                .saturating_sub(counts.used);
+            (late > 0).then(|| {
+                Code::LateOutcomes.warning(format!(
+                    "{late} outcomes of {metric} arrived after these results became final, \
+                     which use {}; to include them, \
+                     run pennon experiment results with --backend local",
+                    counts.used
+                ))
+            })
+        }))
     }
 
     /// Results without data, for a caller that cannot wait for the first ones.

@@ -43,9 +43,15 @@ impl<'a> Advance<'a> {
                 "--complete-until {until} is in the future"
             )));
         }
-        let listed = asking.list(Kind::Watermark, Some(environment)).await.map_err(|failure| {
-            failure.hint("--complete-until needs a writer token for this environment, and upgraded nodes.")
-        })?;
+        let listed = asking
+            .list(Kind::Watermark, Some(environment))
+            .await
+            .map_err(|failure| {
+                failure.hint(
+                    "--complete-until needs a writer token for this environment, \
+                     and upgraded nodes.",
+                )
+            })?;
         let mut stored = BTreeMap::new();
         for item in listed.into_inner().items {
             stored.insert(item.key, decode(&item.value)?);
@@ -75,7 +81,8 @@ impl<'a> Advance<'a> {
                 }
                 _ => {
                     changes.push(json!({
-                        "op": "put", "kind": Kind::Watermark.as_str(), "environment": self.environment, "key": name,
+                        "op": "put", "kind": Kind::Watermark.as_str(),
+                        "environment": self.environment, "key": name,
                         "value": {"complete_until": self.until.to_string()},
                     }));
                     notes.push(format!("{name} is complete until {}", self.until));
@@ -83,9 +90,14 @@ impl<'a> Advance<'a> {
             }
         }
         if !changes.is_empty() {
-            write::post(self.asking, &changes.into(), &WriteArgs::default()).await.map_err(|failure| {
-                failure.hint("The events were recorded, but --complete-until failed. It is safe to import the file again.")
-            })?;
+            write::post(self.asking, &changes.into(), &WriteArgs::default())
+                .await
+                .map_err(|failure| {
+                    failure.hint(
+                        "The events were recorded, but --complete-until failed. \
+                         It is safe to import the file again.",
+                    )
+                })?;
         }
         notes.iter().for_each(|note| report.note(note));
         Ok(())
