@@ -12,7 +12,7 @@ exhaustive_api_types! {
     /// A stored object.
     struct Object {
         /// The key within its collection.
-        key: String as "schema::Key",
+        key: String,
         /// The version of its last write.
         version: Version as "schema::Version",
         /// The value as it was written.
@@ -46,14 +46,14 @@ api_types! {
         /// The environment, for kinds that belong to one.
         environment?: String as "schema::Key",
         /// The key.
-        key: String as "schema::Key",
+        key: String,
     }
 
     /// The result of writing one object.
     struct Written {
         /// The key.
         #[serde(default)]
-        key: String as "schema::Key",
+        key: String,
         /// The new version, or the version of the deletion.
         version: Version as "schema::Version",
         /// The previous version, if the object existed.
@@ -134,7 +134,7 @@ api_types! {
     /// The effective value of a setting.
     struct EffectiveSetting {
         /// The setting.
-        key: String as "schema::Key",
+        key: String,
         /// The version that was read.
         version: Version as "schema::Version",
         /// The value of every field.

@@ -357,6 +357,9 @@ async fn a_denominator_exists_and_is_no_ratio() {
 #[tokio::test(start_paused = true)]
 async fn start_warns_when_the_rate_outruns_retention() {
     let (node, api) = defined().await;
+    api.create("/v1/retentions/prod", json!({"events": 50_000}))
+        .await;
+    tokio::time::sleep(Duration::from_secs(2)).await;
     let is_warned = |reply: Reply| reply.ok().text.contains("short-retention");
     assert!(!is_warned(begin(&api, "other", json!({"flag": "a"})).await));
     send(&api, &exposures(0..5_000, json!({}))).await;
