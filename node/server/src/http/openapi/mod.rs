@@ -295,7 +295,7 @@ fn parameters(route: &Route) -> Vec<Value> {
 fn path_parameter(name: &str) -> Value {
     let schema = match name {
         "version" => json!({ "$ref": "#/components/schemas/Version" }),
-        "slug" | "part" => json!({ "type": "string" }),
+        "slug" | "part" | "event" => json!({ "type": "string" }),
         "setting" => json!({ "type": "string", "enum": Setting::ALL.map(Setting::as_str) }),
         _ => reference("Key"),
     };
