@@ -93,7 +93,8 @@ impl Awaited {
         } = self;
         format!(
             "the results wait for the outcomes of {event}, which are complete only until {}; \
-             if no job imports them any more, run: pennon watermark delete '{}' --env {environment}",
+             check the job that imports them, or if it is retired, \
+             run: pennon watermark delete '{}' --env {environment}",
             in_words(self.complete_ms),
             event.replace('\'', r"'\''")
         )

@@ -548,7 +548,7 @@ async fn the_verdict_at_the_end_is_provisional_and_then_stored() {
     api.post(&format!("{TRIAL}:ship"), json!({"variant": "on"}))
         .await
         .ok();
-    assert_eq!(results(&api, "").await["verdict"], stored["verdict"]);
+    assert_eq!(results(&api, "").await["verdict"], after["verdict"]);
     node.shutdown().await;
 }
 

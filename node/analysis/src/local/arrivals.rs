@@ -10,6 +10,8 @@ use crate::sums::{Arrivals, DAY_MS};
 
 /// A shorter silence is not reported.
 const SILENCE_MIN_MS: u64 = 3_600_000;
+/// A silence up to this long may be a weekend, so only the subjects that enrolled in it count as evidence.
+const WEEKEND_MS: u64 = 3 * DAY_MS;
 /// Of so many expected outcomes, none arrives by chance once in 22,000 times.
 const EXPECTED_MIN: f64 = 10.0;
 const EARLY_MIN: i64 = 20;
@@ -42,29 +44,48 @@ impl Phase<'_> {
             .iter()
             .map(|one| one.time_ms)
             .max()?;
-        if self.query.now_ms < last_ms + SILENCE_MIN_MS {
+        if self.query.now_ms < last_ms + SILENCE_MIN_MS || last_ms >= measure.until_ms {
             return None;
         }
-        let later = self
-            .subjects
-            .iter()
-            .filter(|one| one.first_ms > last_ms)
-            .count();
-        let mut has_outcome = vec![false; self.subjects.len()];
-        for (outcome, position) in self.outcomes(measure) {
-            if let Some(at) = position {
-                has_outcome[at] |= outcome.time_ms >= self.subjects[at].first_ms;
-            }
-        }
-        let active = has_outcome.iter().filter(|has| **has).count();
-        let share = active as f64 / (self.subjects.len() - later) as f64;
-        (share * later as f64 >= EXPECTED_MIN).then(|| {
+        (self.expected_since(last_ms, measure) >= EXPECTED_MIN).then(|| {
             format!(
-                "the last outcome of {event} is from {}, although {later} subjects enrolled later; \
+                "the last outcome of {event} is from {}, although more were to be expected; \
                  if a job imports them, check it, and give it --complete-until",
                 in_words(last_ms)
             )
         })
+    }
+
+    /// How many subjects should have had their first outcome after a time, if they take as long as the others did.
+    fn expected_since(&self, last_ms: u64, measure: Measure<'_>) -> f64 {
+        let mut delays = vec![u64::MAX; self.subjects.len()];
+        for (outcome, position) in self.outcomes(measure) {
+            if let Some(at) = position
+                && let Some(ms) = outcome.time_ms.checked_sub(self.subjects[at].first_ms)
+            {
+                delays[at] = delays[at].min(ms);
+            }
+        }
+        let mut firsts = Vec::from_iter(self.subjects.iter().map(|one| one.first_ms));
+        firsts.sort_unstable();
+        let enrolled_by = |time_ms: u64| firsts.partition_point(|ms| *ms <= time_ms) as f64;
+        let until_ms = self.query.now_ms.min(measure.until_ms);
+        let is_long = self.query.now_ms > last_ms + WEEKEND_MS;
+        let shares = delays
+            .into_iter()
+            .filter(|ms| *ms <= measure.closes_ms)
+            .map(|delay_ms| {
+                let observed = enrolled_by(last_ms - delay_ms);
+                let excused = if is_long {
+                    observed
+                } else {
+                    enrolled_by(last_ms)
+                };
+                // One outcome stands for at most one other, so that an unusual delay proves nothing.
+                ((enrolled_by(until_ms.saturating_sub(delay_ms)) - excused) / observed)
+                    .clamp(0.0, 1.0)
+            });
+        shares.sum()
     }
 
     fn misdated(&self, measure: Measure<'_>) -> Option<String> {
@@ -72,24 +93,30 @@ impl Phase<'_> {
         let span = self.onset.span(self.query);
         let is_young = self.query.now_ms.min(*span.end()) < span.start() + 3 * DAY_MS;
         let since_ms = if is_young { *span.start() } else { 0 };
-        let (mut before, mut after) = (0, 0);
+        // A variant that converts sooner loses more of its outcomes, so each is counted apart.
+        let mut counts = vec![[0; 2]; self.query.variants.len()];
         for (outcome, position) in self.outcomes(measure) {
             let Some(at) = position.filter(|_| outcome.time_ms >= since_ms) else {
                 continue;
             };
+            let Ok(variant) = usize::try_from(self.subjects[at].variant) else {
+                continue;
+            };
+            let [before, after] = &mut counts[variant];
             match self.subjects[at].first_ms.saturating_sub(outcome.time_ms) {
-                ..=GRACE_MS => after += i64::from(outcome.times),
-                lead_ms if lead_ms <= DAY_MS => before += i64::from(outcome.times),
+                ..=GRACE_MS => *after += i64::from(outcome.times),
+                lead_ms if lead_ms <= DAY_MS => *before += i64::from(outcome.times),
                 _ => {}
             }
         }
-        (before >= EARLY_MIN && before > after).then(|| {
-            format!(
-                "{before} outcomes of {} are dated up to a day before their exposure \
-                 and do not count, and only {after} after it; \
-                 check their time zone, and that they have a time of day",
-                measure.event
-            )
-        })
+        let mut variants = counts.into_iter().zip(&self.query.variants);
+        let ([before, after], variant) =
+            variants.find(|([before, after], _)| *before >= EARLY_MIN && before > after)?;
+        Some(format!(
+            "with {variant}, {before} outcomes of {} are dated up to a day before their exposure \
+             and do not count, and only {after} after it; \
+             check their time zone, and that they have a time of day",
+            measure.event
+        ))
     }
 }

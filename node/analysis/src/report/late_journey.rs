@@ -131,6 +131,22 @@ fn a_stalled_import_is_reported_with_and_without_a_watermark() {
 }
 
 #[test]
+fn a_stall_after_the_last_enrollment_is_reported_but_a_natural_end_is_not() {
+    for (imported_days, is_reported) in [(4, true), (20, false)] {
+        let mut trial = trial(7);
+        for subject in 0..1_000 {
+            let first_ms = subject as u64 * 3 * DAY_MS / 1_000;
+            let time_ms = first_ms + subject as u64 % 97 * HOUR_MS;
+            trial.expose(subject, first_ms);
+            if time_ms < imported_days * DAY_MS {
+                trial.track(subject, time_ms as i64, "buy", 1.0);
+            }
+        }
+        assert_eq!(warns(&trial.results(), "stalled-outcomes"), is_reported);
+    }
+}
+
+#[test]
 fn a_guard_does_not_wait_for_a_watermark() {
     let mut trial = trial(1);
     (0..10).for_each(|subject| trial.expose(subject, HOUR_MS));

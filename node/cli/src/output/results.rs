@@ -177,6 +177,9 @@ fn schedule(results: &ExperimentResults) -> Option<String> {
         let text = "The test has ended. The experiment's rule stays until you ship or stop it.";
         return (results.state == "running").then(|| text.into());
     }
+    if results.verdict.outcome == "invalid" {
+        return None;
+    }
     let plan = results.plan.as_ref();
     let when = match (
         &results.decides_by,
@@ -362,6 +365,9 @@ fn rows<'a>(
             None => ("control", Paint::Dim),
             Some("better") => ("better", Paint::Good),
             Some("worse") => ("worse", Paint::Bad),
+            Some(_) if comparison.is_some_and(|one| one.worse_so_far.is_some()) => {
+                ("worse so far", Paint::Bad)
+            }
             Some(other) => (other, Paint::Dim),
         };
         let [lift, interval, plot] = comparison

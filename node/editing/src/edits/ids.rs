@@ -27,8 +27,8 @@ const ID_HEADERS: [&str; 11] = [
 ];
 
 /// What a subject can be.
-const OWNERS: &str =
-    "user member customer account subject device visitor client tenant org organization company";
+const OWNERS: &str = "user member customer account subject device visitor client tenant org \
+    organization company buyer subscriber";
 
 /// Whether the first entry of a list names the others, as `customer` does above numbers, UUIDs or addresses.
 fn has_heading(list: &[String]) -> bool {

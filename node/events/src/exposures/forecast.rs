@@ -68,8 +68,8 @@ impl Forecast {
             value.events = events.or(value.events);
             value.days = days.or(value.days);
         });
-        let thin = offer_first_exposures(view, environment)
-            .filter(|_| days.is_none())
+        let thin = events
+            .and_then(|_| offer_first_exposures(view, environment, days))
             .unwrap_or_default();
         Some(format!(
             "at the current rate, {environment} evicts this experiment's first events {left}, \
@@ -79,10 +79,13 @@ impl Forecast {
 }
 
 /// The start of a list of remedies, if the environment stores repeats that it need not.
-fn offer_first_exposures(view: &Machine, environment: &str) -> Option<String> {
+fn offer_first_exposures(view: &Machine, environment: &str, days: Option<u32>) -> Option<String> {
     let (stored, _) = view.event_retention(environment).unwrap_or_default();
     (stored.repeats != Some(false) && view.level() >= FIRST_EXPOSURES).then(|| {
-        let command = put_command(view, environment, |value| value.repeats = Some(false));
+        let command = put_command(view, environment, |value| {
+            value.repeats = Some(false);
+            value.days = days.or(value.days);
+        });
         format!("keep one exposure per subject ({command}), ")
     })
 }

@@ -163,7 +163,13 @@ pub fn warning(view: &Machine, environment: &str, usage: Usage, now_ms: u64) -> 
     let is_early =
         Duration::from_millis(now_ms.saturating_sub(usage.evicted_until_ms)) + DAY < budget.age;
     let problem = match evicted {
-        1.. if is_full || is_early => format!("{evicted} events were evicted"),
+        1.. if !is_full && is_early => {
+            return Some(format!(
+                "{evicted} events were evicted early, and {retained} of at most {} are stored",
+                budget.events
+            ));
+        }
+        1.. if is_full => format!("{evicted} events were evicted"),
         0 if is_full => format!("{retained} events are stored"),
         _ => return None,
     };

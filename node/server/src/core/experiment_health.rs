@@ -108,12 +108,13 @@ impl Core {
         let key = object.key();
         let environment = object.environment().map_or("", |key| key.as_str());
         Vec::from_iter(problems.into_iter().map(|problem: String| {
+            let (problem, remedy) = problem
+                .split_once("; ")
+                .unwrap_or((&problem, "see its results"));
             let text = format!("environment {environment}: experiment {key}: {problem}");
             let mut finding = Severity::Warning
                 .finding("experiments", text)
-                .with_remedy(format!(
-                    "See: pennon experiment results {key} --env {environment}"
-                ));
+                .with_remedy(format!("What to do: {remedy}"));
             finding.environment = Some(environment.into());
             finding.experiment = Some(key.into());
             finding

@@ -110,7 +110,11 @@ impl ResultsJob {
                 self.report(self.at, backend, summed, now_ms).await?,
             );
         }
-        for warning in self.late_outcomes(now_ms).await {
+        let late = self.late_outcomes(now_ms).await;
+        if late.iter().any(|one| one.is(Code::LateOutcomes)) {
+            results.verdict.text += " Outcomes that arrived later are left out.";
+        }
+        for warning in late {
             results.warn(warning);
         }
         for at in (0..self.at).filter(|_| self.selection.is_none()) {

@@ -57,7 +57,7 @@ export function outlook(results) {
       plan.units_needed && plan.target_effect !== undefined && plan.target_effect < plan.detectable_effect
         && ` One of ${percent(plan.target_effect)} needs about ${grouped(plan.units_needed)} ${unit ? `values of ${unit}` : 'subjects'}${days}.`,
     ),
-    schedule(results),
+    (verdict.outcome !== 'invalid' || results.fixed_interval) && schedule(results),
     finalAt && hint(`Provisional: the results are not final before ${shortTime(finalAt)}.`),
     !finalAt && results.backend === 'final' && hint('These results are final.'),
   ];

@@ -49,7 +49,7 @@ function findingItem(page, { check, severity, text, remedy, flag, pending, exper
   return item(label, severity === 'bad' ? 'no' : 'warn', [
     href ? h('a', { href }, title) : title,
     changes.map((one) => h('p', null, `${one.text}: `, h('code', null, one.undo))),
-  ], !experiment && remedy);
+  ], remedy);
 }
 
 /** The crash loops of the other environments. @param {Page} page */

@@ -469,6 +469,8 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     if let Some((sums, phase)) = latest.zip(config.phases.last())
         && config.is_running()
         && !was_decided
+// More windows are complete once their outcomes have arrived.
+&& query::Query::of(&request.read.view, &request.object, &config, config.phases.len() - 1, 0).is_ok_and(|query| query.awaited().is_none())
         && !pending::is_deferred(&request.call)
         && !config.one_time
         && request.read.view.level() >= ANALYSIS
