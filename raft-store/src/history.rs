@@ -166,7 +166,7 @@ impl Default for HistoryOptions {
     fn default() -> Self {
         Self {
             cluster: None,
-            cache_bytes: 64 << 20,
+            cache_bytes: 8 << 20,
             keep: Keep {
                 per_object_max: Retention::DEFAULT.per_object,
                 total_max: Retention::DEFAULT.total as u64,

@@ -144,3 +144,33 @@ async fn every_member_of_a_large_cluster_counts_the_fleet_and_names_the_clients_
     }
     cluster.stop().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn costly_entries_bring_a_snapshot_forward_and_stay_in_the_log() {
+    let cluster = Cluster::start(1).await;
+    let core = cluster.core(cluster.leader().await).await;
+    core.write(first_writes(), WITHIN).await.unwrap();
+    pause(5).await;
+    let add = async |ids: std::ops::Range<u32>| {
+        let ids = Vec::from_iter(ids.map(|n| format!("{n:0200}")));
+        let write = AskedWrite {
+            object: ObjectId::segment(environment(), "s"),
+            ask: Ask::members(&MemberEdit {
+                action: MemberAction::Add,
+                ids,
+            }),
+            expected: Expected::Any,
+        };
+        version_of(&core.write(request(vec![write]), WITHIN).await.unwrap());
+    };
+    add(1_000..11_000).await;
+    for n in 0..1_000 {
+        add(n..n + 1).await;
+        if core.status().snapshot.is_some() {
+            assert!(n > 20, "a snapshot after {n} edits");
+            assert_eq!(core.status().purged, None);
+            return cluster.stop().await;
+        }
+    }
+    panic!("no snapshot");
+}

@@ -3,6 +3,7 @@
 mod adapter;
 pub mod dice;
 pub mod raft;
+mod replay_cost;
 mod reversion;
 mod rpc;
 pub(crate) mod state_machine;

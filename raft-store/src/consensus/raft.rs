@@ -84,7 +84,7 @@ pub struct RaftOptions {
     pub election_min: Duration,
     /// Longest such time, and the lease.
     pub election_max: Duration,
-    /// Entries between two snapshots.
+    /// The most entries between two snapshots. Costly entries bring the next one forward.
     pub snapshot_every: u64,
     /// Entries kept behind a snapshot, so that a follower that was away needs no snapshot.
     pub keep_behind_snapshot: u64,
@@ -180,7 +180,7 @@ pub enum ReadError {
 /// A running Raft. Cheap to clone.
 #[derive(Clone)]
 pub struct Raft {
-    inner: openraft::Raft<TypeConfig, StateMachine>,
+    inner: Arc<openraft::Raft<TypeConfig, StateMachine>>,
     cluster: ClusterId,
     log: Arc<dyn LogStore>,
     space: Space,
@@ -249,6 +249,7 @@ impl Raft {
         };
         let (machine, views) = opening?;
         let shared = machine.shared();
+        let mut snapshot_due = machine.snapshot_due.subscribe();
         let mut adapter = LogAdapter::new(log.clone());
         // A recovered directory has a snapshot and no vote. Its first leader needs a later term than the snapshot's.
         let applied = views.borrow().applied();
@@ -269,6 +270,16 @@ impl Raft {
         let inner = openraft::Raft::new(node, Arc::new(config), network, adapter, machine)
             .await
             .map_err(io::Error::other)?;
+        let inner = Arc::new(inner);
+        let weak = Arc::downgrade(&inner);
+        tokio::spawn(async move {
+            while snapshot_due.changed().await.is_ok()
+                && let Some(raft) = weak.upgrade()
+            {
+                // It fails only once the core has stopped.
+                let _ = raft.trigger().snapshot().await;
+            }
+        });
         let (statuses, leaders) = status::watch(&inner);
         let receiving = Arc::new(Mutex::new(None));
         Ok(Self {

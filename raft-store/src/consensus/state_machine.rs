@@ -7,7 +7,7 @@
 
 use std::any::Any;
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -20,6 +20,7 @@ use openraft::{EntryPayload, OptionalSend};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::consensus::replay_cost;
 use crate::consensus::types::{
     RaftEntry, RaftLogId, Response, SnapshotMeta, StoredMembership, TypeConfig, log_id, raft_log_id,
 };
@@ -119,6 +120,8 @@ pub(crate) struct Shared {
     current: Mutex<Option<(SnapshotMeta, SnapshotFile)>>,
     /// Whether another one is being made in the place of a damaged one.
     is_remaking: AtomicBool,
+    /// The size of the latest snapshot.
+    snapshot_bytes: AtomicU64,
 }
 
 impl Shared {
@@ -166,6 +169,10 @@ async fn with_space<T: Send + 'static>(
 
 /// The state machine as openraft sees it.
 pub(crate) struct StateMachine {
+    /// The cost of the entries since the latest snapshot began.
+    replay: Duration,
+    /// Changes whenever that cost calls for another.
+    pub(crate) snapshot_due: watch::Sender<()>,
     machine: Machine,
     membership: StoredMembership,
     shared: Arc<Shared>,
@@ -202,6 +209,7 @@ impl StateMachine {
         };
         check_reach(machine.applied(), purged).map_err(io::Error::other)?;
         let applied = machine.applied().map_or(0, |id| id.index);
+        let snapshot_bytes = newest.as_ref().map_or(0, SnapshotReader::len_bytes).into();
         let keep = Keep::by(&machine);
         history.begin(
             applied,
@@ -222,9 +230,12 @@ impl StateMachine {
             views,
             current: Mutex::new(current),
             is_remaking: AtomicBool::new(false),
+            snapshot_bytes,
         });
         Ok((
             Self {
+                replay: Duration::ZERO,
+                snapshot_due: watch::Sender::default(),
                 machine,
                 membership,
                 shared,
@@ -237,7 +248,7 @@ impl StateMachine {
         self.shared.clone()
     }
 
-    async fn apply_entry(&mut self, entry: RaftEntry) -> io::Result<Response> {
+    async fn apply_entry(&mut self, entry: RaftEntry) -> io::Result<(Response, Duration)> {
         if let Some(membership) = entry.payload.get_membership() {
             self.membership = StoredMembership::new(Some(entry.log_id), membership);
         }
@@ -287,7 +298,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let blocking = self.shared.blocking;
                 blocking.run(move || history.wait_for_room()).await?;
             }
-            let response = self.apply_entry(entry).await?;
+            let (response, cost) = self.apply_entry(entry).await?;
+            self.replay += cost;
             unseen += 1;
             // Whoever is answered finds what the answer is about.
             if responder.is_some() || unseen >= UNSEEN_MAX {
@@ -301,10 +313,17 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if unseen > 0 {
             self.publish();
         }
+        if replay_cost::is_snapshot_due(
+            self.replay,
+            self.shared.snapshot_bytes.load(Ordering::Relaxed),
+        ) {
+            self.snapshot_due.send_replace(());
+        }
         Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
+        self.replay = Duration::ZERO;
         Builder {
             machine: self.machine.clone(),
             membership: self.membership.clone(),
@@ -324,6 +343,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             move || {
                 let reader = file.open()?;
                 adopt(&shared.snapshots, &reader)?;
+                shared
+                    .snapshot_bytes
+                    .store(reader.len_bytes(), Ordering::Relaxed);
                 let loaded = load(cluster, &reader, features)?;
                 let applied = loaded.0.applied().map_or(0, |id| id.index);
                 shared.space.check_floor()?;
@@ -334,6 +356,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         let (machine, membership) = shared.with_space("installing a snapshot", install).await?;
         (self.machine, self.membership) = (machine, membership);
+        self.replay = Duration::ZERO;
         let file = SnapshotFile {
             store: shared.snapshots.clone(),
             ..file
@@ -403,7 +426,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     }
 }
 
-/// Applies an entry to a machine and hands what it changed to the history.
+/// Applies an entry to a machine and hands what it changed to the history. Also returns its estimated cost.
 ///
 /// # Errors
 /// The entry raised the feature level beyond what this release knows: what comes after it may be
@@ -412,7 +435,7 @@ pub(crate) fn apply_to(
     machine: &mut Machine,
     history: &dyn History,
     entry: &RaftEntry,
-) -> io::Result<Response> {
+) -> io::Result<(Response, Duration)> {
     let id = log_id(&entry.log_id);
     let level = machine.level();
     let large = (machine.level() >= LARGE_VALUES).then(|| machine.large_values().clone());
@@ -438,7 +461,7 @@ pub(crate) fn apply_to(
         }
         history.record(id.index, records);
     }
-    Ok(Response { version, answer })
+    Ok((Response { version, answer }, replay_cost::of(&changes)))
 }
 
 /// Checks that this release knows the level that the cluster is at.
@@ -482,7 +505,9 @@ fn write(
     let header = header_of(machine, membership)?;
     let mut writer = shared.snapshots.create(version, &header)?;
     write_records(machine, shared.history.as_ref(), writer.encoder())?;
-    writer.finish()?;
+    shared
+        .snapshot_bytes
+        .store(writer.finish()?.bytes, Ordering::Relaxed);
     Ok(SnapshotFile {
         store: shared.snapshots.clone(),
         version,

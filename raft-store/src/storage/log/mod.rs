@@ -221,7 +221,7 @@ impl Default for LogOptions {
             segment_bytes: 16 << 20,
             batch_bytes_max: 8 << 20,
             idle_seal: Duration::from_millis(50),
-            cache_bytes_max: 64 << 20,
+            cache_bytes_max: 16 << 20,
             queue_bytes_max: 256 << 20,
             reserve_bytes: 4 << 20,
             on_write: OnWrite::default(),
