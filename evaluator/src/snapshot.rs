@@ -9,6 +9,7 @@
 //! Left out: the form that is ready for evaluation (`eval/loaded.rs`), and how these travel (`protocol/wire.rs`).
 
 pub(crate) mod encoding;
+pub(crate) mod list_changes;
 pub(crate) mod members;
 pub(crate) mod patch;
 pub(crate) mod readable;

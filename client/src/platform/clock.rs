@@ -64,11 +64,18 @@ impl Clock for BootClock {
     fn now_at_latest(&self) -> Duration {
         use std::cell::Cell;
 
+        use rustix::time::{ClockId, Timespec, clock_gettime};
+
+        const NO_TICK: Timespec = Timespec {
+            tv_sec: -1,
+            tv_nsec: 0,
+        };
+
         thread_local! {
             /// A tick, and the latest that it can be within it.
-            static SEEN: Cell<(Duration, Duration)> = const { Cell::new((Duration::MAX, Duration::ZERO)) };
+            static SEEN: Cell<(Timespec, Duration)> = const { Cell::new((NO_TICK, Duration::ZERO)) };
         }
-        let tick = read(rustix::time::ClockId::MonotonicCoarse);
+        let tick = clock_gettime(ClockId::MonotonicCoarse);
         let (seen, at_latest) = SEEN.get();
         if tick == seen {
             return at_latest;

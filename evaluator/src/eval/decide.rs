@@ -32,6 +32,7 @@ use crate::operators::bucket::Salted;
 use crate::operators::instant::Instant;
 use crate::operators::key_table::is_same;
 use crate::operators::semver::SemVerRef;
+use crate::snapshot::list_changes::INCLUDED;
 use crate::snapshot::state::{Comparison, Number};
 
 /// Hears what an evaluation passes, in the order it does. Nothing that it does can change the
@@ -306,7 +307,7 @@ impl<'a, T: Trace> Decider<'a, T> {
         }
         if let Some(targets) = &flag.targets {
             let TextRef { text, hash } = self.subject.key_ref();
-            let variant = targets.find(text, hash).map(VariantRef::from_bits);
+            let variant = targets.find(text, hash);
             self.trace.target(variant);
             if let Some(variant) = variant {
                 return Decision::of(variant, Reason::TargetMatch);
@@ -568,11 +569,11 @@ impl<'a, T: Trace> Decider<'a, T> {
     #[inline(always)]
     fn listed(&self, segment: &Segment) -> Option<Membership> {
         let TextRef { text, hash } = self.subject.key_ref();
-        match segment.listed.find(text, hash) {
-            Some(Segment::EXCLUDED) => Some(Membership::Excluded),
-            Some(_) => Some(Membership::Included),
-            None if segment.rules.is_empty() => Some(Membership::Nothing),
-            None => None,
+        match segment.listed.mark(text, hash) {
+            0 if segment.rules.is_empty() => Some(Membership::Nothing),
+            0 => None,
+            INCLUDED => Some(Membership::Included),
+            _ => Some(Membership::Excluded),
         }
     }
 

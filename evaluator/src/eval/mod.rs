@@ -8,5 +8,6 @@ pub(crate) mod loaded;
 mod program;
 pub(crate) mod proposed;
 pub(crate) mod subject;
+mod subject_set;
 mod table;
 pub(crate) mod usage;

@@ -18,6 +18,7 @@ use smol_str::SmolStr;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::eval::evaluate::{Decision, Detail, Reason, VariantRef};
+use crate::eval::subject_set::SubjectSet;
 use crate::model::config::OnStale;
 use crate::model::config::ValueType;
 use crate::model::extended::{ClauseOptions, DEFAULT, Options, RolloutOptions};
@@ -29,6 +30,7 @@ use crate::operators::key_table::{KeyTable, text_hash};
 use crate::operators::network::Networks;
 use crate::operators::pattern::Pattern;
 use crate::operators::semver::SemVer;
+use crate::snapshot::list_changes::{EXCLUDED, INCLUDED, target_mark};
 use crate::snapshot::state::{
     ClauseState, Comparison, ExperimentState, FlagState, Number, RolloutState, RuleState,
     SegmentState, ServeState, ShareState, TestState, VariantState,
@@ -60,7 +62,7 @@ pub(crate) struct Flag {
     pub(crate) on_stale: OnStale,
     pub(crate) prerequisites: Box<[Prerequisite]>,
     /// Subjects with a variant of their own, if there are any: its [`VariantRef::bits`].
-    pub(crate) targets: Option<Box<KeyTable>>,
+    pub(crate) targets: Option<Box<Targets>>,
     pub(crate) operands: Operands,
     pub(crate) rules: Box<[Rule]>,
     /// Those of all rules, in their order.
@@ -171,11 +173,25 @@ pub(crate) fn next_clauses<'a>(left: &mut &'a [Clause], count: u32) -> &'a [Clau
     next
 }
 
+/// The individual targets of a flag.
+pub(crate) struct Targets {
+    pub(crate) subjects: SubjectSet,
+    variants: Box<[VariantRef]>,
+}
+
+impl Targets {
+    #[inline]
+    pub(crate) fn find(&self, key: &str, hash: u64) -> Option<VariantRef> {
+        let variant = self.subjects.mark(key, hash).checked_sub(target_mark(0))?;
+        Some(pick(&self.variants, variant))
+    }
+}
+
 /// A segment, ready.
 pub(crate) struct Segment {
     pub(crate) texts: Texts,
-    /// Subject keys that are in it, or not, whatever the rules say: `INCLUDED` or `EXCLUDED`.
-    pub(crate) listed: KeyTable,
+    /// Subject keys that are in it, or not, whatever the rules say: `INCLUDED`, `EXCLUDED` or both.
+    pub(crate) listed: SubjectSet,
     pub(crate) operands: Operands,
     pub(crate) rules: Box<[SegmentRule]>,
     /// Those of all rules, in their order.
@@ -351,8 +367,7 @@ impl Flag {
             .collect();
         let default = compiler.at(DEFAULT).serve(&state.default);
         let targets = state.targets.iter();
-        let refs = &compiler.variants;
-        let targets = targets.map(|one| (one.subject.as_str(), pick(refs, one.variant).bits()));
+        let targets = targets.map(|one| (one.subject.as_str(), target_mark(one.variant)));
         let any_targets = !state.targets.is_empty();
         Flag {
             key,
@@ -363,7 +378,12 @@ impl Flag {
             track: state.track,
             on_stale: state.on_stale,
             prerequisites,
-            targets: any_targets.then(|| Box::new(KeyTable::new(targets))),
+            targets: any_targets.then(|| {
+                Box::new(Targets {
+                    subjects: SubjectSet::new(targets),
+                    variants: compiler.variants.as_slice().into(),
+                })
+            }),
             rules,
             default,
             is_static: state.rules.is_empty()
@@ -470,10 +490,13 @@ pub(crate) fn constant(state: &FlagState) -> Option<Decision> {
 }
 
 impl Segment {
-    pub(crate) const INCLUDED: u32 = 0;
-    pub(crate) const EXCLUDED: u32 = 1;
-
-    pub(crate) fn new(state: &SegmentState, options: &Options, slots: &mut dyn Slots) -> Segment {
+    /// `subjects` replace the state's own lists.
+    pub(crate) fn new(
+        state: &SegmentState,
+        options: &Options,
+        subjects: Option<SubjectSet>,
+        slots: &mut dyn Slots,
+    ) -> Segment {
         let mut compiler = Compiler::new(&state.segments, options, 0, slots);
         let rules = state
             .rules
@@ -485,7 +508,7 @@ impl Segment {
             });
         let rules = rules.collect();
         Segment {
-            listed: listed(state),
+            listed: subjects.unwrap_or_else(|| listed(state)),
             rules,
             changed_at: state.changed_at,
             operands: compiler.operands.as_slice().into(),
@@ -495,15 +518,16 @@ impl Segment {
     }
 }
 
-/// Merges both lists; excluded beats included.
-fn listed(state: &SegmentState) -> KeyTable {
-    let is_excluded = |key: &&SmolStr| state.excluded.binary_search(key).is_ok();
-    let included = state.included.iter().filter(|key| !is_excluded(key));
-    let included = included.map(|key| (key.as_str(), Segment::INCLUDED));
-    let excluded = state.excluded.iter();
-    let excluded = excluded.map(|key| (key.as_str(), Segment::EXCLUDED));
-    let listed: Vec<(&str, u32)> = included.chain(excluded).collect();
-    KeyTable::new(listed.iter().copied())
+/// Merges both lists.
+fn listed(state: &SegmentState) -> SubjectSet {
+    let mut listed = Vec::from_iter(state.included.iter().map(|key| (key.as_str(), INCLUDED)));
+    for key in &state.excluded {
+        match state.included.binary_search(key) {
+            Ok(at) => listed[at].1 |= EXCLUDED,
+            Err(_) => listed.push((key, EXCLUDED)),
+        }
+    }
+    SubjectSet::new(listed.iter().copied())
 }
 
 impl<'a> Compiler<'a> {

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::eval::evaluate::Decision;
 use crate::eval::program::{Flag, Segment, Slots, constant};
+use crate::eval::subject_set::SubjectSet;
 use crate::model::extended::Extended;
 use crate::model::ids::{FlagKey, SegmentKey, StateKey, StateKind, Version};
 use crate::model::limits::{CLOSURE_MAX, DEPTH_MAX};
@@ -125,6 +126,21 @@ impl Loaded {
             Loaded::Flag(flag) => Some(&flag.encoded),
             Loaded::Segment(segment) => Some(&segment.encoded),
         }
+    }
+
+    pub(super) fn subjects(&self) -> Option<&SubjectSet> {
+        match self {
+            Loaded::Vacant => None,
+            Loaded::Flag(loaded) => Some(&loaded.flag.targets.as_ref()?.subjects),
+            Loaded::Segment(loaded) => Some(&loaded.segment.listed),
+        }
+    }
+
+    /// The outline and the subjects of its next state, if few of many subjects differ.
+    fn updated(&self, next: &EncodedState) -> Option<(Extended<EvaluationState>, SubjectSet)> {
+        let subjects = self.subjects()?;
+        let changes = next.changes_since(self.encoded()?, subjects.room)?;
+        Some((changes.outline, subjects.with(&changes.toggled)))
     }
 
     fn links(&self) -> &[Link] {
@@ -374,13 +390,17 @@ impl Table {
     }
 
     fn put(&mut self, encoded: &EncodedState) -> Result<u32, (StateKey, DecodeError)> {
+        let slot = self.slot_for(encoded.kind(), &encoded.state_key().shared());
+        let (outline, subjects) = self
+            .at(slot)
+            .and_then(|old| old.loaded.updated(encoded))
+            .unzip();
         let Extended {
             base: state,
             options,
-        } = encoded
-            .decode_extended()
+        } = outline
+            .map_or_else(|| encoded.decode_extended(), Ok)
             .map_err(|error| (encoded.state_key().clone(), error))?;
-        let slot = self.slot_for(encoded.kind(), &encoded.state_key().shared());
         let constant = match &state {
             EvaluationState::Flag(state) => constant(state).map(|decision| decision.of_slot(slot)),
             EvaluationState::Segment(_) => None,
@@ -391,13 +411,17 @@ impl Table {
                     // The key of an encoded flag is that of its state.
                     let key = encoded.state_key().as_flag();
                     let key = key.unwrap_or_else(|| state.key.clone());
-                    Flag::new(key, &state, &options, encoded.bytes().len(), self)
+                    let mut flag = Flag::new(key, &state, &options, encoded.bytes().len(), self);
+                    if let Some((targets, subjects)) = flag.targets.as_mut().zip(subjects) {
+                        targets.subjects = subjects;
+                    }
+                    flag
                 },
                 links: self.flag_links(&state),
                 encoded: encoded.clone(),
             })),
             EvaluationState::Segment(state) => Loaded::Segment(Arc::new(LoadedSegment {
-                segment: Segment::new(&state, &options, self),
+                segment: Segment::new(&state, &options, subjects, self),
                 links: self.segment_links(&state),
                 encoded: encoded.clone(),
             })),

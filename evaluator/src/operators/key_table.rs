@@ -103,6 +103,17 @@ impl KeyTable {
         }
     }
 
+    /// All texts with their numbers, in no order.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.cells.iter().filter_map(|cell| {
+            let text = self
+                .texts
+                .get(cell.at as usize..)?
+                .get(..cell.len as usize)?;
+            Some((str::from_utf8(text).ok()?, cell.number))
+        })
+    }
+
     /// Returns the number of a text whose hash is `hash`.
     #[inline]
     pub(crate) fn find(&self, text: &str, hash: u64) -> Option<u32> {

@@ -9,6 +9,7 @@ use crate::model::extended::NOW;
 use crate::model::ids::StateKey;
 use crate::operators::pattern::Pattern;
 use crate::snapshot::encoding::{DecodeError, EncodedState, STATE_FORMAT};
+use crate::snapshot::list_changes::{EXCLUDED, INCLUDED};
 use crate::snapshot::{ConfigSnapshot, Delta};
 
 /// A [`PatternCache`] starts again when it holds more bytes than this.
@@ -47,15 +48,22 @@ impl<'a> JsonEncoder<'a> {
     /// # Errors
     /// The state cannot be decoded.
     pub fn state(&self, state: &EncodedState) -> Result<Value, DecodeError> {
-        let mut json = state.to_json()?;
+        let base = self.bases.and_then(|bases| bases(state.state_key()));
+        let (mut json, base) = match base.as_ref().and_then(|base| edited_segment(state, base)) {
+            Some((json, base)) => (json, Some(base)),
+            None => (
+                state.to_json()?,
+                base.map(|base| base.to_json()).transpose()?,
+            ),
+        };
         if let Some(patterns) = self.patterns {
             add_tables(&mut json, patterns);
             if state.format() == STATE_FORMAT {
                 mark_without_clock(&mut json);
             }
         }
-        if let Some(base) = self.bases.and_then(|bases| bases(state.state_key())) {
-            edit_lists(&mut json, &base.to_json()?);
+        if let Some(base) = base {
+            edit_lists(&mut json, &base);
         }
         Ok(json)
     }
@@ -172,6 +180,41 @@ fn add_tables(state: &mut Value, patterns: &PatternCache) {
     }
 }
 
+/// A segment with the changes of its members, and its base without members. Neither is decoded whole.
+fn edited_segment(state: &EncodedState, base: &EncodedState) -> Option<(Value, Value)> {
+    let lists = state.members()?;
+    let changes = state.changes_since(base, usize::MAX)?;
+    let mut json = state.json_of(&changes.outline);
+    let mut base = base.json_of(&base.outline()?);
+    for ((name, mark), keys) in [("included", INCLUDED), ("excluded", EXCLUDED)]
+        .into_iter()
+        .zip(lists)
+    {
+        let [add, remove] = [true, false].map(|is_gained| {
+            let own = changes
+                .toggled
+                .iter()
+                .filter(|one| one.mark == mark && one.is_gained == is_gained);
+            Vec::from_iter(own.map(|one| one.key))
+        });
+        base[name] = Value::Null;
+        match short_edit(&add, &remove, keys.clone().count()) {
+            Some(edit) => {
+                json[name] = edit;
+                json["base"] = base["hash"].clone();
+            }
+            None => json[name] = keys.map(String::from_utf8_lossy).collect(),
+        }
+    }
+    Some((json, base))
+}
+
+/// `None` unless the changes are much shorter than the new list.
+fn short_edit(add: &[&str], remove: &[&str], count: usize) -> Option<Value> {
+    (count >= EDITED_LEN_MIN && add.len() + remove.len() <= count / 2)
+        .then(|| json!({ "add": add, "remove": remove, "count": count }))
+}
+
 fn edit_lists(state: &mut Value, base: &Value) {
     let mut is_edited = false;
     let mut edit = |object: &mut Value, base: &Value, name: &str| {
@@ -202,11 +245,10 @@ fn list_changes(old: &Value, new: &Value) -> Option<Value> {
     let old = strings(old)?;
     let old_set: HashSet<&str> = old.iter().copied().collect();
     let new_set: HashSet<&str> = new.iter().copied().collect();
-    let add = Vec::from_iter(new.iter().filter(|key| !old_set.contains(**key)));
-    let remove = Vec::from_iter(old.iter().filter(|key| !new_set.contains(**key)));
+    let add = Vec::from_iter(new.iter().copied().filter(|key| !old_set.contains(key)));
+    let remove = Vec::from_iter(old.iter().copied().filter(|key| !new_set.contains(key)));
     let are_distinct = old_set.len() == old.len() && new_set.len() == new.len();
-    (are_distinct && add.len() + remove.len() <= new.len() / 2)
-        .then(|| json!({ "add": add, "remove": remove, "count": new.len() }))
+    are_distinct.then(|| short_edit(&add, &remove, new.len()))?
 }
 
 #[cfg(test)]

@@ -76,17 +76,22 @@ struct EncodedKeys<'a> {
 impl<'a> Iterator for EncodedKeys<'a> {
     type Item = &'a [u8];
 
+    #[inline]
     fn next(&mut self) -> Option<&'a [u8]> {
         self.left = self.left.checked_sub(1)?;
         let len = take_len(&mut self.rest)?;
         self.rest.split_off(..len)
+    }
+
+    fn count(self) -> usize {
+        self.left
     }
 }
 
 impl EncodedState {
     /// The included and the excluded keys of a segment, each sorted. `None` for a flag.
     #[doc(hidden)]
-    pub fn members(&self) -> Option<[impl Iterator<Item = &[u8]> + Default; 2]> {
+    pub fn members(&self) -> Option<[impl Iterator<Item = &[u8]> + Default + Clone; 2]> {
         let (_, mut rest) = self.split_at_lists()?;
         let included = EncodedKeys {
             left: take_len(&mut rest)?,
@@ -132,7 +137,8 @@ impl EncodedState {
     }
 }
 
-fn take_len(bytes: &mut &[u8]) -> Option<usize> {
+#[inline]
+pub(super) fn take_len(bytes: &mut &[u8]) -> Option<usize> {
     let (len, rest) = bytes.split_first_chunk()?;
     *bytes = rest;
     usize::try_from(u64::from_le_bytes(*len)).ok()

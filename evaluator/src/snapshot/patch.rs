@@ -200,9 +200,15 @@ impl Patch {
     }
 }
 
-fn common_prefix(a: &[u8], b: &[u8]) -> usize {
-    let blocks = a.chunks_exact(BLOCK).zip(b.chunks_exact(BLOCK));
-    let whole = blocks.take_while(|(a, b)| a == b).count() * BLOCK;
+pub(super) fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    // WebAssembly's library compares byte by byte, whereas arrays of this size are compared as numbers.
+    const LEN: usize = if cfg!(target_family = "wasm") {
+        8
+    } else {
+        BLOCK
+    };
+    let blocks = a.as_chunks::<LEN>().0.iter().zip(b.as_chunks::<LEN>().0);
+    let whole = blocks.take_while(|(a, b)| a == b).count() * LEN;
     whole
         + a[whole..]
             .iter()

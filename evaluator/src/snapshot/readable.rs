@@ -6,6 +6,7 @@
 use serde_json::{Map, Value, json};
 use smol_str::SmolStr;
 
+use crate::model::extended::Extended;
 use crate::model::ids::SegmentKey;
 use crate::snapshot::Digest;
 use crate::snapshot::encoding::{DecodeError, EncodedState};
@@ -30,13 +31,17 @@ impl EncodedState {
     /// # Errors
     /// When the state cannot be read.
     pub fn to_json(&self) -> Result<Value, DecodeError> {
-        let state = self.decode_extended()?;
+        Ok(self.json_of(&self.decode_extended()?))
+    }
+
+    /// The JSON of its decoded state or outline.
+    pub(crate) fn json_of(&self, state: &Extended<EvaluationState>) -> Value {
         let mut json = state.base.to_json();
         state.options.show(&mut json);
         if let Value::Object(fields) = &mut json {
             fields.insert("hash".to_owned(), json!(Digest::new(self.hash())));
         }
-        Ok(json)
+        json
     }
 }
 

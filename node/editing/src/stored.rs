@@ -33,12 +33,9 @@ pub fn metric(view: &Machine, key: &str) -> Option<Metric> {
 
 /// A segment without its subject keys. Skipping a million keys is much faster than reading them.
 pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
-    #[derive(serde::Deserialize, serde::Serialize)]
-    struct Rules {
-        rules: Option<Value>,
-    }
-    let rules: Rules = serde_json::from_str(text).ok()?;
-    Segment::from_stored(&serde_json::json!(rules)).ok()
+    let fields = pennon_raft_store::raw_fields(text)?;
+    let rules: Value = fields.get("rules").unwrap_or(&"null").parse().ok()?;
+    Segment::from_stored(&serde_json::json!({"rules": rules})).ok()
 }
 
 /// The segments that a policy or a segment names.

@@ -20,15 +20,7 @@ pub struct Creation {
 
 /// The project that the JSON text of a flag or a segment names.
 pub fn project_in(text: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Assigned {
-        project: Option<String>,
-    }
-    // A segment can have a million keys, so a text that cannot have the field is not parsed.
-    if !text.contains("project") && !text.contains("\\u") {
-        return None;
-    }
-    serde_json::from_str::<Assigned>(text).ok()?.project
+    serde_json::from_str(crate::raw_fields(text)?.get("project")?).ok()?
 }
 
 impl Machine {

@@ -3,6 +3,7 @@
 pub mod command;
 pub(crate) mod compat;
 pub(crate) mod course;
+pub(crate) mod fields;
 pub(crate) mod kind;
 pub mod level;
 pub(crate) mod line;

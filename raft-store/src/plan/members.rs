@@ -3,7 +3,7 @@
 //! The self-check (I4) compiles the edited source and compares it with the edited state.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use pennon_evaluator::document::{Document, Segment};
@@ -104,8 +104,8 @@ struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 
 /// Rewrites one list of compact JSON and keeps every other byte. New keys go to the end, in the order `given`.
 fn edited_source(text: &str, list: &ListEdit<'_>, given: &[String]) -> Option<String> {
-    let fields: BTreeMap<String, &RawValue> = serde_json::from_str(text).ok()?;
-    let field = fields.get(list.name).map(|field| field.get());
+    let fields = crate::raw_fields(text)?;
+    let field = fields.get(list.name).copied();
     let (before, after) = match field {
         Some(field) => {
             let start = field.as_ptr().addr() - text.as_ptr().addr();
@@ -128,6 +128,8 @@ fn edited_source(text: &str, list: &ListEdit<'_>, given: &[String]) -> Option<St
             .into_iter()
             .chain(added.map(|id| json!(id).to_string().into()))
             .collect()
+    } else if !old.contains('\\') {
+        without_keys(old, &changed).map(Cow::from).collect()
     } else {
         let all: Vec<&RawValue> = serde_json::from_str(old).ok()?;
         let is_removed =
@@ -147,4 +149,20 @@ fn edited_source(text: &str, list: &ListEdit<'_>, given: &[String]) -> Option<St
     }
     out.extend(["]", after]);
     Some(out)
+}
+
+/// The runs of items that stay in a list of strings without escapes.
+fn without_keys<'a>(list: &'a str, removed: &BTreeSet<&str>) -> impl Iterator<Item = &'a str> {
+    let mut quotes = memchr::memchr_iter(b'"', list.as_bytes());
+    let (mut runs, mut start) = (Vec::new(), 1);
+    while let Some((open, close)) = quotes.next().zip(quotes.next()) {
+        if removed.contains(&list[open + 1..close]) {
+            runs.push(&list[start..open]);
+            start = close + 1;
+        }
+    }
+    runs.push(&list[start..list.len() - 1]);
+    runs.into_iter()
+        .map(|run| run.trim_matches(|c: char| c == ',' || c.is_whitespace()))
+        .filter(|run| !run.is_empty())
 }

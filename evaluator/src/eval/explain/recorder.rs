@@ -79,7 +79,7 @@ impl<'a> Recorder<'a> {
         let state = match self.room() {
             true => self.table.at(slot).and_then(|slot| {
                 let encoded = slot.loaded.encoded()?;
-                encoded.decode_extended().ok()
+                encoded.outline()
             }),
             false => None,
         };

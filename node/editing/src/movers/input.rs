@@ -168,6 +168,10 @@ impl Input {
             if list.len() < VALUES_MAX {
                 list.push(Candidate::Exact(String::from_utf8_lossy(key).into()));
             }
+            // Most keys of a long list stay.
+            while kept.len() == VALUES_MAX && old.next_if(|key| new.peek() == Some(key)).is_some() {
+                new.next();
+            }
         }
         for keys in [&removed, &added] {
             self.changed_keys.extend_from_slice(keys);

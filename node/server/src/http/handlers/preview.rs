@@ -101,6 +101,17 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         ));
         deleted.extend(super::warnings::connected_clients(core, &edit.environment).await);
     }
+    if let Some(Ok(key)) = request
+        .members
+        .as_ref()
+        .map(|edit| edit.environment.parse())
+    {
+        // The review updates the loaded members, instead of loading them for each edit.
+        let (plane, view) = (core.plane.clone(), read.view.clone());
+        core.compute(move || plane.snapshot(&view, &key))
+            .await
+            .map_err(|why| Problem::internal(&why))?;
+    }
     let mut editor = editor(&call, read.view, subjects)?;
     let reviewed = core.compute(move || {
         let given = [
