@@ -137,7 +137,7 @@ func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decisi
 		return Decision{Variant: n.off, Reason: Disabled}, usage.Problem{}
 	case !n.isSound && !n.isConstant():
 		return Decision{Variant: n.off, Reason: PrerequisiteFailed}, usage.Problem{}
-	case len(n.rules) == 0 && len(n.prerequisites) == 0 && n.targets == nil && n.fallback.variant != nil:
+	case len(n.rules) == 0 && len(n.prerequisites) == 0 && n.keys == nil && n.fallback.variant != nil:
 		return Decision{Variant: n.fallback.variant, Reason: Static}, usage.Problem{}
 	}
 	var e evaluation // A composite literal would be built and then copied, which costs a tenth of a simple evaluation.
@@ -151,7 +151,7 @@ func (n *Node) Evaluate(subject Subject, env *Env, randomized func(*Node, Decisi
 
 // isConstant reports whether the first rule serves everyone one variant, whatever later rules use.
 func (n *Node) isConstant() bool {
-	return len(n.prerequisites) == 0 && n.targets == nil &&
+	return len(n.prerequisites) == 0 && n.keys == nil &&
 		len(n.rules) > 0 && len(n.rules[0].when) == 0 && n.rules[0].serve.variant != nil
 }
 
@@ -170,9 +170,9 @@ func (e *evaluation) decide(n *Node) Decision {
 			return Decision{Variant: n.off, Reason: PrerequisiteFailed}
 		}
 	}
-	if n.targets != nil {
-		if variant := n.targets[e.Key]; variant != nil {
-			return Decision{Variant: variant, Reason: TargetMatch}
+	if n.keys != nil {
+		if list := n.keys.find(e.Key); list >= 0 {
+			return Decision{Variant: n.targets[list], Reason: TargetMatch}
 		}
 	}
 	for i := range n.rules {
@@ -180,7 +180,7 @@ func (e *evaluation) decide(n *Node) Decision {
 			return e.serve(r.serve, r, RuleMatch)
 		}
 	}
-	if len(n.rules) == 0 && n.targets == nil {
+	if len(n.rules) == 0 && n.keys == nil {
 		return e.serve(n.fallback, nil, Static)
 	}
 	return e.serve(n.fallback, nil, Default)

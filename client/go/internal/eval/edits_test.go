@@ -56,7 +56,7 @@ func TestEditVectors(t *testing.T) {
 			got = kit.Decode[any](t, []byte(after.Sources()[0]))
 		}
 		// A case about another key would fail on the digest alone.
-		if _, editErr := before.withEdits(upsert); (editErr == nil) != (err == nil) || !reflect.DeepEqual(withSortedLists(got), withSortedLists(one.Result)) {
+		if _, editErr := before.compileUpsert(upsert); (editErr == nil) != (err == nil) || !reflect.DeepEqual(withSortedLists(got), withSortedLists(one.Result)) {
 			t.Errorf("%s: got %v, %v", one.Why, got, err)
 		}
 	}

@@ -35,7 +35,7 @@ type flagState struct {
 	isSubstitute   bool
 	off            *Variant
 	prerequisites  []prerequisite
-	targets        map[string]*Variant
+	targets        []*Variant // one for each list of keys
 	rules          []rule
 	fallback       serve
 	variants       []Variant      // sorted by name
@@ -115,7 +115,7 @@ func (c *compiler) flag(fields rawjson.Members) {
 	for _, target := range c.Items(fields.Take("targets")) {
 		c.target(rawjson.Field{Name: "targets", Value: target})
 	}
-	f.rules = rawjson.List(&c.Reader, fields.Take("rules"), c.rule)
+	f.rules = rawjson.List(&c.Reader, c.takeRules(&fields), c.rule)
 	f.fallback = c.serve(fields.Take("default"))
 	if f.fallback.rollout != nil && f.fallback.rollout.experiment != nil {
 		c.Fail("the default has an experiment")
@@ -159,14 +159,9 @@ func (c *compiler) prerequisite(f rawjson.Field) prerequisite {
 
 func (c *compiler) target(f rawjson.Field) {
 	fields := c.Object(f)
-	variant, subjects := c.variant(fields.Take("variant")), c.Texts(fields.Take("subjects"))
+	c.state.targets = append(c.state.targets, c.variant(fields.Take("variant")))
+	c.keyList(fields.Take("subjects"))
 	c.Done(fields)
-	if c.state.targets == nil && len(subjects) > 0 {
-		c.state.targets = make(map[string]*Variant, len(subjects))
-	}
-	for _, subject := range subjects {
-		c.state.targets[subject] = variant
-	}
 }
 
 func (c *compiler) rule(f rawjson.Field) rule {

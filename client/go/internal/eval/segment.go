@@ -2,9 +2,11 @@ package eval
 
 import "pennon/internal/rawjson"
 
+// includedList comes before the list of excluded keys, so that a key in both is excluded.
+const includedList = 0
+
 type segmentState struct {
-	listed map[string]bool // true if included, false if excluded
-	rules  []segmentRule
+	rules []segmentRule
 }
 
 type segmentRule struct {
@@ -19,15 +21,9 @@ type share struct {
 
 func (c *compiler) segment(fields rawjson.Members) {
 	c.Version(fields.Take("policy_at"))
-	included, excluded := c.Texts(fields.Take("included")), c.Texts(fields.Take("excluded"))
-	listed := make(map[string]bool, len(included)+len(excluded))
-	for _, key := range included {
-		listed[key] = true
-	}
-	for _, key := range excluded {
-		listed[key] = false
-	}
-	c.state.segment = &segmentState{listed, rawjson.List(&c.Reader, fields.Take("rules"), c.segmentRule)}
+	c.keyList(fields.Take("included"))
+	c.keyList(fields.Take("excluded"))
+	c.state.segment = &segmentState{rawjson.List(&c.Reader, c.takeRules(&fields), c.segmentRule)}
 	c.Done(fields)
 }
 
@@ -58,8 +54,13 @@ func (e *evaluation) inSegment(n *Node) (within, known bool) {
 	if n == nil {
 		return false, false
 	}
-	if included, isListed := n.segment.listed[e.Key]; isListed || len(n.segment.rules) == 0 {
-		return included, true
+	if n.keys != nil {
+		if list := n.keys.find(e.Key); list >= 0 {
+			return list == includedList, true
+		}
+	}
+	if len(n.segment.rules) == 0 {
+		return false, true
 	}
 	if outcome, ok := e.memo.recall(n); ok {
 		return outcome == 1, true

@@ -40,7 +40,7 @@ var ErrGap = errors.New("the versions do not continue the snapshot")
 func Load(version uint64, states []rawjson.Value) (*Snapshot, error) {
 	s := &Snapshot{Version: version, flags: make(map[string]*Node, len(states)), others: map[Key]*Node{}}
 	for _, source := range states {
-		compiled, err := compile(source)
+		compiled, err := compile(source, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -85,11 +85,7 @@ func (s *Snapshot) WithChanges(upserts []rawjson.Value, removals []Key) (*Snapsh
 		next.remove(key)
 	}
 	for _, upsert := range upserts {
-		source, err := s.withEdits(upsert)
-		if err != nil {
-			return nil, err
-		}
-		compiled, err := compile(source)
+		compiled, err := s.compileUpsert(upsert)
 		if err != nil {
 			return nil, err
 		}
@@ -131,7 +127,7 @@ func (s *Snapshot) Sources() []rawjson.Value {
 	slices.SortFunc(nodes, func(a, b *Node) int { return compareKeys(a.key, b.key) })
 	sources := make([]rawjson.Value, len(nodes))
 	for i, n := range nodes {
-		sources[i] = n.source
+		sources[i] = n.json()
 	}
 	return sources
 }
@@ -165,7 +161,7 @@ func (s *Snapshot) FlagsNaming(text string) (flags []string) {
 	names = func(n *Node) bool {
 		if _, isVisited := known[n]; !isVisited {
 			known[n] = false // This ends a cycle.
-			known[n] = strings.Contains(string(n.source), text) || slices.ContainsFunc(n.links, names)
+			known[n] = strings.Contains(string(n.json()), text) || slices.ContainsFunc(n.links, names)
 		}
 		return known[n]
 	}

@@ -55,6 +55,7 @@ func (d Digest) minus(other Digest) Digest {
 
 // state is a compiled flag or segment. It refers to other states by their position in uses.
 type state struct {
+	keys *keyTable // nil if it lists no subject keys
 	flagState
 	segment *segmentState
 
@@ -63,20 +64,34 @@ type state struct {
 	changedAt uint64
 	source    rawjson.Value // the strings of the state point into it
 	uses      []Key         // with one entry for each reference
+	// ruleSource is the part of source that edits of clause values need.
+	ruleSource rawjson.Value
+	// expand is set if source has edits in place of lists of keys. It returns the complete state.
+	expand func() rawjson.Value
 	// unreadable says why the state cannot be evaluated, apart from a flag's off variant.
 	unreadable error
 }
 
-type compiler struct {
-	rawjson.Reader
-	state *state
+func (s *state) json() rawjson.Value {
+	if s.expand != nil {
+		return s.expand()
+	}
+	return s.source
 }
 
-// compile fails only if the state cannot even be identified.
-func compile(source rawjson.Value) (*state, error) {
+type compiler struct {
+	rawjson.Reader
+	state      *state
+	baseKeys   *keyTable
+	keySources []rawjson.Value
+	keyLists   [][]string
+}
+
+// compile fails only if the state cannot even be identified. With baseKeys, its lists of keys may be edits.
+func compile(source rawjson.Value, baseKeys *keyTable) (*state, error) {
 	// Without the copy, one state would keep its whole message in memory.
 	s := &state{source: rawjson.Value(strings.Clone(string(source)))}
-	c := compiler{state: s}
+	c := compiler{state: s, baseKeys: baseKeys}
 	fields := c.Object(rawjson.Field{Name: "state", Value: s.source})
 	s.key = Key{c.Text(fields.Take("kind")), c.Text(fields.Take("key"))}
 	s.hash = ReadDigest(&c.Reader, fields.Take("hash"))
@@ -90,8 +105,15 @@ func compile(source rawjson.Value) (*state, error) {
 	case KindSegment:
 		c.segment(fields)
 	}
+	s.keys = c.keyTable()
 	s.unreadable = c.Err
 	return s, nil
+}
+
+func (c *compiler) takeRules(fields *rawjson.Members) rawjson.Field {
+	rules := fields.Take("rules")
+	c.state.ruleSource = rules.Value
+	return rules
 }
 
 func (c *compiler) use(kind, name string) int {

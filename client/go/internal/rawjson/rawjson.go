@@ -105,6 +105,29 @@ func Array(items []Value) Value {
 	return Value(append(text, ']'))
 }
 
+// EditTexts copies an array of strings without some of them, and appends others.
+func (v Value) EditTexts(removed map[string]bool, added []Value) Value {
+	var out strings.Builder
+	out.Grow(len(v) + len(Array(added)))
+	out.WriteByte('[')
+	write := func(item Value) {
+		if out.Len() > 1 {
+			out.WriteByte(',')
+		}
+		out.WriteString(string(item))
+	}
+	for item, rest := next(v[1:]); item != ""; item, rest = next(rest) {
+		if text, _ := item.Text(); !removed[text] {
+			write(item)
+		}
+	}
+	for _, item := range added {
+		write(item)
+	}
+	out.WriteByte(']')
+	return Value(out.String())
+}
+
 // Object is the inverse of Fields. It omits absent values.
 func Object(fields []Field) Value {
 	var members []string
