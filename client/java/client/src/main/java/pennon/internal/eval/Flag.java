@@ -1,9 +1,7 @@
 package pennon.internal.eval;
 
 import java.util.ArrayList;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import java.util.Set;
 import pennon.Reason;
 import pennon.internal.json.Fields;
@@ -43,7 +41,8 @@ public final class Flag {
   private record Rule(Clause[] when, Outcome fixed, Split split) {}
 
   /** The last rule is the default, which has no clauses. */
-  private record Policy(Prerequisite[] prerequisites, Map<String, Outcome> targets, Rule[] rules) {}
+  private record Policy(
+      Prerequisite[] prerequisites, KeyTable keys, Outcome[] targets, Rule[] rules) {}
 
   private final boolean enabled;
   private final boolean archived;
@@ -75,7 +74,7 @@ public final class Flag {
     return new Flag(state, null);
   }
 
-  static Flag read(Fields state, List<StateKey> uses) {
+  static Flag read(Fields state, List<StateKey> uses, KeyTable.Builder lists) {
     if (!TYPES.contains(state.only(FIELDS).text("type"))) {
       throw new InvalidDataException("unknown flag type");
     }
@@ -88,14 +87,13 @@ public final class Flag {
           new Prerequisite(
               flag, Set.copyOf(prerequisite.texts("variants")), prerequisite.option("negate")));
     }
-    Map<String, Outcome> targets = new HashMap<>();
+    List<Outcome> targets = new ArrayList<>();
     for (Fields target : state.objects("targets")) {
-      Outcome outcome =
-          variants.outcome(target.only(TARGET_FIELDS).text("variant"), Reason.TARGET_MATCH, null);
-      for (String subject : target.texts("subjects")) {
-        targets.put(subject, outcome);
-      }
+      targets.add(
+          variants.outcome(target.only(TARGET_FIELDS).text("variant"), Reason.TARGET_MATCH, null));
+      lists.add(target, "subjects");
     }
+    KeyTable keys = lists.build();
     List<Rule> rules = new ArrayList<>();
     for (Fields rule : state.objects("rules")) {
       String id = rule.only(RULE_FIELDS).text("id").intern();
@@ -108,13 +106,14 @@ public final class Flag {
               variants,
               uses));
     }
-    Reason last = rules.isEmpty() && targets.isEmpty() ? Reason.STATIC : Reason.DEFAULT;
+    Reason last = rules.isEmpty() && keys.isEmpty() ? Reason.STATIC : Reason.DEFAULT;
     rules.add(rule(new Clause[0], state.object("default"), null, last, variants, uses));
     return new Flag(
         state,
         new Policy(
             prerequisites.toArray(new Prerequisite[0]),
-            targets.isEmpty() ? null : targets,
+            keys.isEmpty() ? null : keys,
+            targets.toArray(new Outcome[0]),
             rules.toArray(new Rule[0])));
   }
 
@@ -147,6 +146,11 @@ public final class Flag {
     return defaultWhenStale;
   }
 
+  /** Null without targets. */
+  KeyTable keys() {
+    return policy.keys;
+  }
+
   boolean isSubstitute() {
     return isSubstitute;
   }
@@ -163,9 +167,9 @@ public final class Flag {
         return off;
       }
     }
-    Outcome target = policy.targets == null ? null : policy.targets.get(evaluation.subject.key());
-    if (target != null) {
-      return target;
+    int list = policy.keys == null ? -1 : policy.keys.find(evaluation.subject.key());
+    if (list >= 0) {
+      return policy.targets[list];
     }
     for (Rule rule : policy.rules) {
       if (Clause.allHold(rule.when, evaluation)) {

@@ -1,11 +1,9 @@
 package pennon.internal.eval;
 
 import java.util.ArrayList;
-import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import pennon.internal.json.Fields;
-import pennon.internal.operators.Sets;
 
 /** A segment's lists and rules. */
 public final class Segment {
@@ -24,13 +22,16 @@ public final class Segment {
 
   private record Rule(Clause[] when, Share share) {}
 
-  private final Set<String> included;
-  private final Set<String> excluded;
+  /** Comes before the list of excluded keys, so that a key in both is excluded. */
+  private static final int INCLUDED = 0;
+
+  final KeyTable keys;
   private final Rule[] rules;
 
-  Segment(Fields state, List<StateKey> uses) {
-    included = Sets.compact(new HashSet<>(state.only(FIELDS).texts("included")));
-    excluded = Sets.compact(new HashSet<>(state.texts("excluded")));
+  Segment(Fields state, List<StateKey> uses, KeyTable.Builder lists) {
+    lists.add(state.only(FIELDS), "included");
+    lists.add(state, "excluded");
+    keys = lists.build();
     List<Rule> read = new ArrayList<>();
     for (Fields rule : state.objects("rules")) {
       Share share = null;
@@ -48,12 +49,9 @@ public final class Segment {
   }
 
   boolean contains(Evaluation evaluation) {
-    String key = evaluation.subject.key();
-    if (excluded.contains(key)) {
-      return false;
-    }
-    if (included.contains(key)) {
-      return true;
+    int list = keys.isEmpty() ? -1 : keys.find(evaluation.subject.key());
+    if (list >= 0) {
+      return list == INCLUDED;
     }
     for (Rule rule : rules) {
       if (Clause.allHold(rule.when, evaluation)

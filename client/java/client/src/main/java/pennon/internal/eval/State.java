@@ -11,7 +11,7 @@ import pennon.internal.usage.Result;
 /**
  * One flag or segment, ready for evaluation.
  *
- * @param json the state as received, for the disk cache and as the base of edits
+ * @param source the state as JSON, for the disk cache and as the base of edits
  * @param uses the states that it names, as often as it names them
  * @param flag null unless it is a flag whose variants and switches are readable
  * @param segment null unless it is a readable segment
@@ -21,7 +21,7 @@ import pennon.internal.usage.Result;
 public record State(
     StateKey key,
     Digest hash,
-    byte[] json,
+    Source source,
     long changedAt,
     List<StateKey> uses,
     Flag flag,
@@ -36,6 +36,11 @@ public record State(
 
   /** Keeps the JSON's source, if it is not null, instead of encoding it again. */
   public static State read(Object json, byte[] source) {
+    return read(json, source, null);
+  }
+
+  /** With {@code baseKeys}, the state's lists of keys may be edits. */
+  static State read(Object json, byte[] source, KeyTable baseKeys) {
     Fields fields = Fields.of(json);
     StateKey key = StateKey.of(fields);
     Digest hash = Digest.parse(fields.text("hash"));
@@ -43,30 +48,41 @@ public record State(
     long changedAt = 0;
     Flag flag = null;
     Segment segment = null;
+    KeyTable keys = null;
     String problem = null;
     try {
       changedAt = fields.count("changed_at");
       if (key.kind().equals(StateKey.FLAG)) {
         // The first step is all that a kill switch needs, so it survives a failure of the second.
         flag = Flag.withoutPolicy(fields);
-        flag = Flag.read(fields, uses);
+        flag = Flag.read(fields, uses, new KeyTable.Builder(baseKeys));
+        keys = flag.keys();
       } else if (key.kind().equals(StateKey.SEGMENT)) {
-        segment = new Segment(fields, uses);
+        segment = new Segment(fields, uses, new KeyTable.Builder(baseKeys));
+        keys = segment.keys;
       }
     } catch (InvalidDataException e) {
       problem = e.getMessage();
       uses.clear();
     }
+    if (source == null && baseKeys == null) {
+      source = Json.write(json);
+    }
     return new State(
         key,
         hash,
-        source == null ? Json.write(json) : source,
+        new Source(fields, keys, source),
         changedAt,
         List.copyOf(uses),
         flag,
         segment,
         problem,
         new Counter(key.key(), Result.NOT_FOUND, null));
+  }
+
+  /** The complete state. */
+  public byte[] json() {
+    return source.json();
   }
 
   @Override

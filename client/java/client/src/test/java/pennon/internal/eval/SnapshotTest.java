@@ -6,9 +6,9 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.util.ArrayList;
 import java.util.Collections;
-import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.TreeMap;
 import java.util.function.Supplier;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -39,9 +39,9 @@ class SnapshotTest {
     }
   }
 
-  private static Object sorted(Object json) {
+  static Object sorted(Object json) {
     if (json instanceof Map<?, ?> map) {
-      Map<Object, Object> copy = new HashMap<>();
+      Map<Object, Object> copy = new TreeMap<>();
       map.forEach((name, value) -> copy.put(name, sorted(value)));
       return copy;
     }
