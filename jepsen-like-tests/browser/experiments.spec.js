@@ -112,3 +112,13 @@ test('the list says that an experiment is paused, and its page which variant was
   await ui.open('experiments/layout');
   await ui.sees('The variant on (true) was shipped.');
 });
+
+test('the form offers one exposure per subject, and keeps the rest of the retention', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await cluster.write({ op: 'put', kind: 'retention', key: 'staging', value: { days: 120 } });
+  await ui.open('experiments/+');
+  await ui.click('Keep one exposure per subject');
+  await ui.confirm('Save');
+  await expect(page.getByText('stores every exposure')).toBeHidden();
+  expect((await cluster.call('retentions/staging')).value).toEqual({ days: 120, repeats: false });
+});
