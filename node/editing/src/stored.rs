@@ -33,9 +33,12 @@ pub fn metric(view: &Machine, key: &str) -> Option<Metric> {
 
 /// A segment without its subject keys. Skipping a million keys is much faster than reading them.
 pub(crate) fn segment_rules(text: &str) -> Option<Segment> {
-    let fields = pennon_raft_store::raw_fields(text)?;
-    let rules: Value = fields.get("rules").unwrap_or(&"null").parse().ok()?;
-    Segment::from_stored(&serde_json::json!({"rules": rules})).ok()
+    let mut fields = pennon_raft_store::raw_fields(text)?;
+    fields.retain(|name, _| name != "included" && name != "excluded");
+    let parsed = fields
+        .into_iter()
+        .map(|(name, text)| Some((name, text.parse::<Value>().ok()?)));
+    Segment::from_stored(&parsed.collect::<Option<Value>>()?).ok()
 }
 
 /// The segments that a policy or a segment names.

@@ -5,7 +5,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{StoredValue, require};
-use crate::exposures::parse_time;
 
 /// Says that an environment has all outcomes up to a time. Its key is their name. Experiments that read them wait for it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -19,7 +18,8 @@ pub struct Watermark {
 impl Watermark {
     /// The time in Unix milliseconds, or 0 if it is invalid.
     pub fn time_ms(&self) -> u64 {
-        parse_time(&self.complete_until).unwrap_or(0)
+        let time = self.complete_until.parse::<jiff::Timestamp>();
+        time.map_or(0, |time| time.as_millisecond().max(0) as u64)
     }
 }
 
