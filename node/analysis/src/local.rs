@@ -27,6 +27,9 @@ const NONE: u32 = u32::MAX;
 pub fn summed(store: &Exposures, index: &Index, query: &Query) -> io::Result<Summed> {
     let phase = Phase::new(index, query);
     let mut summed = phase.summed();
+    if !query.is_for_guard {
+        summed.arrivals = phase.arrivals();
+    }
     let keys = |subjects: Vec<u32>| {
         let mut keys = Vec::new();
         for number in subjects.into_iter().map(|one| index.origins[one as usize]) {
@@ -523,9 +526,7 @@ impl<'a> Phase<'a> {
             values: used,
             ..all.into()
         };
-        if !query.is_for_guard {
-            summed.arrivals = self.arrivals();
-        }
+
         checks::run(&mut summed, query);
         summed
     }

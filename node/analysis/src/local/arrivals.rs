@@ -17,7 +17,7 @@ const EXPECTED_MIN: f64 = 10.0;
 const EARLY_MIN: i64 = 20;
 
 impl Phase<'_> {
-    pub(super) fn arrivals(&self) -> Arrivals {
+    pub(crate) fn arrivals(&self) -> Arrivals {
         let mut measures = self.query.measures();
         measures.sort_by_key(|measure| measure.event);
         measures.dedup_by_key(|measure| measure.event);

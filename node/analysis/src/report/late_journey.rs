@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::tests::{START_MS, Trial};
 use super::*;
+use crate::local::Phase;
 use crate::sums::DAY_MS;
 
 const HOUR_MS: u64 = DAY_MS / 24;
@@ -21,7 +22,13 @@ fn trial(window_days: u64) -> Trial {
 fn look(trial: &mut Trial, after_ms: u64) -> ExperimentResults {
     trial.query.now_ms = START_MS + after_ms;
     trial.query.times = 1..=trial.query.now_ms.min(trial.query.windows_end_ms);
-    trial.report(&trial.summed()).totals()
+    let phase = Phase::new(&trial.index, &trial.query);
+    trial
+        .report(&Summed {
+            arrivals: phase.arrivals(),
+            ..phase.summed()
+        })
+        .totals()
 }
 
 /// Both variants convert at 25%, and `on` within the hour. A nightly job imports the orders, and stalls in every other run.
@@ -142,7 +149,10 @@ fn a_stall_after_the_last_enrollment_is_reported_but_a_natural_end_is_not() {
                 trial.track(subject, time_ms as i64, "buy", 1.0);
             }
         }
-        assert_eq!(warns(&trial.results(), "stalled-outcomes"), is_reported);
+        assert_eq!(
+            warns(&look(&mut trial, 30 * DAY_MS), "stalled-outcomes"),
+            is_reported
+        );
     }
 }
 
@@ -167,7 +177,10 @@ fn dates_without_a_time_are_reported_but_the_habits_of_regular_users_are_not() {
                 trial.track(subject, (day as i64 + more) * DAY_MS as i64, "buy", 1.0)
             });
         }
-        assert_eq!(warns(&trial.results(), "early-outcomes"), is_reported);
+        assert_eq!(
+            warns(&look(&mut trial, 30 * DAY_MS), "early-outcomes"),
+            is_reported
+        );
     }
 }
 
