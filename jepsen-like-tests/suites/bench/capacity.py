@@ -25,7 +25,7 @@ LATE_DAYS = 2
 def node(repeats: bool) -> Iterator[Cluster]:
     with (
         tempfile.TemporaryDirectory() as folder,
-        Cluster(Path(folder), 1, "--exposures-rate 10000000", environment="e") as c,
+        Cluster(Path(folder), 1, "--exposures-rate 1000000", environment="e") as c,
     ):
         c.write(put("retention", "e", {"repeats": repeats}))
         c.cli("metric create buy --kind conversion --window 7d")
