@@ -39,6 +39,10 @@ pub(super) fn all() -> Value {
         let [object, list] = ["Object", "List"].map(|suffix| spec.title() + suffix);
         all[&object] = all["Object"].clone();
         all[&object]["properties"]["value"] = reference(spec.schema);
+        // The key of a watermark is an event name, which can be any text.
+        if spec.kind != Kind::Watermark {
+            all[&object]["properties"]["key"] = reference("Key");
+        }
         all[&list] = all["List"].clone();
         all[&list]["properties"]["items"]["items"] = reference(&object);
     }
