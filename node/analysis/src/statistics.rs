@@ -267,6 +267,7 @@ pub fn decide(
 }
 
 /// Whether the sequential test finds a variant worse than the control, as one of so many tests.
+#[doc(hidden)]
 pub fn is_harmed(
     [control, variant]: [Sample; 2],
     kind: MetricKind,

@@ -203,6 +203,7 @@ object_kinds! {
         check_value: |_, json| Erasure::parse(json).map(drop),
     },
     /// How far the outcomes with this name have arrived.
+    #[doc(hidden)]
     Watermark => KindSpec {
         name: "watermark",
         scoped: true,

@@ -19,6 +19,7 @@ pub struct EventRetention {
     pub events: Option<u64>,
     /// With false, an experiment keeps only the first exposure of each subject. Its results stay the same. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
     pub repeats: Option<bool>,
 }
 

@@ -10,6 +10,7 @@ use super::{StoredValue, require};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
+#[doc(hidden)]
 pub struct Watermark {
     /// The time, in RFC 3339. It cannot move back, or into the future.
     pub complete_until: String,
