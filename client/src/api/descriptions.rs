@@ -52,6 +52,8 @@ api_types! {
         activity: Vec<FlagActivity>,
         /// Its rules in evaluation order, if `detailed`.
         rules: Vec<RuleDescription>,
+        /// The flags that have it as a prerequisite here, if `detailed`.
+        dependents?: Vec<String>,
         /// What its default serves. Without a policy, what enabling the flag would serve.
         default: String,
         /// If `detailed`, and its policy was created by a disable: the version of that. A draft treats it as no policy.

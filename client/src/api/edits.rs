@@ -24,6 +24,8 @@ api_types! {
         id?: String,
         /// The rule's clauses. Their `values` may be comma-separated text.
         when?: Vec<Value>,
+        /// Instead of `when` in `change_rule`: clauses that each replace the one on their attribute, or are added.
+        conditions?: Vec<Value>,
         /// The variant of a rule or of targeted subjects. A boolean flag also takes `"true"` and `"false"`.
         variant?: String,
         /// Instead of `variant`: percentages by variant. The off variant takes up the difference to 100.

@@ -210,6 +210,8 @@ api_types! {
 
     /// What an experiment shows so far. It stays valid however often it is read.
     struct Verdict {
+        /// `text` for a screen, if that differs: a boolean's variants read true and false.
+        screen_text?: String,
         /// The conclusion.
         outcome: String [extend("enum" = ["winner", "inconclusive", "not_enough_data", "invalid"])],
         /// The best variant, which may be the control.

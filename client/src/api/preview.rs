@@ -18,6 +18,8 @@ api_types! {
         drafts?: Vec<DraftEdit> [length(max = 500)],
         /// Changes the subject keys of a segment.
         members?: MembersEdit,
+        /// Changes a rule of a segment.
+        segment_rule?: SegmentRuleEdit,
         /// Copies a policy to another environment.
         promote?: PromoteEdit,
         /// Copies a flag under a new key.
@@ -47,6 +49,17 @@ api_types! {
         edits: Vec<super::TargetingEdit> [length(min = 1, max = 100)],
         /// The time for which the change set will be scheduled, in RFC 3339. The edits then follow the changes before it.
         at?: String,
+    }
+
+    /// An edit of a segment's rules. They are named by their position, and serve nothing.
+    #[serde(deny_unknown_fields)]
+    struct SegmentRuleEdit {
+        /// The environment.
+        environment: String,
+        /// The segment. `add_rule` creates it if necessary.
+        segment: String,
+        /// With `add_rule`, `change_rule`, `move_rule` or `remove_rule`.
+        edit: super::TargetingEdit,
     }
 
     /// A policy as it was, without a rollout that has been cancelled since.
@@ -187,6 +200,8 @@ api_types! {
         warnings: Vec<Warning> as "Vec<schema::Warning>",
         /// The affected environments that are protected.
         protected: Vec<String>,
+        /// In a dry run: whether one of them has the setting `always_confirm`.
+        always_confirm?: bool,
         /// The first 20 affected flags, including dependents.
         effects: Vec<FlagEffect>,
         /// The number of affected flags.

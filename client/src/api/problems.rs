@@ -77,6 +77,8 @@ api_types! {
         vendor?: String,
         /// With the code `managed`: the pending change of the rollout, or the experiment.
         owner?: super::ObjectName,
+        /// Of a typed edit: the field that is invalid.
+        field?: String,
     }
 
     /// A validation error.

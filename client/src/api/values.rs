@@ -62,6 +62,8 @@ api_types! {
         description?: String,
         /// Warns users before a change. It does not restrict writes.
         protected?: bool,
+        /// If it is protected: whether the CLI also asks on a terminal before an enable, a put or a delete.
+        always_confirm?: bool,
         /// Whether changes to what it serves need another person's approval.
         require_approval?: bool,
         /// Whether every disable is a hold, which only an explicit enable lifts.

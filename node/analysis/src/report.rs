@@ -20,6 +20,8 @@ use jiff::Timestamp;
 use pennon_client::api::{
     Breakdown, BreakdownGroup, DailyResult, ExperimentResults, OutcomeCounts, SampleRatio,
 };
+use pennon_editing::present::results::labelled;
+use pennon_evaluator::document::Flag;
 use pennon_raft_store::values::{
     BreakdownSums, ExperimentConfig, ExperimentDesign, ExperimentPhase, FindingKind, Pause,
     PhaseSums,
@@ -184,6 +186,12 @@ impl<'a> Report<'a> {
         let mut results = self.totals();
         results.daily = self.daily();
         results
+    }
+
+    /// The verdict in the words of the flag, unless it reads the same.
+    pub fn screen_text(self, results: &ExperimentResults, flag: Option<&Flag>) -> Option<String> {
+        let text = verdict::verdict(self, &labelled(flag, results.clone())).text;
+        (text != results.verdict.text).then_some(text)
     }
 
     fn totals(self) -> ExperimentResults {

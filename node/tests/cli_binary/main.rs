@@ -51,6 +51,7 @@ mod relays;
 mod releases;
 mod replay;
 mod retention;
+mod rules;
 mod support;
 mod tokens;
 mod webhooks;

@@ -118,6 +118,16 @@ fn an_error_names_the_option_and_the_nearest_name() {
         ("flag require shop mial -e a", "Did you mean mail?"),
         ("segment get bta -e a", "Did you mean beta?"),
         ("audit --from noon", "--from: "),
+        ("rule edit shop 1 -e a --serve onn=5", "--serve: "),
+        ("rule move shop 1 -e a --to 9", "--to: "),
+        (
+            "flag edit shop --remove-variant off",
+            "--remove-variant off: it is served while",
+        ),
+        (
+            "flag edit shop --remove-variant on",
+            "--remove-variant on: it is still used by policy shop in a;",
+        ),
     ] {
         node.run(line).complains(text);
     }

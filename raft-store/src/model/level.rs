@@ -69,6 +69,9 @@ pub const CANARY_COVERAGE: u32 = 14;
 /// The level from which experiments wait for watermarks.
 pub(crate) const WATERMARKS: u32 = 14;
 
+/// The level from which an environment can have the setting `always_confirm`.
+pub(crate) const ALWAYS_CONFIRM: u32 = 14;
+
 /// The level from which an environment can keep one exposure per subject.
 #[doc(hidden)]
 pub const FIRST_EXPOSURES: u32 = 14;

@@ -52,6 +52,7 @@ fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
     for write in decided.writes.iter().filter(is_environment) {
         let settings = parsed(write.value.as_deref());
         for (field, needs) in [
+            ("always_confirm", crate::model::level::ALWAYS_CONFIRM),
             ("hold_disables", KILL_SWITCHES),
             ("protect_read_flags", crate::model::level::USAGE_COUNTS),
             ("live_review", crate::model::level::LIVE_REVIEWS),

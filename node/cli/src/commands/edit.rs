@@ -94,19 +94,20 @@ impl ReviewArgs {
                 (Err(failure), Some(edit)) if older_node::is_unsupported(&failure) => {
                     older_node::preview(asking, &request, edit, &self.why).await?
                 }
-                (Err(failure), Some(edit)) => {
+                (Err(failure), _) => {
                     let code = failure.refusal().code.as_deref().and_then(Code::parse);
-                    // Only this kind of problem names an owner.
-                    let invalid =
-                        serde_json::from_value::<ValidationProblem>(failure.problem()).ok();
+                    // Only this kind of problem names an owner or a field.
+                    let invalid: ValidationProblem =
+                        serde_json::from_value(failure.problem()).unwrap_or_default();
                     return Err(explained(
                         failure,
                         code,
-                        invalid.and_then(|one| one.owner),
-                        edit,
+                        invalid.owner,
+                        invalid.field.as_deref(),
+                        &request,
                     ));
                 }
-                (response, _) => response?,
+                (Ok(response), _) => response,
             };
             let mut body = response.json();
             let mut preview = response.into_inner();
@@ -268,20 +269,37 @@ impl ReviewArgs {
     }
 }
 
-/// Gives a refused edit its exit code, and the command that helps.
+/// Gives a refused edit its exit code, the option at fault, and the command that helps.
 fn explained(
     failure: Failure,
     code: Option<Code>,
     owner: Option<ObjectName>,
-    edit: &FlagEdit,
+    field: Option<&str>,
+    request: &PreviewRequest,
 ) -> Failure {
-    let FlagEdit {
-        environment, flag, ..
-    } = edit;
+    let (environment, flag, edit) = match (&request.edit, &request.segment_rule) {
+        (Some(one), _) if let [edit] = &one.edits[..] => (&one.environment, one.flag.clone(), edit),
+        (_, Some(one)) => (
+            &one.environment,
+            format!("--segment {}", one.segment),
+            &one.edit,
+        ),
+        _ => return failure,
+    };
+    let option = match (field, edit.op.as_str()) {
+        (Some("when"), _) => "--when: ",
+        (Some("conditions"), _) => "--condition: ",
+        (Some("percentages"), "add_rule" | "change_rule") => "--serve: ",
+        (Some("position"), "move_rule") => "--to: ",
+        (Some("position"), _) => "--position: ",
+        _ => "",
+    };
     // In JSON, these errors have the CLI's own form, with `exit_code`.
     let failure = match code {
         Some(Code::InvalidEdit | Code::Managed | Code::RulePosition | Code::UnknownRule) => {
-            Failure::other(failure.problem()["detail"].as_str().unwrap_or_default())
+            Failure::other(
+                option.to_owned() + failure.problem()["detail"].as_str().unwrap_or_default(),
+            )
         }
         _ => failure,
     };

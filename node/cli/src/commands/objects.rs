@@ -42,8 +42,8 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
             yes,
             why,
         }) => super::edit::environment::copy(&asking, from, key, why, yes).await,
-        ObjectCommand::DeleteEnvironment { command, yes } => {
-            super::edit::environment::delete(&asking, command.key, command.why, yes).await
+        ObjectCommand::DeleteEnvironment(command) => {
+            super::edit::environment::delete(&asking, command.key, command.why, command.yes).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Create { key, why, .. }) => {
             let place = ObjectName::new(Kind::Environment.as_str(), None, &key);

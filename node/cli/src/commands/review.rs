@@ -8,7 +8,7 @@ use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
 
 use super::write::WriteArgs;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::output::terminal::{
     Paint, Terminal, agree, ask_reason, is_interactive, object_name, shown,
@@ -25,9 +25,9 @@ pub(crate) enum Review {
     /// Nothing: the command has its own review, only creates something, or is a kill switch.
     #[default]
     None,
-    /// The review, on stderr.
-    Print,
-    /// The same, however long it takes.
+    /// The review, on stderr. Unless `yes`, an environment with `always_confirm` adds the question.
+    Print { yes: bool },
+    /// The review, however long it takes.
     PrintWhole,
     /// On a terminal, the review and, unless `yes`, the question.
     Ask { yes: bool },
@@ -35,11 +35,11 @@ pub(crate) enum Review {
 
 impl Review {
     /// Counting the history that a setting deletes can take long, and must come before the loss.
-    pub(super) fn of(object: &ObjectName) -> Self {
+    pub(super) fn of(object: &ObjectName, yes: bool) -> Self {
         if object.kind == Kind::Setting.as_str() {
             Self::PrintWhole
         } else {
-            Self::Print
+            Self::Print { yes }
         }
     }
 
@@ -50,32 +50,45 @@ impl Review {
         why: &WriteArgs,
         operation: &O,
     ) -> Result<WriteArgs, Failure> {
+        let may_ask = self == Self::Print { yes: false } && is_interactive();
         let is_wanted = match self {
             Self::None => false,
-            Self::Print | Self::PrintWhole => asking.terminal.is_table(),
+            Self::Print { .. } | Self::PrintWhole => may_ask || asking.terminal.is_table(),
             Self::Ask { .. } => is_interactive(),
         };
         if !is_wanted || why.is_dry_run() {
             return Ok(why.clone());
         }
         let dry_run = asking.question(DryRun::new(why.on(operation.clone())));
-        let Self::Ask { yes } = self else {
-            let wait = if self == Self::PrintWhole {
+        let (preview, yes) = if let Self::Ask { yes } = self {
+            (dry_run.await?.into_inner(), yes)
+        } else {
+            let wait = if may_ask || self == Self::PrintWhole {
                 Duration::MAX
             } else {
                 WAIT_MAX
             };
             match tokio::time::timeout(wait, dry_run).await {
-                Ok(Ok(preview)) => print_aside(preview.into_inner())?,
-                // The write fails in the same way, and says more.
-                Ok(Err(_)) => {}
-                Err(_) => asking
-                    .terminal
-                    .note("note: the review took too long, and is left out"),
+                Ok(Ok(preview)) if may_ask && preview.always_confirm == Some(true) => {
+                    (preview.into_inner(), false)
+                }
+                // The write might succeed a moment later, without its question.
+                Ok(Err(failure)) if may_ask && failure.exit() == Exit::Unreachable => {
+                    return Err(failure);
+                }
+                Ok(Ok(preview)) if asking.terminal.is_table() => {
+                    return print_aside(preview.into_inner()).map(|()| why.clone());
+                }
+                // After a refusal, the write fails in the same way, and says more.
+                Ok(_) => return Ok(why.clone()),
+                Err(_) => {
+                    asking
+                        .terminal
+                        .note("note: the review took too long, and is left out");
+                    return Ok(why.clone());
+                }
             }
-            return Ok(why.clone());
         };
-        let preview = dry_run.await?.into_inner();
         print_aside(preview.clone())?;
         let why = why
             .after_live(asking, operation.clone(), asks(why, &preview, yes, false))

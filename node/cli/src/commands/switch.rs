@@ -24,6 +24,10 @@ pub struct EnableCommand {
     #[command(flatten)]
     policy: PolicyArgs,
 
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     why: WriteArgs,
 
@@ -71,14 +75,20 @@ impl EnableCommand {
             enable,
             &self
                 .why
-                .with_review(Review::Print)
+                .with_review(Review::Print { yes: self.yes })
                 .with_live(self.live.clone()),
         )
         .await?;
         let state = asking.terminal.paint("enabled", Paint::Good);
         report(asking, &scope.env, flag, &state, &answer)?;
-        if asking.terminal.is_table() && answer.previous_version != Some(answer.version) {
-            serves(asking, &scope.env, flag).await;
+        if asking.terminal.is_table() {
+            serves(
+                asking,
+                &scope.env,
+                flag,
+                answer.previous_version != Some(answer.version),
+            )
+            .await;
         }
         Ok(())
     }
@@ -224,16 +234,16 @@ fn report(
 }
 
 /// Says what a flag serves that was just enabled without targeting, or in vain.
-async fn serves(asking: &Asking, environment: &str, flag: &str) {
+async fn serves(asking: &Asking, environment: &str, flag: &str, was_off: bool) {
     // The write is done whether or not this read succeeds.
     let described = describe::flags(asking, environment, &[flag.into()]).await;
     for one in described.into_iter().flatten() {
         let note = match one.state.as_str() {
             "archived" => format!(
-                "the flag is archived, so callers still get the default in their code. To \
+                "the flag is archived, so it stays hidden, and callers still get the default in their code. To \
                  restore it: pennon flag archive {flag} --restore"
             ),
-            _ if one.summary == one.default => format!(
+            _ if was_off && one.summary == one.default => format!(
                 "the flag has no rules or targets, and serves {} to all subjects",
                 one.default
             ),

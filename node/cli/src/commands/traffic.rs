@@ -5,12 +5,15 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{FlagTraffic, ResultSeries, ServiceReads, ops};
+use pennon_editing::present::words::label;
+use pennon_evaluator::document::Flag;
 
 use super::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Cell, counted, shown};
 use crate::remote::connection::Asking;
+use crate::remote::describe;
 
 const TREND_WIDTH: usize = 30;
 
@@ -38,14 +41,15 @@ impl UsageCommand {
         let env = &self.scope.env;
         let get = ops::GetFlagTraffic::new(env, &self.key).period(self.period);
         let found = asking.call(get).await?;
-        match asking.terminal.is_table() {
-            true => print(asking, &found),
-            false => asking.terminal.value(&found.json()),
+        if !asking.terminal.is_table() {
+            return asking.terminal.value(&found.json());
         }
+        let flag = describe::definition(asking, &self.key).await;
+        print(asking, &found, flag.as_ref())
     }
 }
 
-fn print(asking: &Asking, traffic: &FlagTraffic) -> Result<(), Failure> {
+fn print(asking: &Asking, traffic: &FlagTraffic, flag: Option<&Flag>) -> Result<(), Failure> {
     let terminal = &asking.terminal;
     let reads = traffic
         .series
@@ -60,7 +64,10 @@ fn print(asking: &Asking, traffic: &FlagTraffic) -> Result<(), Failure> {
         moment(&traffic.start)
     )))?;
     if !traffic.series.is_empty() {
-        let rows = traffic.series.iter().map(|one| series_row(one, total));
+        let rows = traffic
+            .series
+            .iter()
+            .map(|one| series_row(flag, one, total));
         print_rows(
             asking,
             &["RESULT", "COUNT", "SHARE", "SINCE", "TREND"],
@@ -75,7 +82,7 @@ fn print(asking: &Asking, traffic: &FlagTraffic) -> Result<(), Failure> {
         terminal.line("")?;
         let rows = services
             .into_iter()
-            .map(|(name, reads)| service_row(name, &reads));
+            .map(|(name, reads)| service_row(flag, name, &reads));
         print_rows(asking, &["SERVICE", "LAST READ", "RUNNING TOTALS"], rows)?;
     }
     if let Some(change) = traffic.changes.last() {
@@ -96,10 +103,10 @@ fn is_about_attribute(result: &str) -> bool {
     matches!(result, "missing_attribute" | "wrong_attribute_type")
 }
 
-fn result_name(result: &str, name: Option<&str>) -> String {
+fn result_name(flag: Option<&Flag>, result: &str, name: Option<&str>) -> String {
     let name = name.unwrap_or_default();
     match result {
-        "variant" => name.into(),
+        "variant" => label(flag, name).into(),
         "default" => "(default in code)".into(),
         "bulk" => "(all flags)".into(),
         "missing_attribute" => format!("(without {name})"),
@@ -108,10 +115,10 @@ fn result_name(result: &str, name: Option<&str>) -> String {
     }
 }
 
-fn series_row(series: &ResultSeries, total: u64) -> Vec<Cell> {
+fn series_row(flag: Option<&Flag>, series: &ResultSeries, total: u64) -> Vec<Cell> {
     let share = 100.0 * series.total as f64 / total.max(1) as f64;
     vec![
-        result_name(&series.result, series.name.as_deref()).into(),
+        result_name(flag, &series.result, series.name.as_deref()).into(),
         series.total.to_string().into(),
         format!("{share:.1}%").into(),
         moment(&series.first_at).into(),
@@ -119,13 +126,13 @@ fn series_row(series: &ResultSeries, total: u64) -> Vec<Cell> {
     ]
 }
 
-fn service_row(service: &str, reads: &[&ServiceReads]) -> Vec<Cell> {
+fn service_row(flag: Option<&Flag>, service: &str, reads: &[&ServiceReads]) -> Vec<Cell> {
     let times = reads.iter().map(|one| &one.last_at);
     let last = times.max_by_key(|time| time.parse::<jiff::Timestamp>().ok());
     let totals = reads.iter().map(|one| {
         format!(
             "{} {}",
-            result_name(&one.result, one.name.as_deref()),
+            result_name(flag, &one.result, one.name.as_deref()),
             one.count
         )
     });

@@ -44,6 +44,10 @@ pub struct PutCommand {
     #[command(flatten)]
     precondition: PutPrecondition,
 
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     why: WriteArgs,
 
@@ -79,6 +83,10 @@ pub struct DeleteCommand {
     /// Skip the version check, discarding any concurrent change
     #[arg(long)]
     force: bool,
+
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    pub(super) yes: bool,
 
     #[command(flatten)]
     pub(super) why: WriteArgs,
@@ -182,6 +190,10 @@ pub struct ChangeCommand {
     #[arg(short, long, value_name = "FILE")]
     file: PathBuf,
 
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     why: WriteArgs,
 
@@ -217,7 +229,7 @@ impl PutCommand {
             precondition,
             &self
                 .why
-                .with_review(Review::of(place))
+                .with_review(Review::of(place, self.yes))
                 .with_live(self.live.clone()),
         )
         .await
@@ -233,7 +245,7 @@ impl DeleteCommand {
             (false, Some(version)) => Expected::At(version),
             (false, None) => Expected::At(asking.get(place).await?.version),
         };
-        let why = self.why.with_review(Review::of(place));
+        let why = self.why.with_review(Review::of(place, self.yes));
         let answer = why.write(asking, place, None, precondition).await;
         let answer = answer.map_err(|failure| again(failure, place, "delete"))?;
         report(asking, &place.key, &answer, |versions| match versions {
@@ -256,7 +268,7 @@ impl DeleteCommand {
             }
         }
         changes.push(delete(flag, self.if_version.unwrap_or(current)));
-        post_and_report(asking, &json!(changes), &self.why).await
+        post_and_report(asking, &json!(changes), &self.why, self.yes).await
     }
 }
 
@@ -318,12 +330,18 @@ pub async fn change(command: ChangeCommand, asking: Asking) -> Result<(), Failur
         &asking,
         &read_file(&command.file)?,
         &command.why.with_live(command.live.clone()),
+        command.yes,
     )
     .await
 }
 
-async fn post_and_report(asking: &Asking, changes: &Value, why: &WriteArgs) -> Result<(), Failure> {
-    let written = post(asking, changes, &why.with_review(Review::Print)).await?;
+async fn post_and_report(
+    asking: &Asking,
+    changes: &Value,
+    why: &WriteArgs,
+    yes: bool,
+) -> Result<(), Failure> {
+    let written = post(asking, changes, &why.with_review(Review::Print { yes })).await?;
     let terminal = &asking.terminal;
     if !terminal.is_table() {
         terminal.value(&written.json())?;

@@ -1,6 +1,8 @@
 //! Draws the results of an experiment.
 
-use pennon_client::api::{Breakdown, Comparison, ExperimentResults, MetricResult, VariantResult};
+use pennon_client::api::{
+    Breakdown, Comparison, ExperimentResults, MetricResult, VariantResult, Verdict,
+};
 
 use super::terminal::{Cell, Paint, Terminal, age, or_dash, shown};
 
@@ -48,7 +50,10 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
     } else {
         Paint::Bold
     };
-    lines.push(format!("\n{}", terminal.paint(shown(&verdict.text), paint)));
+    lines.push(format!(
+        "\n{}",
+        terminal.paint(shown(text_of(verdict)), paint)
+    ));
     lines.extend(plan(results));
     lines.extend(schedule(results).as_deref().map(shown));
     lines.extend(results.final_at.as_deref().map(|time| {
@@ -61,7 +66,8 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
         let mark = earlier.verdict.provisional.map_or("", |_| " (provisional)");
         lines.push(shown(&format!(
             "Phase {}{mark}: {}",
-            earlier.phase, earlier.verdict.text
+            earlier.phase,
+            text_of(&earlier.verdict)
         )));
     }
     lines.extend(
@@ -135,6 +141,10 @@ pub(crate) fn render(terminal: &Terminal, results: &ExperimentResults) -> String
     };
     lines.push(terminal.paint(intervals, Paint::Dim));
     lines.join("\n")
+}
+
+fn text_of(verdict: &Verdict) -> &str {
+    verdict.screen_text.as_ref().unwrap_or(&verdict.text)
 }
 
 /// Of each variant, a number.

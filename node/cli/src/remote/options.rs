@@ -28,6 +28,7 @@ impl Given {
         let field = field.trim_end_matches("_seconds").trim_end_matches("_ms");
         name.trim_start_matches("add_").trim_end_matches('s') == field.trim_end_matches('s')
             || (name == "serve" && field == "variant")
+            || (name == "condition" && field == "when")
     }
 }
 
@@ -108,7 +109,7 @@ fn named_objects(option: &Given, environment: Option<&str>) -> Vec<ObjectName> {
     let mut objects = Vec::new();
     for value in &option.values {
         let (kind, environment, keys) = match option.label.as_str() {
-            "--when" if let Some((_, keys)) = value.split_once("in_segment ") => {
+            "--when" | "--condition" if let Some((_, keys)) = value.split_once("in_segment ") => {
                 ("segment", environment, keys)
             }
             "--holdout" => ("segment", environment, value.as_str()),

@@ -4,6 +4,7 @@
 //! diffs, its warnings and the subjects that it moves.
 
 pub(crate) mod buckets;
+pub mod conditions;
 pub(crate) mod draft;
 mod duplicate;
 mod effects;
@@ -43,6 +44,9 @@ pub(crate) struct Edited {
 pub enum EditError {
     #[error("{0}")]
     Invalid(String),
+    /// As `Invalid`, in one field of a typed edit.
+    #[error("{1}")]
+    InvalidField(&'static str, String),
     #[error("name the one column that holds the ids; the first row has: {0:.200}")]
     AmbiguousColumn(String),
     #[error("limit exceeded: more than {0} ids")]
@@ -73,11 +77,27 @@ impl EditError {
     /// Of a typed edit that is invalid: its code in the API.
     pub fn code(&self) -> Option<Code> {
         match self {
-            Self::Invalid(_) => Some(Code::InvalidEdit),
+            Self::Invalid(_) | Self::InvalidField(..) => Some(Code::InvalidEdit),
             Self::Managed { .. } => Some(Code::Managed),
             Self::UnknownRule(_) => Some(Code::UnknownRule),
             Self::Position(_) => Some(Code::RulePosition),
             _ => None,
+        }
+    }
+
+    /// The field of the typed edit that is invalid.
+    pub fn field(&self) -> Option<&'static str> {
+        match self {
+            Self::InvalidField(field, _) => Some(field),
+            Self::Position(_) => Some("position"),
+            _ => None,
+        }
+    }
+
+    fn in_field(self, field: &'static str) -> Self {
+        match self {
+            Self::Invalid(why) => Self::InvalidField(field, why),
+            other => other,
         }
     }
 

@@ -3,6 +3,7 @@
 mod environment;
 mod policy;
 mod request;
+mod segment_rules;
 mod undo;
 
 use std::cell::Cell;

@@ -8,6 +8,7 @@ use pennon_evaluator::document::{Clause, Flag, Policy, Prerequisite, Rollout, Ru
 use pennon_evaluator::lint::Warning;
 
 use super::buckets::Place;
+use super::conditions::Conditions;
 use super::percentages::{self, Split};
 use super::{EditError, note};
 use crate::managed::{Owner, Owners};
@@ -28,8 +29,7 @@ pub enum Edit {
     ChangeRule {
         rule: String,
         id: Option<String>,
-        when: Option<Vec<Clause>>,
-        options: super::values::GivenOptions,
+        when: Option<Conditions>,
         serve: Option<Choice>,
     },
     MoveRule {
@@ -109,14 +109,13 @@ impl Targeting {
                 rule.id = id;
                 let last = insertion_point(&self.policy.rules, &self.owners) + 1;
                 let position = position.unwrap_or(last);
-                self.insert(rule, position)?;
+                insert(&mut self.policy.rules, rule, position)?;
                 self.new_split = Some(Some(position - 1));
             }
             Edit::ChangeRule {
                 rule,
                 id,
                 when,
-                options,
                 serve,
             } => {
                 let at = self.find(&rule)?;
@@ -133,14 +132,13 @@ impl Targeting {
                 }
                 let rule = &mut self.policy.rules[at];
                 rule.id = id.or(rule.id.take());
-                if let Some(mut when) = when {
-                    options.keep_others(&rule.when, &mut when);
-                    rule.when = when;
+                if let Some(when) = when {
+                    when.apply(&mut rule.when)?;
                 }
             }
             Edit::MoveRule { rule, position } => {
                 let rule = self.policy.rules.remove(self.find(&rule)?);
-                self.insert(rule, position)?;
+                insert(&mut self.policy.rules, rule, position)?;
             }
             Edit::RemoveRule(rule) => {
                 let at = self.find(&rule)?;
@@ -196,15 +194,6 @@ impl Targeting {
             Err(_) if wanted == Some("default") => Ok(None),
             found => found,
         }
-    }
-
-    fn insert(&mut self, rule: Rule, position: usize) -> Result<(), EditError> {
-        let last = self.policy.rules.len() + 1;
-        if !(1..=last).contains(&position) {
-            return Err(EditError::Position(last));
-        }
-        self.policy.rules.insert(position - 1, rule);
-        Ok(())
     }
 
     fn unused_salt(&self) -> Option<String> {
@@ -336,6 +325,15 @@ impl Targeting {
         }
         targets.retain(|target| !target.subjects.is_empty());
     }
+}
+
+pub(super) fn insert<R>(rules: &mut Vec<R>, rule: R, position: usize) -> Result<(), EditError> {
+    let last = rules.len() + 1;
+    if !(1..=last).contains(&position) {
+        return Err(EditError::Position(last));
+    }
+    rules.insert(position - 1, rule);
+    Ok(())
 }
 
 /// Refuses to edit a part that has an owner.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pennon_client::api::TargetingEdit;
 use pennon_evaluator::Code;
-use pennon_evaluator::document::{Clause, Document, Flag, Policy, Prerequisite, Segment};
+use pennon_evaluator::document::{Document, Flag, Policy, Prerequisite, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -12,10 +12,10 @@ use pennon_raft_store::plan::{RuleShare, expected_at};
 use serde_json::{Value, json};
 
 use super::buckets::Layout;
+use super::conditions::{self, Conditions};
 use super::percentages::Split;
 use super::targeting::{Choice, Edit, Targeting, initial_policy};
-use super::values::GivenOptions;
-use super::{EditError, draft, invalid, note, notes};
+use super::{EditError, invalid, note, notes};
 use crate::managed::Owners;
 use crate::present::words::meant;
 use crate::stored;
@@ -43,10 +43,26 @@ pub fn nothing_scheduled() -> Warning {
     Code::NothingScheduled.warning(message.into())
 }
 
-fn required<T>(field: &mut Option<T>, name: &str) -> Result<T, EditError> {
+pub(super) fn required<T>(field: &mut Option<T>, name: &str) -> Result<T, EditError> {
     field
         .take()
         .ok_or_else(|| invalid(format!("the field {name:?} is required")))
+}
+
+pub(super) fn check_all_taken(given: &TargetingEdit) -> Result<(), EditError> {
+    let left = json!(given);
+    match left
+        .as_object()
+        .into_iter()
+        .flatten()
+        .find(|(name, _)| *name != "op")
+    {
+        Some((name, _)) => Err(invalid(format!(
+            "{} does not take the field {name:?}",
+            given.op
+        ))),
+        None => Ok(()),
+    }
 }
 
 impl PolicyEdits {
@@ -75,7 +91,11 @@ impl PolicyEdits {
         let edit = match op.as_str() {
             "add_rule" => Edit::AddRule {
                 id: given.id.take(),
-                when: self.clauses(required(&mut given.when, "when")?)?,
+                when: conditions::read(
+                    "when",
+                    required(&mut given.when, "when")?,
+                    &mut self.notes,
+                )?,
                 serve: self
                     .choice(&mut given)?
                     .ok_or_else(|| invalid("give a variant or percentages"))?,
@@ -84,12 +104,7 @@ impl PolicyEdits {
             "change_rule" => Edit::ChangeRule {
                 rule: required(&mut given.rule, "rule")?,
                 id: given.id.take(),
-                options: GivenOptions::of(given.when.as_deref().unwrap_or_default()),
-                when: given
-                    .when
-                    .take()
-                    .map(|when| self.clauses(when))
-                    .transpose()?,
+                when: Conditions::take(&mut given, &mut self.notes)?,
                 serve: self.choice(&mut given)?,
             },
             "move_rule" => Edit::MoveRule {
@@ -119,28 +134,8 @@ impl PolicyEdits {
                 )));
             }
         };
-        let left = json!(given);
-        match left
-            .as_object()
-            .into_iter()
-            .flatten()
-            .find(|(name, _)| *name != "op")
-        {
-            Some((name, _)) => Err(invalid(format!("{op} does not take the field {name:?}"))),
-            None => Ok(edit),
-        }
-    }
-
-    /// A new condition accepts the common forms of times and versions, unless it says otherwise.
-    fn clauses(&mut self, mut when: Vec<Value>) -> Result<Vec<Clause>, EditError> {
-        self.notes.extend(draft::expand_clauses(&mut when)?);
-        let read = |written: &Value| {
-            let mut clause = Clause::from_json(written)?;
-            clause.lenient |= written.get("lenient").is_none()
-                && (clause.op.is_temporal() || clause.op.is_semver());
-            Ok(clause)
-        };
-        when.iter().map(read).collect()
+        check_all_taken(&given)?;
+        Ok(edit)
     }
 
     fn choice(&mut self, given: &mut TargetingEdit) -> Result<Option<Choice>, EditError> {
@@ -232,7 +227,12 @@ impl PolicyEdits {
                 Some(_) => targeting.policy.clone(),
                 None => start.clone(),
             };
-            notes.extend(targeting.apply(edit)?);
+            // Only `Split::apply` fails without naming its cause.
+            notes.extend(
+                targeting
+                    .apply(edit)
+                    .map_err(|why| why.in_field("percentages"))?,
+            );
             if let Some(place) = targeting.new_split.take() {
                 notes.extend(layout.inherit(&before, &mut targeting.policy, place));
             }

@@ -227,7 +227,7 @@ fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> Strin
             format!("prerequisite {} not met", flags.join(" or "))
         }
         Place::Target => "individual target".into(),
-        Place::Rule(index) => words::audience(&policy.rules[index], index),
+        Place::Rule(index) => crate::present::sentence::audience(&policy.rules[index], index),
         Place::Default => "default".into(),
     };
     match comparison.split(side, served.place) {

@@ -13,6 +13,7 @@ use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Document, Flag};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::values::Ramp;
 use serde_json::Value;
 
 use super::words::{cut, label};
@@ -281,10 +282,14 @@ impl Tree {
             Some(false) => "not enrolled, so the rule is skipped",
             _ => "enrolled",
         };
+        let kind = match experiment["key"].as_str().is_some_and(Ramp::is_name) {
+            true => "guarded",
+            false => "experiment",
+        };
         self.line(
             depth,
             mark,
-            format!("experiment {}  ({part})", name(&experiment["key"])),
+            format!("{kind} {}  ({part})", name(&experiment["key"])),
         );
         let holdout = &experiment["holdout"];
         if holdout.is_object() {

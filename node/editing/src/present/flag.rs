@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use pennon_client::api::{FlagActivity, FlagDescription, ObjectDiff, RuleDescription, TurnedOff};
-use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy, Rule};
+use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RuleShare;
@@ -89,8 +89,24 @@ pub fn describe(
         summary: summary(&policy, &owners, &shares, enabled.is_some()),
         activity: activity.collect(),
         rules: rules.collect(),
+        dependents: detailed.then(|| dependents(view, caller, object)),
         default: words::serve(&policy.default)
     }))
+}
+
+/// The flags that have this one as a prerequisite.
+fn dependents(view: &Machine, caller: &Caller, policy: &ObjectId) -> Vec<String> {
+    let (Some(environment), Ok(key)) = (
+        policy.environment(),
+        StateKey::new(StateKind::Flag, policy.key()),
+    ) else {
+        return Vec::new();
+    };
+    let users = view.users_of(environment, &key).map(StateKey::key);
+    users
+        .filter(|user| caller.may_see(&ObjectId::policy(environment.clone(), *user))) // I12
+        .map(Into::into)
+        .collect()
 }
 
 fn timestamp(ms: u64) -> jiff::Timestamp {

@@ -10,8 +10,8 @@ use pennon_raft_store::values::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::diff;
-use super::words::{condition, cut, is_variant_first, label, labelled, serve, shares};
+use super::words::{cut, is_variant_first, label, labelled, serve, shares};
+use super::{diff, sentence};
 use crate::stored::flag_of;
 
 const PARTS_MAX: usize = 2;
@@ -199,7 +199,7 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
             format!("roll out {share}")
         }
         [] => format!("serve {}", serve(&rule.serve)),
-        when => format!("serve {} if {}", serve(&rule.serve), condition(when)),
+        when => format!("serve {} if {}", serve(&rule.serve), sentence::of(when)),
     }));
     let is_edited = |old: &Rule| {
         let is_same = |new: &&Rule| new.when == old.when || new.id.is_some() && new.id == old.id;
@@ -210,7 +210,7 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
         .filter(|rule| !after.rules.contains(rule) && !is_edited(rule));
     parts.extend(removed.map(|rule| match Ramp::has_written(rule) {
         true => "end the rollout".into(),
-        false => format!("remove the rule for {}", condition(&rule.when)),
+        false => format!("remove the rule: {}", sentence::of(&rule.when)),
     }));
     if before.is_none_or(|policy| policy.default != after.default) {
         parts.push(format!("serve {} by default", serve(&after.default)));

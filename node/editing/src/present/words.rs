@@ -87,6 +87,7 @@ pub(crate) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
 /// What a flag serves while it is off: `variant old ("v1")`.
 pub fn off_value(flag: &Flag) -> String {
     match flag.variants.get(&flag.off_variant) {
+        Some(Value::Bool(value)) if !flag.archived => value.to_string(),
         Some(value) if !value.is_null() && !flag.archived => {
             format!(
                 "variant {} ({})",
@@ -103,7 +104,7 @@ pub(crate) fn names(all: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     Vec::from_iter(all).join(", ")
 }
 
-pub(crate) fn condition(when: &[Clause]) -> String {
+pub fn condition(when: &[Clause]) -> String {
     match when {
         [] => "all subjects".into(),
         clauses => Vec::from_iter(clauses.iter().map(clause)).join(" and "),
@@ -146,42 +147,22 @@ pub(crate) fn value(value: &Value) -> String {
     }
 }
 
-/// Whom a rule is for, with long lists cut short.
-pub(crate) fn audience(rule: &Rule, index: usize) -> String {
-    const VALUES_MAX: usize = 6;
-    let clauses = rule.when.iter().map(|clause| {
-        let mut values = Vec::from_iter(
-            clause
-                .values
-                .iter()
-                .take(VALUES_MAX)
-                .map(|one| cut(&value(one), 60)),
-        );
-        if let more @ 1.. = clause.values.len() - values.len() {
-            values.push(format!("{more} more"));
-        }
-        clause_with(clause, values.join(", "))
-    });
-    let clauses = Vec::from_iter(clauses).join(" and ");
-    match rule.experiment() {
-        _ if clauses.is_empty() && Ramp::has_written(rule) => "the rollout".into(),
-        Some(experiment) if clauses.is_empty() => format!("experiment {}", experiment.key),
-        None if clauses.is_empty() => format!("all subjects (rule {})", index + 1),
-        Some(experiment) if !Ramp::has_written(rule) => {
-            format!("{clauses} (experiment {})", experiment.key)
-        }
-        _ => clauses,
+/// ` UTC` for a time that is written without a zone.
+pub(super) fn implied_zone(clause: &Clause, value: &Value) -> &'static str {
+    const DATE_LEN: usize = "2027-01-31".len();
+    let time = value.as_str().filter(|_| clause.op.is_temporal());
+    match time.and_then(|text| text.get(DATE_LEN..)) {
+        Some(rest) if !rest.contains(['Z', 'z', '+', '-']) => " UTC",
+        _ => "",
     }
 }
 
 fn clause(clause: &Clause) -> String {
-    clause_with(
-        clause,
-        Vec::from_iter(clause.values.iter().map(Value::to_string)).join(", "),
-    )
-}
-
-fn clause_with(clause: &Clause, values: String) -> String {
+    let values = clause
+        .values
+        .iter()
+        .map(|value| format!("{value}{}", implied_zone(clause, value)));
+    let values = Vec::from_iter(values).join(", ");
     let mut words = Vec::from_iter(clause.attribute.as_deref().map(name));
     words.extend(clause.negate.then(|| "not".into()));
     words.push(clause.op.as_str().into());
@@ -226,7 +207,10 @@ pub(crate) fn serve(serve: &Serve) -> String {
     let mut text = shares(serve).join(" / ");
     let experiment = serve.rollout().and_then(|one| one.experiment.as_ref());
     if let Some(experiment) = experiment {
-        text += &format!(" in experiment {}", experiment.key);
+        text += &match Ramp::is_name(experiment.key.as_str()) {
+            true => format!(" in guarded {}", experiment.key),
+            false => format!(" in experiment {}", experiment.key),
+        };
         let holdout = experiment.holdout.iter();
         text.extend(holdout.map(|key| format!(", except holdout {key}")));
     }
@@ -268,7 +252,7 @@ pub(crate) fn exact_serve(served: &Serve) -> String {
     text
 }
 
-pub(crate) fn share(share: &Share) -> String {
+pub fn share(share: &Share) -> String {
     let missing = if share.if_missing {
         " (if_missing)"
     } else {

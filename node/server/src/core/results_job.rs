@@ -112,7 +112,10 @@ impl ResultsJob {
         }
         let late = self.late_outcomes(now_ms).await;
         if late.iter().any(|one| one.is(Code::LateOutcomes)) {
-            results.verdict.text += " Outcomes that arrived later are left out.";
+            let verdict = &mut results.verdict;
+            for text in verdict.screen_text.iter_mut().chain([&mut verdict.text]) {
+                *text += " Outcomes that arrived later are left out.";
+            }
         }
         for warning in late {
             results.warn(warning);
@@ -268,6 +271,8 @@ impl ResultsJob {
                 now_ms,
             };
             let mut results = report.results();
+            let flag = stored::document(view, &ObjectId::flag(config.flag.as_str()));
+            results.verdict.screen_text = report.screen_text(&results, flag.as_ref());
             results.experiment = object.key().into();
             results.backend = backend.as_str().into();
             let delay = match view.pending_on(object).next() {

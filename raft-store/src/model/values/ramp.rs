@@ -223,7 +223,8 @@ impl Ramp {
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).
-    pub(crate) fn is_name(name: &str) -> bool {
+    #[doc(hidden)]
+    pub fn is_name(name: &str) -> bool {
         let number = name.strip_prefix("rollout-");
         number.is_some_and(|number| number.parse::<u64>().is_ok())
     }

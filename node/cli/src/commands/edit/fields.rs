@@ -1,7 +1,7 @@
 //! `pennon flag edit` and `env edit`, which change single fields and keep the others.
 
 use clap::Args;
-use pennon_client::api::ObjectName;
+use pennon_client::api::{ObjectName, ReferenceInUseProblem};
 use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
@@ -43,21 +43,49 @@ pub struct FlagFields {
 }
 
 impl FlagFields {
-    pub(super) fn apply(self, flag: &mut Flag) -> Result<(), Failure> {
-        let missing =
-            |what: String| Failure::new(Exit::NotFound, format!("the flag has no {what}"));
+    /// Says why a variant cannot be removed, without the node's JSON pointers.
+    pub(super) fn explained(&self, failure: Failure) -> Failure {
+        if self.remove_variant.is_empty() {
+            return failure;
+        }
+        let problem = failure.problem();
+        let why = if let Ok(ReferenceInUseProblem { users, .. }) =
+            serde_json::from_value(problem.clone())
+        {
+            let names = users.iter().filter_map(|user| user.split(": ").next());
+            format!(
+                "it is still used by {}; change that targeting first",
+                Vec::from_iter(names).join(", ")
+            )
+        } else if problem["faults"][0]["pointer"] == "/off_variant" && self.off_variant.is_none() {
+            "it is served while the flag is off; choose another with --off-variant".into()
+        } else {
+            return failure;
+        };
+        failure.reworded(format!(
+            "--remove-variant {}: {why}",
+            self.remove_variant.join(", ")
+        ))
+    }
+
+    pub(super) fn apply(&self, flag: &mut Flag) -> Result<(), Failure> {
+        let missing = |what: &str, name: &str| {
+            Failure::new(
+                Exit::NotFound,
+                format!("--remove-{what}: the flag has no {what} {name:?}"),
+            )
+        };
         for tag in &self.remove_tag {
             let at = flag.tags.iter().position(|one| one == tag);
-            flag.tags
-                .remove(at.ok_or_else(|| missing(format!("tag {tag:?}")))?);
+            flag.tags.remove(at.ok_or_else(|| missing("tag", tag))?);
         }
         for name in &self.remove_variant {
             let removed = flag.variants.shift_remove(name);
-            removed.ok_or_else(|| missing(format!("variant {name:?}")))?;
+            removed.ok_or_else(|| missing("variant", name))?;
         }
-        for tag in self.add_tag {
-            if !flag.tags.contains(&tag) {
-                flag.tags.push(tag);
+        for tag in &self.add_tag {
+            if !flag.tags.contains(tag) {
+                flag.tags.push(tag.clone());
             }
         }
         for pair in &self.variant {
@@ -68,8 +96,8 @@ impl FlagFields {
             flag.schema = read_schema(file)?;
         }
         self.labels.apply(flag);
-        flag.description = self.description.unwrap_or(flag.description.clone());
-        flag.off_variant = self.off_variant.unwrap_or(flag.off_variant.clone());
+        flag.description = self.description.clone().unwrap_or(flag.description.clone());
+        flag.off_variant = self.off_variant.clone().unwrap_or(flag.off_variant.clone());
         Ok(())
     }
 }
@@ -86,6 +114,9 @@ pub struct EnvironmentFields {
     /// Ask for confirmation and a reason before an edit
     #[arg(long, value_name = "BOOL")]
     protected: Option<bool>,
+    /// If it is protected, also ask on a terminal before enable, put, delete, change and undo --to
+    #[arg(long, value_name = "BOOL")]
+    always_confirm: Option<bool>,
     /// Require another person's approval for changes
     #[arg(long, value_name = "BOOL")]
     require_approval: Option<bool>,
@@ -120,7 +151,7 @@ impl EnvironmentFields {
             "name": self.name, "description": self.description, "protected": self.protected,
             "require_approval": self.require_approval, "hold_disables": self.hold_disables,
             "protect_read_flags": self.protect_read_flags, "staleness_bound_ms": bound_ms,
-            "live_review": self.live_review,
+            "live_review": self.live_review, "always_confirm": self.always_confirm,
         });
         set_given(&mut value, &given);
         review

@@ -165,7 +165,10 @@ pub struct Between {
 impl EditVerb {
     pub(crate) async fn run(self, asking: &Asking) -> Result<(), Failure> {
         match self {
-            Self::Edit { fields, flag } => flag.save(asking, "edit", |one| fields.apply(one)).await,
+            Self::Edit { fields, flag } => flag
+                .save(asking, "edit", |one| fields.apply(one))
+                .await
+                .map_err(|failure| fields.explained(failure)),
             Self::Rollout {
                 policy,
                 shares,

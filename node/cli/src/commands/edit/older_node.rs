@@ -47,7 +47,8 @@ pub(super) async fn preview(
             Failure::other(why.to_string()),
             why.code(),
             why.owner(),
-            edit,
+            why.field(),
+            request,
         )
     })?;
     let (object, value) = values

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use clap::{Arg, ArgGroup, Args, Subcommand};
-use pennon_client::api::{ObjectName, TargetingEdit};
+use clap::{ArgGroup, Args, Subcommand};
+use pennon_client::api::{ObjectName, PreviewRequest, SegmentRuleEdit, TargetingEdit};
 use pennon_editing::edits::values;
+use pennon_editing::present::words;
 use pennon_evaluator::Op;
-use pennon_evaluator::document::{Clause, Flag, Policy};
+use pennon_evaluator::document::{Clause, Flag, Policy, Segment};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
@@ -20,16 +21,17 @@ use crate::remote::describe;
 #[derive(Debug, Subcommand)]
 pub enum RuleCommand {
     /// Add a targeting rule
-    #[command(mut_arg("when", required), mut_arg("serve", required))]
+    #[command(mut_arg("when", |arg| arg.required(true)), mut_arg("serve", |arg| arg.required_unless_present("segment")))]
     #[command(after_help = "Examples:
   pennon rule add new-search --env production --when 'email ends_with @example.com' --serve on
   pennon rule add new-search --env production --when 'country not in DE, AT' \\
       --when 'in_segment beta' --serve on=25
+  pennon rule add --segment paying --env production --when 'plan in pro, team'
 
 Values are separated by commas. Put one in double quotes to keep a comma or to match only text.")]
     Add {
         #[command(flatten)]
-        policy: PolicyArgs,
+        owner: RulesOwner,
         #[command(flatten)]
         rule: RuleFields,
         /// Position, from 1 [default: last, but before any rollout, experiment or rule for all subjects]
@@ -39,15 +41,23 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         review: ReviewArgs,
     },
     /// Change the conditions, the result or the name of a rule
-    #[command(group = ArgGroup::new("change").args(["when", "serve", "id", "bucket_by"]).required(true).multiple(true))]
+    #[command(group = ArgGroup::new("change").args(["when", "condition", "serve", "id", "bucket_by"]).required(true).multiple(true))]
+    #[command(after_help = "Examples:
+  pennon rule edit new-search 1 --env production --condition 'country in DE, AT'
+  pennon rule edit new-search 1 --env production --serve on=0
+
+--when replaces all conditions of the rule. Serving 0% pauses a rule, and keeps its --bucket-by.")]
     Edit {
+        /// Replace the condition on this attribute, or add it, and keep the others; may be repeated
+        #[arg(long, group = "conditions")]
+        condition: Vec<String>,
         #[command(flatten)]
         fields: RuleFields,
         #[command(flatten)]
         target: RuleArgs,
     },
-    /// List the rules of a flag in evaluation order
-    List(PolicyArgs),
+    /// List the rules of a flag or a segment in evaluation order
+    List(RulesOwner),
     /// Move a rule to another position
     Move {
         /// New position, from 1
@@ -63,7 +73,7 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
 #[derive(Args, Debug)]
 pub struct RuleArgs {
     #[command(flatten)]
-    policy: PolicyArgs,
+    owner: RulesOwner,
     /// Position or id of the rule
     rule: String,
     #[command(flatten)]
@@ -73,51 +83,88 @@ pub struct RuleArgs {
 #[derive(Args, Debug, Default)]
 pub struct RuleFields {
     /// Condition: attribute, optional "not", operator, values. If repeated, all must match
-    #[arg(long, value_name = "CONDITION")]
+    #[arg(long, value_name = "CONDITION", group = "conditions")]
     when: Vec<String>,
     /// A variant, or percentages such as a=60,b=40
-    #[arg(long, value_delimiter = ',')]
+    #[arg(long, value_delimiter = ',', conflicts_with = "segment")]
     serve: Vec<String>,
     /// Name of the rule
-    #[arg(long)]
+    #[arg(long, conflicts_with = "segment")]
     id: Option<String>,
     /// Attribute to hash for percentages, instead of the subject key
-    #[arg(long, value_name = "ATTRIBUTE")]
+    #[arg(long, value_name = "ATTRIBUTE", conflicts_with = "segment")]
     bucket_by: Option<String>,
     /// Compare text without regard to case
-    #[arg(long, requires = "when")]
+    #[arg(long, requires = "conditions")]
     ignore_case: bool,
     /// Compare text exactly. Without either option, an edited condition stays as it was
-    #[arg(long, requires = "when", conflicts_with = "ignore_case")]
+    #[arg(long, requires = "conditions", conflicts_with = "ignore_case")]
     match_case: bool,
     /// Accept more forms of times and versions, as new conditions do
-    #[arg(long, requires = "when", conflicts_with = "strict")]
+    #[arg(long, requires = "conditions", conflicts_with = "strict")]
     lenient: bool,
     /// Accept only RFC 3339 times and semantic versions, as clients of state format 1 do
-    #[arg(long, requires = "when")]
+    #[arg(long, requires = "conditions")]
     strict: bool,
 }
 
-fn required(option: Arg) -> Arg {
-    option.required(true)
+#[derive(Args, Debug)]
+pub struct RulesOwner {
+    #[command(flatten)]
+    policy: PolicyArgs,
+    /// The key is that of a segment instead of a flag
+    #[arg(long)]
+    segment: bool,
+}
+
+impl RulesOwner {
+    async fn edit(
+        self,
+        asking: &Asking,
+        review: &ReviewArgs,
+        edit: TargetingEdit,
+        summary: &str,
+    ) -> Result<(), Failure> {
+        if !self.segment {
+            return review.edit(asking, &self.policy, edit, summary).await;
+        }
+        let segment_rule = Some(build!(SegmentRuleEdit {
+            environment: self.policy.scope.env,
+            segment: self.policy.flag,
+            edit
+        }));
+        review
+            .save(asking, build!(PreviewRequest { segment_rule }), summary)
+            .await
+    }
 }
 
 impl RuleCommand {
     pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let (target, edit, summary) = match self {
-            Self::List(policy) => return list(asking, &policy).await,
+            Self::List(owner) if owner.segment => return list_segment(asking, &owner.policy).await,
+            Self::List(owner) => return list(asking, &owner.policy).await,
             Self::Add {
-                policy,
+                owner,
                 rule,
                 position,
                 review,
             } => {
                 let mut edit = rule.fill(TargetingEdit::add_rule([]))?;
                 edit.position = position;
-                return review.edit(asking, &policy, edit, "add a rule").await;
+                return owner.edit(asking, &review, edit, "add a rule").await;
             }
-            Self::Edit { fields, target } => {
-                let edit = fields.fill(TargetingEdit::change_rule(&target.rule))?;
+            Self::Edit {
+                condition,
+                fields,
+                target,
+            } => {
+                let mut edit = fields.fill(TargetingEdit::change_rule(&target.rule))?;
+                for text in &condition {
+                    edit.conditions
+                        .get_or_insert_default()
+                        .push(fields.condition("--condition", text)?);
+                }
                 (target, edit, "change a rule")
             }
             Self::Move { to, target } => {
@@ -130,10 +177,26 @@ impl RuleCommand {
             }
         };
         target
-            .review
-            .edit(asking, &target.policy, edit, summary)
+            .owner
+            .edit(asking, &target.review, edit, summary)
             .await
     }
+}
+
+async fn list_segment(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
+    let terminal = &asking.terminal;
+    let name = ObjectName::new(Kind::Segment.as_str(), Some(&args.scope.env), &args.flag);
+    let Segment { rules, .. } = document(&asking.get(&name).await?.value)?;
+    if !terminal.is_table() {
+        return terminal.value(&json!({"items": rules}));
+    }
+    let rows = rules.iter().zip(1..).map(|(rule, n)| {
+        let share = rule.rollout.as_ref().map_or("all".into(), words::share);
+        [format!("{n}"), words::condition(&rule.when), share]
+            .map(Into::into)
+            .into()
+    });
+    terminal.line(terminal.table(&["#", "WHEN", "INCLUDES"], rows))
 }
 
 async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
@@ -168,7 +231,7 @@ async fn list(asking: &Asking, args: &PolicyArgs) -> Result<(), Failure> {
             terminal.note(format!(
                 "The flag has no targeting here. Enabling it now serves the default above; \
              adding a rule first makes {} the default.",
-                shown(&definition.off_variant)
+                shown(words::label(Some(&definition), &definition.off_variant))
             ))
         }
         state => terminal.note(format!(
@@ -206,7 +269,7 @@ pub(crate) fn read_conditions(
     texts: &[String],
 ) -> Result<Vec<serde_json::Value>, Failure> {
     let read = |text: &String| {
-        let (mut clause, values) = RuleFields::default().clause(text)?;
+        let (mut clause, values) = RuleFields::default().clause("--when", text)?;
         let note = values::fill(&mut clause, values)
             .map_err(|why| Failure::usage(format!("--when {text:?}: {why}")))?;
         if let Some(note) = note {
@@ -228,7 +291,7 @@ impl RuleFields {
         for text in &self.when {
             edit.when
                 .get_or_insert_default()
-                .push(self.condition(text)?);
+                .push(self.condition("--when", text)?);
         }
         edit.id.clone_from(&self.id);
         edit.bucket_by.clone_from(&self.bucket_by);
@@ -240,8 +303,8 @@ impl RuleFields {
     }
 
     /// A clause with only the options that were given. The node chooses the others.
-    fn condition(&self, text: &str) -> Result<Value, Failure> {
-        let (mut clause, values) = self.clause(text)?;
+    fn condition(&self, option: &str, text: &str) -> Result<Value, Failure> {
+        let (mut clause, values) = self.clause(option, text)?;
         let lenient = std::mem::take(&mut clause.lenient);
         let mut written = json!(clause);
         written["values"] = values.into();
@@ -255,10 +318,10 @@ impl RuleFields {
     }
 
     /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`, and returns the values as text.
-    fn clause<'a>(&self, text: &'a str) -> Result<(Clause, &'a str), Failure> {
+    fn clause<'a>(&self, option: &str, text: &'a str) -> Result<(Clause, &'a str), Failure> {
         let invalid = || {
             Failure::usage(format!(
-                "--when {text:?}: expected ATTRIBUTE [not] OPERATOR VALUES"
+                "{option} {text:?}: expected ATTRIBUTE [not] OPERATOR VALUES"
             ))
             .hint(format!("Operators: {}", Op::ALL.map(Op::as_str).join(", ")))
         };
@@ -297,7 +360,7 @@ impl RuleFields {
             })
         {
             let message = format!(
-                "--when {text:?}: separate values with commas, and repeat --when for several \
+                "{option} {text:?}: separate values with commas, and repeat {option} for several \
                  conditions"
             );
             let hint = "To match such text literally, put it in double quotes.";

@@ -70,10 +70,7 @@ pub enum ObjectCommand {
     Webhook(WebhookVerb),
     Flag(FlagVerb),
     DeleteWithPolicies(DeleteCommand),
-    DeleteEnvironment {
-        command: DeleteCommand,
-        yes: bool,
-    },
+    DeleteEnvironment(DeleteCommand),
     Segment(SegmentVerb),
     ListFlags(ListCommand),
     Experiment(ExperimentVerb),
@@ -249,18 +246,12 @@ fn with_environment_options(verb: Command) -> Command {
     if verb.get_name() != "delete" {
         return verb;
     }
-    let switch = |id| Arg::new(id).action(ArgAction::SetTrue);
-    let with_policies = switch("with_policies")
+    let with_policies = Arg::new("with_policies")
+        .action(ArgAction::SetTrue)
         .long("with-policies")
         .conflicts_with_all(["if_version", "force"]);
     verb.arg(
         with_policies.help("Also delete its policies, segments and experiments, after a review"),
-    )
-    .arg(
-        switch("yes")
-            .short('y')
-            .long("yes")
-            .help("Do not ask for confirmation"),
     )
 }
 
@@ -326,11 +317,7 @@ impl FromArgMatches for ObjectCommand {
                 Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteWithPolicies))
             }
             Kind::Environment if verb == "delete" && args.get_flag("with_policies") => {
-                let yes = args.get_flag("yes");
-                Some(
-                    DeleteCommand::from_arg_matches(args)
-                        .map(|command| Self::DeleteEnvironment { command, yes }),
-                )
+                Some(DeleteCommand::from_arg_matches(args).map(Self::DeleteEnvironment))
             }
             Kind::Flag => own_verb(matches, Self::Flag),
             Kind::Token => own_verb(matches, Self::Token),

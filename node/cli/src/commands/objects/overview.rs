@@ -1,6 +1,7 @@
 //! `pennon flag get --env`: what a flag does in one environment.
 
 use pennon_client::api::{FlagDescription, ObjectName, ops};
+use pennon_editing::present::words::label;
 use pennon_evaluator::document::{Flag, Policy};
 use pennon_raft_store::command::Kind;
 use serde_json::json;
@@ -88,7 +89,11 @@ pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result
             } else {
                 "Targeting, once it is enabled"
             },
-            targeting(&described, policy.as_ref()),
+            targeting(&described, &flag, policy.as_ref()),
+        ),
+        (
+            "Flags that depend on it",
+            described.dependents.clone().unwrap_or_default(),
         ),
         ("Recent changes", changes.collect()),
     ] {
@@ -130,7 +135,7 @@ fn facts(flag: &Flag) -> Vec<String> {
 }
 
 /// In the order of evaluation.
-fn targeting(described: &FlagDescription, policy: Option<&Policy>) -> Vec<String> {
+fn targeting(described: &FlagDescription, flag: &Flag, policy: Option<&Policy>) -> Vec<String> {
     let mut lines = Vec::new();
     for needed in policy.iter().flat_map(|policy| &policy.prerequisites) {
         let verb = if needed.negate {
@@ -146,14 +151,18 @@ fn targeting(described: &FlagDescription, policy: Option<&Policy>) -> Vec<String
     }
     for target in policy.iter().flat_map(|policy| &policy.targets) {
         lines.push(format!(
-            "Subjects {}: variant {}",
+            "Subjects {}: {}",
             some_of(&target.subjects, SUBJECTS_MAX),
-            target.variant
+            label(Some(flag), &target.variant)
         ));
     }
     for (rule, number) in described.rules.iter().zip(1..) {
+        let name = match rule.id == format!("rule-{number}") {
+            true => String::new(),
+            false => format!(" ({})", rule.id),
+        };
         lines.push(format!(
-            "Rule {number}, for {}: {}",
+            "Rule {number}{name}, for {}: {}",
             rule.condition, rule.serves
         ));
     }

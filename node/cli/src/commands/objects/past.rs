@@ -59,6 +59,10 @@ pub struct RevertCommand {
     #[arg(long, value_name = "VERSION")]
     if_version: Option<Version>,
 
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+
     #[command(flatten)]
     why: WriteArgs,
 
@@ -141,7 +145,7 @@ impl RevertCommand {
             .unwrap_or_default();
         let why = self
             .why
-            .with_review(Review::Print)
+            .with_review(Review::Print { yes: self.yes })
             .with_live(self.live.clone())
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);

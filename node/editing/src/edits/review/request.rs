@@ -76,6 +76,8 @@ impl Editor {
         {
             self.add_effects(&mut preview, &run);
         }
+        let asks = |name: &String| has_setting(&self.view, name, "always_confirm");
+        preview.always_confirm = preview.protected.iter().any(asks).then_some(true);
         Ok(preview)
     }
 
@@ -343,7 +345,7 @@ impl Editor {
                 .iter()
                 .any(|one| one.environment == *environment)
                 || run.writes.iter().any(|one| one.object == object);
-            if is_affected && is_protected(before, environment.as_str()) {
+            if is_affected && has_setting(before, environment.as_str(), "protected") {
                 preview.protected.push(environment.to_string());
             }
         }
@@ -403,15 +405,15 @@ impl Editor {
             let environments = change.environments.iter();
             preview.protected.extend(
                 environments
-                    .filter(|name| is_protected(after, name))
+                    .filter(|name| has_setting(after, name, "protected"))
                     .cloned(),
             );
         }
     }
 }
 
-fn is_protected(view: &Machine, environment: &str) -> bool {
-    stored::value(view, &ObjectId::environment_object(environment))["protected"] == true
+fn has_setting(view: &Machine, environment: &str, name: &str) -> bool {
+    stored::value(view, &ObjectId::environment_object(environment))[name] == true
 }
 
 fn approval_required(preview: &api::Preview, is_restore: bool) -> Option<Warning> {

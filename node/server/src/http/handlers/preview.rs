@@ -118,6 +118,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.draft.is_some(),
             request.drafts.is_some(),
             request.members.is_some(),
+            request.segment_rule.is_some(),
             request.promote.is_some(),
             request.duplicate.is_some(),
             request.copy_environment.is_some(),
@@ -127,11 +128,14 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.edit.is_some(),
             reverted.is_some(),
         ];
-        let names = "edit, draft, drafts, members, promote, duplicate, \
+        let names = "edit, draft, drafts, members, segment_rule, promote, duplicate, \
             copy_environment, delete_environment, undo, undo_since and undo_to";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
             1 if let Some(edit) = request.edit => Ok(editor
                 .edit(&edit, at_ms)
+                .map_err(|why| edit_problem(&editor, &why))?),
+            1 if let Some(edit) = request.segment_rule => Ok(editor
+                .segment_rule(edit)
                 .map_err(|why| edit_problem(&editor, &why))?),
             1 if let Some(edit) = request.draft => editor.draft(edit),
             1 if let Some(edits) = request.drafts => editor.drafts(edits),
@@ -322,6 +326,9 @@ pub(super) fn edit_problem(editor: &Editor, error: &EditError) -> Problem {
     let problem = invalid(error).with_code(code);
     match error.owner() {
         Some(owner) => problem.with(serde_json::json!({"owner": owner})),
+        None if let Some(field) = error.field() => {
+            problem.with(serde_json::json!({"field": field}))
+        }
         None => problem,
     }
 }

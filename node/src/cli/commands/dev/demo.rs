@@ -15,6 +15,7 @@ use pennon_cli::output::terminal::shown;
 use pennon_cli::remote::connection::Asking;
 use pennon_client::admin::Ack;
 use pennon_client::api::{Approval, ObjectName, WriteOperation, ops};
+use pennon_editing::present::title;
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::PendingChange;
 use serde::Deserialize;
@@ -218,7 +219,7 @@ async fn narrate(asking: &Asking) {
             let events = change.timeline.iter().skip(known.unwrap_or(0));
             let flag = change.writes.first().map_or("", |write| &write.key);
             for event in events.filter(|one| one.at_ms >= began_ms && one.event != "scheduled") {
-                let what = event.event.replace('_', " ");
+                let what = title::event(&change, &event.event);
                 let text = format!("{flag}: {what}: {}", event.detail);
                 say(asking, text.trim_end_matches([':', ' ']));
             }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use pennon_client::admin::Response;
 use pennon_client::api::{ExperimentResults, ops};
+use pennon_editing::present::results::labelled;
 use pennon_editing::present::results_csv;
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +16,7 @@ use crate::input::values::past_moment;
 use crate::output::results;
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
+use crate::remote::describe;
 
 /// The time before the first line of progress, and between the others.
 const PROGRESS_AFTER: Duration = Duration::from_secs(3);
@@ -82,7 +84,9 @@ impl Results {
             never = progress => never,
         }?;
         if !self.csv {
-            return asking.print(&body, results::render(&asking.terminal, &body));
+            let flag = describe::definition(asking, &body.flag).await;
+            let labelled = labelled(flag.as_ref(), (*body).clone());
+            return asking.print(&body, results::render(&asking.terminal, &labelled));
         }
         for warning in &body.warnings {
             asking.terminal.note(format!("warning: {}", shown(warning)));

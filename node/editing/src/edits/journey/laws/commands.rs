@@ -98,8 +98,10 @@ fn edit(wish: Wish, record: &Record) -> Step {
         Wish::Widen(audience) => Edit::ChangeRule {
             rule: name(audience),
             id: None,
-            when: Some(condition(audience, 2)),
-            options: Default::default(),
+            when: Some(crate::edits::conditions::Conditions {
+                clauses: condition(audience, 2),
+                ..Default::default()
+            }),
             serve: None,
         },
         Wish::MoveFirst(audience) => Edit::MoveRule {
