@@ -70,11 +70,11 @@ def time_python(engines, rounds):
     return times
 
 
-def report(runtime, times, goal):
+def report(runtime, times):
     medians = {name: statistics.median(rounds) for name, rounds in times.items()}
     ratio = medians["Pennon"] / min(v for k, v in medians.items() if k != "Pennon")
     figures = ", ".join(f"{name} {value:.2f}" for name, value in medians.items())
-    print(f"{runtime}, µs: {figures}; ratio to the fastest {ratio:.3f} (goal: {goal})")
+    print(f"{runtime}, µs: {figures}; ratio to the fastest {ratio:.3f}")
 
 
 def resident_mib(pid):
@@ -122,7 +122,7 @@ def main():
     with tempfile.TemporaryDirectory() as folder, Cluster(Path(folder)) as cluster:
         cluster.flag("f", workload.pennon())
         with pennon.Client(cluster.urls, environment="production") as flags:
-            report("Python", time_python(python_engines(flags), options.rounds), 0.05)
+            report("Python", time_python(python_engines(flags), options.rounds))
             node = Node()
             setup = {
                 "urls": cluster.urls,
@@ -133,7 +133,7 @@ def main():
                 "unleash": workload.unleash(),
                 "flagd": workload.flagd(),
             }
-            report("Node.js", node(setup), 0.7)
+            report("Node.js", node(setup))
             watch_memory(cluster, flags, node, options.deltas)
             node.process.communicate()
 

@@ -6,7 +6,7 @@
 //!  pennon.rs   node.rs   yggdrasil.rs   launchdarkly.rs   eppo.rs   floor.rs   the contestants
 //!  rounds.rs   interleaved rounds and their medians
 //!  loading.rs  threads.rs   snapshots and deltas; readers that share a client
-//!  report.rs   the table, the JSON object, the goals
+//!  report.rs   the table and the JSON object
 //! ```
 //!
 //! What must hold:

@@ -3,7 +3,7 @@
 //! builds everything and runs this.
 //!
 //! Exits with 1 when a contestant decides anything wrong, when an answer of Pennon is not FRESH,
-//! and when Pennon allocates in a decision. A goal that is missed is shown and changes nothing.
+//! and when Pennon allocates in a decision.
 
 use std::io::Write as _;
 use std::process::{Command, ExitCode};

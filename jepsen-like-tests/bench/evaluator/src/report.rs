@@ -1,8 +1,7 @@
-//! The figures beside the goals: a table for people, one JSON object for programs.
+//! The results: a table for people, one JSON object for programs.
 //!
-//! What must hold: a goal is a ratio to the best peer of the same run, so it says the same on
-//! every machine; the ratio that counts is that of `pennon read`, which includes version and
-//! freshness; every ratio can be computed again from the figures shown.
+//! Ratios compare engines within one run, so they depend little on the machine. The main one is that
+//! of `pennon read`, which includes version and freshness. Each can be computed from the figures shown.
 
 use serde_json::{Map, Value, json};
 
@@ -11,26 +10,10 @@ use crate::rounds::{Cell, Effort, median};
 use crate::store::Workload;
 use crate::threads::{Taken, Threads};
 
-/// The contestant whose ratios have goals.
+/// The contestant that is compared with every other.
 const OURS: &str = "pennon read";
 const OURS_KEPT: &str = "pennon evaluate";
 const FLOOR: &str = "floor";
-/// At most this part of what the best peer takes.
-const GOALS: [(Workload, f64); 7] = [
-    (Workload::Request, 0.3),
-    (Workload::On, 0.7),
-    (Workload::Rollout, 0.4),
-    (Workload::Rules, 0.25),
-    (Workload::Segment, 0.7),
-    (Workload::Prerequisites, 0.45),
-    (Workload::Mix, 0.25),
-];
-/// A segment of 10,000 keys at most this many times one of 100.
-const SEGMENT_GOAL: f64 = 1.5;
-/// Milliseconds for 1,000 flags and as many times more for more.
-const LOAD_GOAL_MS: f64 = 3.0;
-const DELTA_GOAL_MS: f64 = 1.0;
-const HEAP_GOAL: f64 = 1_536.0;
 
 /// Everything that was measured.
 pub struct Report {
@@ -165,7 +148,7 @@ impl Report {
 
     fn ratios(&self) -> String {
         let peers: Vec<&str> = self.peers().collect();
-        let heads = ["best peer", "goal", "evaluate / best"]
+        let heads = ["best peer", "evaluate / best"]
             .map(str::to_owned)
             .into_iter();
         let heads = heads
@@ -174,18 +157,9 @@ impl Report {
         let mut text = self.row("pennon read / …", heads);
         for workload in Workload::ALL {
             let best = self.best_peer(workload).map_or("", |(peer, _)| peer);
-            let goal = GOALS
-                .iter()
-                .find(|(goal, _)| *goal == workload)
-                .map(|(_, goal)| *goal);
             let ratio = self.ratio(workload, OURS, best);
-            let goal = match (goal, ratio) {
-                (Some(goal), Some(ratio)) => format!("<= {goal} {}", verdict(ratio <= goal)),
-                _ => "-".to_owned(),
-            };
             let first = [
                 shown(ratio, 2),
-                goal,
                 shown(self.ratio(workload, OURS_KEPT, best), 2),
             ]
             .into_iter();
@@ -194,10 +168,9 @@ impl Report {
             text += &self.row(&titled(workload), first.chain(others));
         }
         let ratio = self.segment_ratio();
-        let goal = format!("<= {SEGMENT_GOAL} {}", verdict(ratio <= SEGMENT_GOAL));
         text += &self.row(
             "W4 10,000 / 100 keys",
-            [shown(Some(ratio), 2), goal].into_iter(),
+            std::iter::once(shown(Some(ratio), 2)),
         );
         text
     }
@@ -217,38 +190,18 @@ impl Report {
             .iter()
             .map(|name| shown(self.counted["contexts"][name].as_f64(), 2));
         text += &self.row("building a context", contexts);
-        text += "goal: Pennon 0\n";
         text
     }
 
     fn loading_table(&self) -> String {
-        let heads = [
-            "frame KB",
-            "load ms",
-            "goal",
-            "delta ms",
-            "goal",
-            "heap B/flag",
-            "goal",
-        ];
+        let heads = ["frame KB", "load ms", "delta ms", "heap B/flag"];
         let mut text = self.row("loading, plain mix", heads.map(str::to_owned).into_iter());
         for one in &self.loaded {
-            let load_goal = load_goal_ms(one.flags);
-            let heap = self.heap_per_flag(one.flags);
-            let heap_goal = heap.map_or("-".to_owned(), |heap| {
-                format!("<= {HEAP_GOAL} {}", verdict(heap <= HEAP_GOAL))
-            });
             let cells = [
                 (one.frame_len / 1_024).to_string(),
                 shown(Some(one.load_ms), 2),
-                format!("<= {load_goal} {}", verdict(one.load_ms <= load_goal)),
                 shown(Some(one.delta_ms), 3),
-                format!(
-                    "<= {DELTA_GOAL_MS} {}",
-                    verdict(one.delta_ms <= DELTA_GOAL_MS)
-                ),
-                shown(heap, 0),
-                heap_goal,
+                shown(self.heap_per_flag(one.flags), 0),
             ];
             text += &self.row(&format!("{} flags", one.flags), cells.into_iter());
         }
@@ -290,9 +243,9 @@ impl Report {
         let contexts: Map<String, Value> = contexts.collect();
         let loading = self.loaded.iter().map(|one| {
             json!({"flags": one.flags, "frame_len": one.frame_len,
-                "load_ms": rounded(one.load_ms), "load_goal_ms": load_goal_ms(one.flags),
-                "delta_ms": rounded(one.delta_ms), "delta_goal_ms": DELTA_GOAL_MS,
-                "heap_per_flag": self.heap_per_flag(one.flags), "heap_goal": HEAP_GOAL})
+                "load_ms": rounded(one.load_ms),
+                "delta_ms": rounded(one.delta_ms),
+                "heap_per_flag": self.heap_per_flag(one.flags)})
         });
         let loading: Vec<Value> = loading.collect();
         let taken =
@@ -302,7 +255,7 @@ impl Report {
             "swaps_per_second": rounded(self.threads.swaps_per_second)});
         json!({"bench": "evaluator", "environment": self.environment, "rounds": self.effort.rounds,
             "turn_ms": self.effort.turn.as_millis() as u64, "workloads": workloads, "contexts": contexts,
-            "segment_10000_to_100": rounded(self.segment_ratio()), "segment_goal": SEGMENT_GOAL,
+            "segment_10000_to_100": rounded(self.segment_ratio()),
             "loading": loading, "threads": threads})
     }
 
@@ -331,18 +284,10 @@ impl Report {
             .chain([FLOOR])
             .map(|other| (other.to_owned(), json!(to(other))))
             .collect();
-        let goal = GOALS
-            .iter()
-            .find(|(goal, _)| *goal == workload)
-            .map(|(_, goal)| *goal);
         json!({"workload": workload.name(), "title": workload.title(), "contestants": cells, "best_peer": best,
             "read_to_best": to(best), "evaluate_to_best": self.ratio(workload, OURS_KEPT, best).map(rounded),
-            "goal": goal, "read_to": to_each})
+            "read_to": to_each})
     }
-}
-
-fn load_goal_ms(flags: usize) -> f64 {
-    LOAD_GOAL_MS * flags as f64 / 1_000.0
 }
 
 fn titled(workload: Workload) -> String {
@@ -351,10 +296,6 @@ fn titled(workload: Workload) -> String {
 
 fn shown(value: Option<f64>, digits: usize) -> String {
     value.map_or("n/a".to_owned(), |value| format!("{value:.digits$}"))
-}
-
-fn verdict(met: bool) -> &'static str {
-    if met { "met" } else { "missed" }
 }
 
 fn rounded(value: f64) -> f64 {
