@@ -225,10 +225,13 @@ fn replay(name: &str, before: impl Fn(&Single, usize)) {
 }
 
 /// `cargo test` needs only a Rust toolchain, so a page that uses another program is skipped without it.
+/// In CI that is a failure, because nobody would notice the skip.
 #[expect(clippy::print_stderr, reason = "the test harness cannot report a skip")]
 fn lacks(program: &str) -> bool {
     let is_missing = Command::new(program).arg("--version").output().is_err();
     if is_missing {
+        let is_ci = std::env::var_os("CI").is_some_and(|value| !value.is_empty());
+        assert!(!is_ci, "CI is set, but {program} is not installed");
         eprintln!("skipped: {program} is not installed");
     }
     is_missing
