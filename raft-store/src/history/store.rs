@@ -13,10 +13,12 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
+use sled::IVec;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::model::command::ClusterId;
@@ -35,6 +37,10 @@ pub(super) const VERSIONS: u8 = b'v';
 /// Records read at a time; bounds memory.
 const CHUNK_LEN_MAX: usize = 512;
 const CHUNK_BYTES_MAX: usize = 1 << 20;
+/// sled has 256 cache shards, and each evicts only after this many accesses.
+const ACCESSES_PER_EVICTION: usize = 64;
+/// With one access for this many bytes, the pages that await eviction have about 8 MiB.
+const BYTES_PER_ACCESS: usize = 512;
 
 /// What the store holds, written with every entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -124,6 +130,26 @@ impl Store {
         self.index.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// A range that may be long. sled's own scan accesses each page once, so up to 16,384 pages stay in memory whatever
+    /// the size of the cache. The extra lookups make it evict them as the scan goes on.
+    fn scan(
+        &self,
+        keys: Range<Vec<u8>>,
+    ) -> io::Result<impl DoubleEndedIterator<Item = sled::Result<(IVec, IVec)>> + use<>> {
+        let tree = sled::Tree::clone(self.db()?);
+        Ok(tree.range(keys).map(move |pair| {
+            let (key, value) = pair?;
+            for _ in 0..value
+                .len()
+                .div_ceil(BYTES_PER_ACCESS)
+                .min(ACCESSES_PER_EVICTION)
+            {
+                tree.contains_key(&key)?;
+            }
+            Ok((key, value))
+        }))
+    }
+
     /// Whose it is, where it says so.
     pub(super) fn owner(&self) -> io::Result<Option<ClusterId>> {
         let Some(value) = self.db()?.get(OWNER_KEY).map_err(trouble)? else {
@@ -157,7 +183,7 @@ impl Store {
             ..totals
         };
         let (mut index, mut span, mut live) = (Index::default(), None, 0);
-        for pair in db.scan_prefix([VERSIONS]) {
+        for pair in self.scan(vec![VERSIONS]..vec![VERSIONS + 1])? {
             let (key, value) = pair.map_err(trouble)?;
             live += live_bytes(&key, &value);
             for record in decode_group(&key, &value)? {
@@ -180,7 +206,7 @@ impl Store {
 
     /// What the records need on disk, about.
     pub(super) fn live(&self) -> io::Result<u64> {
-        let mut pairs = self.db()?.scan_prefix([VERSIONS]);
+        let mut pairs = self.scan(vec![VERSIONS]..vec![VERSIONS + 1])?;
         pairs.try_fold(0, |live, pair| {
             let (key, value) = pair.map_err(trouble)?;
             Ok(live + live_bytes(&key, &value))
@@ -191,7 +217,7 @@ impl Store {
     pub(super) fn oldest_first(
         &self,
     ) -> io::Result<impl Iterator<Item = io::Result<(Id, Bytes)>> + use<>> {
-        let pairs = self.db()?.range(first_line_key()..vec![VERSIONS + 1]);
+        let pairs = self.scan(first_line_key()..vec![VERSIONS + 1])?;
         Ok(pairs.flat_map(|pair| {
             let group = pair
                 .map_err(trouble)
@@ -267,8 +293,7 @@ impl Store {
         let below = |record: &HistoryRecord| before.is_none_or(|before| record.version < before);
         let mut records: Vec<HistoryRecord> = Vec::new();
         for pair in self
-            .db()?
-            .range(first_line_key()..end.max(first_line_key()))
+            .scan(first_line_key()..end.max(first_line_key()))?
             .rev()
         {
             let (key, value) = pair.map_err(trouble)?;
@@ -305,7 +330,7 @@ impl Store {
     /// Some records below the key `end`, newest first; none means there are no more.
     pub(super) fn chunk_below(&self, end: &[u8]) -> io::Result<Vec<HistoryRecord>> {
         let (mut records, mut bytes) = (Vec::new(), 0);
-        for pair in self.db()?.range(vec![VERSIONS]..end.to_vec()).rev() {
+        for pair in self.scan(vec![VERSIONS]..end.to_vec())?.rev() {
             let (key, value) = pair.map_err(trouble)?;
             bytes += value.len();
             // A version that was written anew meanwhile may have its groups cut elsewhere.
@@ -422,6 +447,25 @@ mod tests {
             assert_eq!(unframe(b"a", &bad), None, "flip at {at}");
             assert_eq!(unframe(b"a", &value[..at]), None);
         }
+    }
+
+    #[test]
+    fn a_scan_does_not_keep_what_it_read_in_memory() {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::open(folder.path(), 1 << 20).unwrap();
+        let db = store.db().unwrap();
+        for version in 0..16_000 {
+            db.insert(version_key(version, b""), &[0; 2_000][..])
+                .unwrap();
+        }
+        db.flush().unwrap();
+        let ours = allocation_counter::measure(|| assert!(store.live().unwrap() > 32_000_000));
+        let plain = allocation_counter::measure(|| assert_eq!(db.iter().count(), 16_000));
+        assert!(ours.bytes_current < 8 << 20, "{ours:?}");
+        assert!(
+            plain.bytes_current > 8 << 20,
+            "the extra lookups are no longer needed: {plain:?}"
+        );
     }
 
     /// A change here is a new format number.
