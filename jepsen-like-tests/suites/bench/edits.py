@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import os
 import shlex
+import socket
 import statistics
 import subprocess
 import tempfile
@@ -13,19 +14,20 @@ from pathlib import Path
 
 from bench.scale import ENV, POLICY, disk_mib, milliseconds
 from rig.cluster import Cluster
-from rig.documents import BOOLEAN, put
-from rig.processes import until
+from rig.documents import BOOLEAN, Document, put
+from rig.processes import PENNON, until
 
 ROUNDS = 7
+EDITS_PER_CLIENT = 20
 # Long enough for a client to collect its garbage.
 SETTLE_SECONDS = 1
 
 
 @contextlib.contextmanager
-def node() -> Iterator[Cluster]:
+def node(binary: str) -> Iterator[Cluster]:
     with (
         tempfile.TemporaryDirectory() as folder,
-        Cluster(Path(folder), environment="e") as started,
+        Cluster(Path(folder), environment="e", binary=binary) as started,
     ):
         yield started
 
@@ -56,7 +58,7 @@ def commands(c: Cluster) -> None:
         disables.append(milliseconds(c.cli, "flag disable other -e e"))
         c.cli("flag enable other -e e")
     edit, disable = map(statistics.median, [edits, disables])
-    print(f"  segment add {edit:.0f} ms, {edit / disable:.1f} times flag disable")
+    print(f"  {c.binary}: segment add {edit:.0f} ms, {edit / disable:.1f} times flag disable")
 
 
 def follower(c: Cluster, command: str) -> None:
@@ -83,11 +85,11 @@ def follower(c: Cluster, command: str) -> None:
             costs.append(cpu_ms(process.pid) - before)
     until(lambda: not c.call(f"{ENV}/clients")["items"])
     cost, switch = map(statistics.median, [costs, switches])
-    print(f"  {command}: {cost:.1f} ms of CPU; a kill switch after it {switch:.0f} ms")
+    print(f"    {command}: {cost:.1f} ms of CPU; a kill switch after it {switch:.0f} ms")
 
 
-def restart(edits: int) -> None:
-    with node() as c:
+def restart(binary: str, edits: int) -> None:
+    with node(binary) as c:
         fill(c, 100_000)
         for n in range(edits):
             add(c, *(f"new-{n}-{k}" for k in range(20)))
@@ -95,21 +97,43 @@ def restart(edits: int) -> None:
         c.start("n1")
         c.wait_until_ready()
         seconds = cpu_ms(c.running["n1"].process.pid) / 1e3
-        print(f"restart after {edits} edits and SIGKILL: {seconds:.2f} CPU seconds")
+        print(f"  {binary}: {seconds:.2f} CPU seconds")
 
 
-def age(edits: int) -> None:
-    with node() as c:
+def visit(c: Cluster, n: int) -> None:
+    """A client that connects, and leaves without a goodbye."""
+    host, port = c.apis["n1"].split(":")
+    head = [
+        f"GET /v1/{ENV}/stream?client=job-{n} HTTP/1.1",
+        f"Host: {host}",
+        f"Pennon-Client-Instance: {n:032}",
+        "Accept: application/vnd.pennon.frames",
+    ]
+    with socket.create_connection((host, int(port)), 60) as stream:
+        stream.sendall("\r\n".join([*head, "", ""]).encode())
+        assert stream.recv(12) == b"HTTP/1.1 200"
+
+
+def targeting(n: int) -> Document:
+    users = [f"user-{n}-{k}" for k in range(25)]
+    policy = POLICY | {"targets": [{"variant": "on", "subjects": users}]}
+    return put("policy", f"f{n % 500}", policy, "e")
+
+
+def age(binary: str, edits: int, batch: int) -> None:
+    with node(binary) as c:
         c.write(*(put("flag", f"f{n}", BOOLEAN) for n in range(500)))
-        for n in range(edits):
-            users = [f"user-{n}-{k}" for k in range(25)]
-            policy = POLICY | {"targets": [{"variant": "on", "subjects": users}]}
-            c.write(put("policy", f"f{n % 500}", policy, "e"), ack="committed")
+        for n in range(0, edits, batch):
+            c.write(*map(targeting, range(n, n + batch)), ack="committed")
+        for n in range(edits // EDITS_PER_CLIENT):
+            visit(c, n)
+        # The allocator returns freed memory within ten seconds.
+        time.sleep(15)
         c.cli("backup backup")
         status = Path(f"/proc/{c.running['n1'].process.pid}/status").read_text()
         memory = int(status.split("VmRSS:")[1].split()[0]) >> 10
         backup = (c.folder / "backup").stat().st_size >> 20
-        print(f"{edits} edits of 500 flags, in MiB: memory {memory}", end=", ")
+        print(f"  {binary}: memory {memory}", end=", ")
         print(f"disk {disk_mib(c):.0f}, backup {backup}")
 
 
@@ -129,15 +153,26 @@ if __name__ == "__main__":
     )
     parser.add_argument("--segment-edits", type=int, default=3_000)
     parser.add_argument("--flag-edits", type=int, default=200_000)
+    parser.add_argument("--batch", type=int, default=1, help="flag edits per write")
+    parser.add_argument(
+        "--beside", metavar="BINARY", help="another release of pennon, to measure too"
+    )
     settings = parser.parse_args()
+    binaries = list(filter(None, [PENNON, settings.beside]))
     for size in filter(None, settings.ids):
         print(f"one id into {size}")
-        with node() as cluster:
-            fill(cluster, size)
-            commands(cluster)
-            for one in settings.follower:
-                follower(cluster, one)
+        for binary in binaries:
+            with node(binary) as cluster:
+                fill(cluster, size)
+                commands(cluster)
+                # A node sends every release of a client the same patch.
+                for one in settings.follower if binary == PENNON else []:
+                    follower(cluster, one)
     if settings.segment_edits:
-        restart(settings.segment_edits)
+        print(f"restart after {settings.segment_edits} edits and SIGKILL")
+        for binary in binaries:
+            restart(binary, settings.segment_edits)
     if settings.flag_edits:
-        age(settings.flag_edits)
+        print(f"after {settings.flag_edits} edits of 500 flags, in MiB")
+        for binary in binaries:
+            age(binary, settings.flag_edits, settings.batch)

@@ -34,9 +34,11 @@ class Cluster:
         admin: str | None = None,
         spares: Sequence[str] = (),
         environment: str = "production",
+        binary: str = PENNON,
     ) -> None:
         """`options` are for `pennon serve`, `admin` is an admin token, and `spares` may join later."""
         self.folder = folder
+        self.binary = binary
         self.environment = environment
         self.running: dict[str, Server] = {}
         self.seeds = [f"n{n + 1}" for n in range(size)]
@@ -91,7 +93,7 @@ class Cluster:
             line = f"""serve --name {name} --data {name} {self.options} {options}
                 --listen {self.apis[name]} --peer-listen {self.peers[name]}"""
             log = self.folder / f"{name}.log"
-            command = [*wrapper.split(), str(PENNON), *line.split()]
+            command = [*wrapper.split(), self.binary, *line.split()]
             self.running[name] = Server(log, *command, env={})
 
     def stop(self, *names: str) -> None:
@@ -120,7 +122,7 @@ class Cluster:
     ) -> subprocess.CompletedProcess[str]:
         """Runs `pennon` with the words of `line`, then `more`. `options` are those of `run`."""
         environ = self.environ | ({"PENNON_URL": self.url[node]} if node else {})
-        command = [PENNON, *line.split(), *more]
+        command = [self.binary, *line.split(), *more]
         return run(*command, cwd=self.folder, env=environ, **options)
 
     def cli(self, line: str, *more: str | Path, **options: Any) -> str:
