@@ -25,6 +25,8 @@ pub(crate) struct ListChanges<'a> {
     /// The new state, with at most one key in each list.
     pub(crate) outline: Extended<EvaluationState>,
     pub(crate) toggled: Vec<Toggle<'a>>,
+    /// The lists of the new state.
+    lists: Vec<Cursor<'a>>,
 }
 
 /// A key gains or loses a mark.
@@ -174,15 +176,17 @@ impl EncodedState {
         if self.bytes().len() > STATE_LEN_MAX || mark_max < old_mark_max {
             return None;
         }
-        let lists: &[_] = match self.kind() {
+        let marks: &[_] = match self.kind() {
             StateKind::Flag => &[None],
             _ => &[Some(INCLUDED), Some(EXCLUDED)],
         };
         let (mut outline, mut toggled) = (head.to_vec(), Vec::new());
-        for mark in lists {
+        let mut lists = Vec::new();
+        for mark in marks {
             let mut old = Cursor::open(old_rest, *mark)?;
             let mut new = Cursor::open(rest, *mark)?;
             new.write_first(&mut outline);
+            lists.push(new);
             compare(&mut old, &mut new, &mut toggled, toggled_max)?;
             (old_rest, rest) = (old.rest, new.rest);
         }
@@ -191,7 +195,38 @@ impl EncodedState {
         toggled
             .iter()
             .all(|one| one.mark <= mark_max)
-            .then_some(ListChanges { outline, toggled })
+            .then_some(ListChanges {
+                outline,
+                toggled,
+                lists,
+            })
+    }
+
+    /// For each list of a segment, the first keys that it kept, lost and gained since an earlier state.
+    #[doc(hidden)]
+    pub fn member_samples<'a>(
+        &'a self,
+        old: &'a Self,
+        len_max: usize,
+    ) -> Option<Vec<[Vec<&'a [u8]>; 3]>> {
+        let ListChanges { toggled, lists, .. } = self.changes_since(old, usize::MAX)?;
+        let sample = |mut list: Cursor<'a>| {
+            let [mut lost, mut gained] = [false, true].map(|is_gained| {
+                let own = toggled
+                    .iter()
+                    .filter(|one| Some(one.mark) == list.mark && one.is_gained == is_gained);
+                Vec::from_iter(own.map(|one| one.key.as_bytes()))
+            });
+            let keys = std::iter::from_fn(|| Some(list.take()?.0));
+            let kept = keys
+                .filter(|key| gained.binary_search(key).is_err())
+                .take(len_max)
+                .collect();
+            lost.truncate(len_max);
+            gained.truncate(len_max);
+            [kept, lost, gained]
+        };
+        Some(lists.into_iter().map(sample).collect())
     }
 
     /// Decodes a valid state with at most one key in each list.

@@ -116,15 +116,23 @@ impl Input {
     }
 
     fn read_segments(&mut self, versions: &Versions<'_>, key: &StateKey) {
-        let [[included, excluded], [now_included, now_excluded]] =
-            versions.snapshots.each_ref().map(|snapshot| {
-                snapshot
-                    .state(key)
-                    .and_then(|state| state.members())
-                    .unwrap_or_default()
-            });
-        self.add_list([included, now_included]);
-        self.add_list([excluded, now_excluded]);
+        let states = versions
+            .snapshots
+            .each_ref()
+            .map(|snapshot| snapshot.state(key));
+        if let [Some(old), Some(new)] = states
+            && let Some(samples) = new.member_samples(old, VALUES_MAX)
+        {
+            samples
+                .into_iter()
+                .for_each(|sample| self.add_sample(sample));
+        } else {
+            let [old, new] =
+                states.map(|state| state.and_then(|state| state.members()).unwrap_or_default());
+            old.into_iter()
+                .zip(new)
+                .for_each(|lists| self.add_list(lists.into()));
+        }
         let object = ObjectId::segment(versions.environment.clone(), key.key());
         let rules = versions.views.map(|view| {
             let segment = view
@@ -166,13 +174,15 @@ impl Input {
                 _ => &mut added,
             };
             if list.len() < VALUES_MAX {
-                list.push(Candidate::Exact(String::from_utf8_lossy(key).into()));
-            }
-            // Most keys of a long list stay.
-            while kept.len() == VALUES_MAX && old.next_if(|key| new.peek() == Some(key)).is_some() {
-                new.next();
+                list.push(key);
             }
         }
+        self.add_sample([kept, removed, added]);
+    }
+
+    fn add_sample(&mut self, sample: [Vec<&[u8]>; 3]) {
+        let exact = |key| Candidate::Exact(String::from_utf8_lossy(key).into());
+        let [kept, removed, added] = sample.map(|keys| Vec::from_iter(keys.into_iter().map(exact)));
         for keys in [&removed, &added] {
             self.changed_keys.extend_from_slice(keys);
         }
