@@ -238,7 +238,7 @@ impl Evaluation<'_> {
     }
 
     /// Returns the value served; none when the caller's default holds.
-    #[inline]
+    #[inline(always)]
     pub fn value(&self) -> Option<ValueRef<'_>> {
         self.served_by()?.value_of(self.outcome.decision)
     }

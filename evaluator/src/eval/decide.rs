@@ -266,13 +266,17 @@ impl<'a> Frame<'a> {
             return Some(AttributeRef::One(ScalarRef::String(subject.key_ref())));
         }
         let supplied = supplied?;
-        Some(supplied.entry(supplied.find(name, operand.hash)?)?.borrow())
+        Some(
+            supplied
+                .entry(supplied.find(name.as_bytes(), operand.hash)?)?
+                .borrow(),
+        )
     }
 
-    #[cold]
+    #[inline(always)]
     fn find(&mut self, number: u32, subject: &'a Subject) -> Option<&'a Entry> {
         let operand = self.operands.get(number as usize)?;
-        let found = subject.find(self.texts.get(operand.name), operand.hash);
+        let found = subject.find(self.texts.bytes(operand.name), operand.hash);
         let known = match found {
             Some(place) => u16::try_from(place + 2).unwrap_or(Self::UNKNOWN),
             None => Self::ABSENT,
@@ -346,7 +350,7 @@ impl<'a, T: Trace> Decider<'a, T> {
                     let at = other.variant_name(variant.index()).unwrap_or_default();
                     let at = at.as_bytes();
                     let mut accepted = wanted.variants.iter();
-                    accepted.any(|name| is_same(flag.texts.get(*name).as_bytes(), at))
+                    accepted.any(|name| is_same(flag.texts.bytes(*name), at))
                 });
             let variant = found.map(|(_, variant)| variant);
             self.trace.prerequisite(place, variant, holds);
@@ -663,7 +667,7 @@ fn any_passes(values: &[Scalar], passes: impl Fn(ScalarRef<'_>) -> Option<bool>)
 fn passes_one(test: &Test, value: ScalarRef<'_>, texts: &Texts) -> Option<bool> {
     Some(match (test, value) {
         (Test::Text { hash, text }, ScalarRef::String(value)) => {
-            *hash == value.hash && is_same(texts.get(*text).as_bytes(), value.text.as_bytes())
+            *hash == value.hash && is_same(texts.bytes(*text), value.text.as_bytes())
         }
         (Test::Texts(table), ScalarRef::String(value)) => {
             table.find(value.text, value.hash).is_some()

@@ -365,7 +365,7 @@ impl Snapshot {
     }
 
     /// Returns the value decided: that of [`Snapshot::answer`] without the rest.
-    #[inline]
+    #[inline(always)]
     pub fn value_of(&self, decision: Decision) -> Option<ValueRef<'_>> {
         let variant = decision.variant();
         match variant.boolean() {

@@ -264,7 +264,7 @@ impl Subject {
 
     /// Returns an attribute that was set.
     pub fn attribute(&self, name: &str) -> Option<&Attribute> {
-        self.find(name, text_hash(name))
+        self.find(name.as_bytes(), text_hash(name))
             .map(|place| self.value(place))
     }
 
@@ -449,11 +449,11 @@ impl Subject {
     }
 
     /// Returns the place of an attribute by its name, whose hash is `hash`.
-    #[inline]
-    pub(crate) fn find(&self, name: &str, hash: u64) -> Option<usize> {
-        self.entries.iter().position(|entry| {
-            entry.name_hash == hash && is_same(entry.name.as_bytes(), name.as_bytes())
-        })
+    #[inline(always)]
+    pub(crate) fn find(&self, name: &[u8], hash: u64) -> Option<usize> {
+        self.entries
+            .iter()
+            .position(|entry| entry.name_hash == hash && is_same(entry.name.as_bytes(), name))
     }
 
     /// Returns the attribute at a place.
@@ -463,7 +463,7 @@ impl Subject {
     }
 
     pub(crate) fn named(&self, name: &str) -> Option<&Entry> {
-        self.entry(self.find(name, text_hash(name))?)
+        self.entry(self.find(name.as_bytes(), text_hash(name))?)
     }
 
     #[inline(always)]
@@ -487,7 +487,9 @@ impl Subject {
     #[inline(always)]
     fn slot(&mut self, name: &str, hash: u64) -> &mut Stored {
         let name_hash = text_hash(name);
-        let place = self.find(name, name_hash).unwrap_or(self.entries.len());
+        let place = self
+            .find(name.as_bytes(), name_hash)
+            .unwrap_or(self.entries.len());
         if place == self.entries.len() {
             self.entries.push(Entry {
                 name: Name::Inline(ArrayString::new()),

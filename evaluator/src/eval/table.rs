@@ -282,7 +282,7 @@ impl Table {
     }
 
     /// Finds the slot of a flag by its key.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn flag_slot(&self, key: &str) -> Option<(u32, &Slot)> {
         self.find(&self.flags, key)
     }

@@ -115,7 +115,7 @@ impl KeyTable {
     }
 
     /// Returns the number of a text whose hash is `hash`.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&self, text: &str, hash: u64) -> Option<u32> {
         let mask = self.cells.len().checked_sub(1)?;
         let mut place = hash as usize & mask;

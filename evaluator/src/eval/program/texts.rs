@@ -31,6 +31,13 @@ impl Texts {
     pub(crate) fn get(&self, span: Span) -> &str {
         slice(&self.0, span)
     }
+
+    /// The same for a comparison, which need not check the boundaries of characters.
+    #[inline]
+    pub(crate) fn bytes(&self, span: Span) -> &[u8] {
+        let (at, len) = (span.at as usize, span.len as usize);
+        self.0.as_bytes().get(at..at + len).unwrap_or_default()
+    }
 }
 
 impl fmt::Debug for Texts {
@@ -62,6 +69,7 @@ impl TextsBuilder {
     }
 }
 
+#[inline]
 fn slice(texts: &str, span: Span) -> &str {
     let (at, len) = (span.at as usize, span.len as usize);
     texts.get(at..at + len).unwrap_or_default()
