@@ -151,9 +151,13 @@ enum Command {
     Completions(completions::CompletionsCommand),
 }
 
-/// The table of commands, without the options of a connection in the help of those that have none.
+/// The table of commands, with its help.
 fn command() -> clap::Command {
-    let command = help::grouped(help::with_examples(Cli::command()));
+    hide_unused_options(help::grouped(help::with_examples(Cli::command())))
+}
+
+/// Leaves the options of a connection out of the help of the commands that have none.
+fn hide_unused_options(command: clap::Command) -> clap::Command {
     let global = command
         .get_arguments()
         .filter(|argument| argument.is_global_set());
@@ -200,8 +204,10 @@ fn warn_of_client_options_of_dev(matches: &ArgMatches, cli: &Cli) {
 
 /// Runs the command that the process was started with.
 pub fn main() -> ExitCode {
-    let parsed = command()
+    // Adding the examples takes longer than parsing, and only the help needs them.
+    let parsed = hide_unused_options(Cli::command())
         .try_get_matches()
+        .or_else(|_| command().try_get_matches())
         .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
@@ -293,9 +299,9 @@ fn run(cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
         running.await
     });
     let result = result.map_err(|failure| match connection.asking() {
-        Ok(asking) if asking.terminal.is_table() && !is_node => {
-            runtime.block_on(options::explained(&asking, &command(), matches, failure))
-        }
+        Ok(asking) if asking.terminal.is_table() && !is_node => runtime.block_on(
+            options::explained(&asking, &Cli::command(), matches, failure),
+        ),
         _ => failure,
     });
     if result.is_ok() {

@@ -82,7 +82,7 @@ pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result
                 .chain(activity)
                 .collect(),
         ),
-        ("Definition", facts(&flag.under(policy.as_ref()))),
+        ("Definition", facts(&flag.clone().under(policy.as_ref()))),
         (
             if is_served {
                 "Targeting"
