@@ -48,11 +48,11 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   await ui.click('Cancel');
   await ui.click('Discard');
 
-  await ui.click('Delete flag');
+  await ui.pick('Delete flag');
   await expect(page.locator('main .problem')).toContainText('wallet');
   await ui.inspect('delete-refused');
   await cluster.write({ op: 'delete', kind: 'policy', environment: 'staging', key: 'wallet' });
-  await ui.click('Delete flag');
+  await ui.pick('Delete flag');
   await expect(dialog.locator('h3').filter({ hasText: 'checkout' })).toHaveCount(3);
   await expect(dialog.getByRole('button', { name: 'Delete flag' })).toHaveClass('danger');
   await ui.inspect('delete');
@@ -115,6 +115,7 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.fill('Value', '{"seats": 3}');
   await ui.fill('Name', 'small');
   await ui.click('Review and save');
+  await ui.unfold('Test one subject');
   await ui.click('Evaluate');
   await expect(page.locator('dialog table', { hasText: 'limits in staging' }).locator('td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
   await ui.confirm();
@@ -144,7 +145,7 @@ test('a link to something that does not exist says so', async ({ page, ui, clust
   }
   await cluster.write(put('environment', 'test', {}));
   await page.goto(`${cluster.url}/console/#/test/environments/test`);
-  await ui.click('Delete environment');
+  await ui.pick('Delete environment');
   await ui.confirm('Delete environment');
   await expect(page.locator('h1')).toHaveText('Environments');
 });

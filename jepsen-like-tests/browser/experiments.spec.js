@@ -110,7 +110,7 @@ test('the list says that an experiment is paused, and its page which variant was
   await cluster.call('environments/staging/flags/checkout:enable', {});
   await cluster.call(`${EXPERIMENT}:ship`, { variant: 'on' });
   await ui.open('experiments/layout');
-  await ui.sees('The variant on (true) was shipped.');
+  await ui.sees('The variant true was shipped.');
 });
 
 test('the form offers one exposure per subject, and keeps the rest of the retention', async ({ page, ui, cluster }) => {

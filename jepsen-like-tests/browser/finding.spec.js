@@ -24,6 +24,7 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   );
   await ui.open('flags');
   await expect(page.locator('tbody tr').first()).toContainText(/overdue.*shop/);
+  await ui.click('More filters');
   await ui.choose('Sort by', 'remove_by');
   await expect(page.locator('[data-label="Remove by"]').first()).toHaveText('2020-01-31');
   await ui.inspect('flag-filters');
@@ -57,6 +58,7 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await page.getByRole('link', { name: 'Clear filters' }).click();
   await expect(keysOf(page)).toHaveCount(4);
 
+  await ui.click('More filters');
   await ui.choose('Owner', 'No owner');
   await expect(keysOf(page)).toHaveText(['checkout']);
   await expect(page).toHaveURL(/flags\?no=owner$/);

@@ -38,6 +38,13 @@ export function user(page, cluster) {
     fill: (label, text) => ui.field(label).fill(text),
     choose: (label, value) => ui.field(label).selectOption(value),
     click: (name) => page.getByRole('button', { name, exact: true }).last().click(),
+    /** Chooses an item of a menu. */
+    async pick(name, menu = 'More actions', within = page) {
+      await page.keyboard.press('Escape');
+      await within.getByRole('button', { name: menu }).last().click();
+      await page.locator(':popover-open').getByRole('button', { name, exact: true }).click();
+    },
+    unfold: (text) => page.locator('summary', { hasText: text }).last().click(),
     sees: (text) => expect(page.getByText(text).first()).toBeVisible(),
     async open(place) {
       await page.evaluate(() => document.querySelector('main')?.replaceChildren());

@@ -105,7 +105,7 @@ const widenFirst = edit(
 );
 const renameLast = edit(command('rule edit', '2', '--id', 'paying'), { op: 'change_rule', rule: '2', id: 'paying' }, (_, ui) => ui.fill('Rule name', 'paying'));
 const moveLast = edit(command('rule move', '2', '--to', '1'), { op: 'move_rule', rule: '2', position: 1 }, (_, ui) => ui.click('Move up'));
-const removeLast = edit(command('rule remove', '2'), { op: 'remove_rule', rule: '2' }, (_, ui) => ui.click('Remove rule'));
+const removeLast = edit(command('rule remove', '2'), { op: 'remove_rule', rule: '2' }, (_, ui) => ui.pick('Remove rule', 'Rule actions'));
 
 /** `listed` is the subject that already has the variant. */
 const target = (subject, variant, listed) => edit(

@@ -66,7 +66,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.field('true %').clear();
   await ui.field('true %').pressSequentially('1,5');
   await ui.click('Add rule');
-  await page.getByLabel('Remove rule').click();
+  await ui.pick('Remove rule', 'Rule actions');
   await expect(ui.field('true %')).toHaveValue('1,5');
   expect(await ui.refusal('true %')).toBe('Enter a number, such as 2.5.');
   await ui.fill('false %', '90');
@@ -77,11 +77,12 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
     await ui.fill('Values', values);
   }
   const { components } = await (await fetch(`${cluster.url}/openapi.json`)).json();
-  await expect(ui.field('Operator').locator('option')).toHaveCount(components.schemas.Clause.properties.op.enum.length);
+  await expect(ui.field('Operator').locator('option')).toHaveCount(2 * components.schemas.Clause.properties.op.enum.length);
   await page.getByRole('group', { name: 'Rule 2' }).getByLabel('Serve').selectOption('off');
   await ui.inspect('targeting');
   await ui.click('Review and save');
   await expect(page.getByRole('row', { name: 'gain it 10%' }).first()).toBeVisible();
+  await ui.unfold('Test one subject');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Evaluate');
@@ -102,7 +103,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await page.locator('main summary').nth(1).click();
   await cluster.write(put('flag', 'other', BOOLEAN));
   await ui.sees('Show newer changes');
-  await expect(page.locator('details[open] .diff')).toContainText('Default: serve');
+  await expect(page.locator('details[open] .worded')).toContainText('was rule 2');
   await ui.inspect('history');
   await ui.click('Undo');
   await ui.confirm('Undo');
@@ -222,7 +223,7 @@ test('follow a change to clients, and archive a flag that none uses', { tag: '@c
   await ui.sees('client shop-1 (unnamed caller) does not report counts');
   await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
   await ui.open('flags/checkout/targeting');
-  await ui.click('Archive');
+  await ui.pick('Archive');
   await ui.confirm('Archive');
   expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
   await stream.body.cancel();
@@ -249,7 +250,7 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
   const as = (role, ...request) => cluster.call(...request, { authorization: `Bearer ${secrets[role]}` });
   const evaluate = () => as('browser', 'environments/staging/evaluate/checkout', { subject_key: 'u' });
   expect((await evaluate()).variant).toBe('off');
-  await page.getByRole('row', { name: /browser/ }).getByRole('button').click();
+  await ui.pick('Revoke token', 'Actions for', page.getByRole('row', { name: /browser/ }));
   await ui.confirm('Revoke token');
   await expect(evaluate()).rejects.toThrow('revoked');
   await ui.open('flags');

@@ -116,13 +116,13 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
   await cluster.furnish();
   const pending = await startRollout(cluster, [40, 100]);
   await ui.open('flags/checkout/targeting');
-  await expect(ruleBox(page, 1)).toContainText('all subjects → 40% true');
+  await expect(ruleBox(page, 1)).toContainText('Serve 40% true');
   await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
   await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
   await addRule(page, ui, 'country', 'DE', 'off');
   await ui.inspect('rule-during-rollout');
   await ui.click('Review and save');
-  await expect(page.locator('dialog ins')).toHaveText([/"DE"/]);
+  await expect(page.locator('dialog ins')).toHaveText(['Rule 1 If country is DE, serve false']);
   await ui.inspect('rule-during-rollout-review');
   await ui.confirm();
   expect(await variantsOf(cluster, { country: 'DE' })).toEqual(new Set(['off']));
@@ -164,7 +164,7 @@ test('two editors save different rules and customers', async ({ browser, page, u
   const other = user(otherPage, cluster);
   for (const editor of [ui, other]) await editor.open('flags/checkout/targeting');
   await ruleBox(page, 2).getByLabel('Values').fill('pro, team');
-  await ruleBox(page, 1).getByLabel('Remove rule').click();
+  await ui.pick('Remove rule', 'Rule actions', ruleBox(page, 1));
   await addRule(page, ui, 'role', 'staff', 'on');
   await ui.fill('Subject keys', 'acme');
   await other.fill('Values', 'DE, AT');
@@ -237,7 +237,7 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await ui.confirm('Turn on');
   expect(await cluster.variant('outsider', {}, 'search')).toBe('on');
   await ui.click('Review and save');
-  await expect(page.locator('dialog del')).toHaveText(['- Default: serve true']);
+  await expect(page.locator('dialog del')).toHaveText(['Default Serve true']);
   await ui.confirm();
   expect(await cluster.evaluate('outsider', {}, 'search')).toMatchObject({ variant: 'off', reason: 'DEFAULT' });
   expect(await cluster.variant('ada', { role: 'staff' }, 'search')).toBe('on');
@@ -257,8 +257,8 @@ test('the Compare tab highlights every difference', async ({ page, ui, cluster }
     put('segment', 'beta', { included: ['bob'] }, 'production'), put('policy', 'checkout', there, 'production'),
   );
   await ui.open('flags/checkout/compare');
-  await expect(page.locator('ins')).toHaveText([/plan|os/, /"IT"/, /<b>qa<\/b>/, /bucket_by org/, /Included \(1\): ada/]);
-  await expect(page.locator('del')).toHaveText([/plan|os/, /"PL"/, /Default/, /Included \(1\): bob/]);
+  await expect(page.locator('ins')).toHaveText([/plan.*was rule 3/, /os.*was rule 2/, /IT/, /<b>qa<\/b>/, /split by org/, /Included.*ada/]);
+  await expect(page.locator('del')).toHaveText([/PL/, /Default/, /Included.*bob/]);
   await ui.inspect('compare-differences');
   await write(put('segment', 'beta', { included: ['ada'] }, 'production'), put('policy', 'checkout', here, 'production'));
   await ui.sees('No differences.');

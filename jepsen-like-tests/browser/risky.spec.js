@@ -42,7 +42,7 @@ test('a schema refuses a value that violates it', async ({ page, ui, cluster }) 
 test('the manifest can be downloaded', async ({ page, ui }) => {
   await ui.open('flags');
   const download = page.waitForEvent('download');
-  await ui.click('Download OpenFeature manifest');
+  await ui.pick('Download OpenFeature manifest');
   const { flags } = JSON.parse(readFileSync(await (await download).path(), 'utf8'));
   expect(flags.checkout).toEqual({ flagType: 'boolean', defaultValue: false, description: 'One-page checkout' });
 });

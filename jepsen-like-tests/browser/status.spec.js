@@ -17,12 +17,12 @@ async function furnish(cluster) {
   );
 }
 
-test('the list has one line for each flag, and a status for each environment', async ({ page, ui, cluster }) => {
+test('the list has a compact row for each flag, and a status for each environment', async ({ page, ui, cluster }) => {
   await furnish(cluster);
   await ui.open('flags');
   await expect(page.locator('[data-label=staging] .status')).toHaveText(['Nobody', 'Targeted', 'Everyone']);
   await expect(page.locator('[data-label=production] .status')).toHaveText(['Not set up', 'Not set up', 'Everyone']);
-  for (const row of await page.locator('tbody tr').all()) expect((await row.boundingBox()).height).toBeLessThan(45);
+  for (const row of await page.locator('tbody tr').all()) expect((await row.boundingBox()).height).toBeLessThan(55);
   await page.setViewportSize({ width: 375, height: 667 });
   await page.reload();
   await expect(keysOf(page).nth(1)).toBeInViewport();
@@ -82,6 +82,7 @@ test('an empty cluster shows each next step', async ({ page, ui, cluster }) => {
 test('flags are found by a value in their rules, and by a difference between environments', async ({ page, ui, cluster }) => {
   await furnish(cluster);
   await ui.open('flags');
+  await ui.click('More filters');
   await ui.fill('Targeting mentions', 'acme');
   await expect(keysOf(page)).toHaveText(['pilot']);
   await ui.fill('Targeting mentions', '');
@@ -96,7 +97,7 @@ test('flags are found by a value in their rules, and by a difference between env
 test('a duplicate has the targeting and is turned off', async ({ page, ui, cluster }) => {
   await furnish(cluster);
   await ui.open('flags/pilot');
-  await page.getByRole('link', { name: 'Duplicate' }).click();
+  await ui.pick('Duplicate');
   await ui.fill('New key', 'search');
   await ui.click('Review and save');
   await expect(page.locator('.problem')).toContainText('exists');

@@ -65,8 +65,8 @@ test('a flag reads as sentences, with one timeline in local time that includes w
   await cluster.call('environments/staging/flags/base:disable?at=2099-01-08T20:00:00Z', {});
   await ui.open('flags/checkout');
   await expect(page.locator('.sentences > li')).toHaveText([
-    'If base does not serve true, serve false', 'If country is DE or FR and email does not match @x$, serve true',
-    'If the subject is in the segment beta, serve true', 'Otherwise, serve a split10% true90% false',
+    'Only if base serves true; other subjects get false', 'If country is DE or FR and email does not match @x$, serve true',
+    'If the subject is in the segment beta, serve true', 'Otherwise, serve 10% true and 90% false',
   ]);
   await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00base: turn off/, /^6 Jan.*Serve 50% true/, /^4 Jan 2099, 18:00.*Serve 25% true/]);
   await expect(page.locator('.story summary').first()).toContainText('Changed segment beta: Included (1): bob');

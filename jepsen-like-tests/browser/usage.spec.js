@@ -191,8 +191,8 @@ test('the clean-up page names the services to change', async ({ page, ui, cluste
 });
 
 const RETIREMENTS = {
-  archive: (ui) => ui.click('Archive'),
-  deletion: (ui) => ui.click('Delete flag'),
+  archive: (ui) => ui.pick('Archive'),
+  deletion: (ui) => ui.pick('Delete flag'),
   async 'change of type'(ui) {
     await ui.field('Edit as JSON').check();
     await ui.fill('JSON', JSON.stringify({ type: 'string', variants: { on: 'yes', off: 'no' }, off_variant: 'off' }));

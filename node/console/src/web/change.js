@@ -54,7 +54,7 @@ export function change(plan) {
     const dueAt = () => later.value && new Date(later.value).toISOString();
     const outcome = h('div', { class: 'outcome', role: 'status' });
     const actions = h('div', { class: 'actions' }, cancel, go);
-    const approvalNotice = h('p', { class: 'notice', hidden: true }, 'This change needs another person\'s approval.');
+    const approvalNotice = h('p', { class: 'warn', hidden: true }, 'This change needs another person\'s approval.');
     const approvalButtons = [
       // The Enter key presses the first one.
       h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'),
@@ -70,6 +70,7 @@ export function change(plan) {
     };
     const setBusy = (isBusy) => {
       fields.disabled = isBusy;
+      dialog.classList.toggle('saving', isBusy);
       allowSaving(!isBusy);
       fill(cancel, isBusy ? 'Stop waiting' : dismiss);
     };
@@ -92,7 +93,7 @@ export function change(plan) {
       const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
       fill(reviewed, view);
-      fill(outcome, error && (plan.urgent ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
+      fill(outcome, error && (plan.urgent && error.slug !== 'unauthenticated' ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
       offerApproval(isGated === true);
       allowSaving(plan.urgent || allowed !== false);
     };
@@ -100,15 +101,15 @@ export function change(plan) {
     offerApproval(plan.needsApproval === true);
     showReview();
     const title = h('h2', null, plan.title);
-    const about = h('div', null, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
+    const about = h('div', { class: 'reviewed', tabindex: 0 }, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
     const fields = h(
       'fieldset', null,
       approvalNotice,
-      guarded.length > 0 && h('p', { class: 'notice' }, `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`),
+      guarded.length > 0 && h('p', { class: 'warn' }, `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
-      plan.fields,
       canWait && h('label', null, `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
+      plan.fields,
     );
     const submit = async (event) => {
       event.preventDefault();
@@ -142,7 +143,7 @@ export function change(plan) {
       announce(plan, written, { at, approval }, reviewed);
     };
     const dialog = h(
-      'dialog', { onclose: close, 'aria-label': plan.title }, title, about,
+      'dialog', { class: plan.review && 'review', onclose: close, 'aria-label': plan.title }, title, about,
       h('form', { onsubmit: submit }, fields, outcome, actions),
     );
     document.body.append(dialog);
@@ -236,6 +237,7 @@ export function problem(why) {
   return h(
     'div', { class: 'problem', role: 'alert' },
     h('p', { class: 'no' }, messageOf(why)),
+    why.slug === 'unauthenticated' && h('button', { type: 'button', class: 'primary', onclick: () => dispatchEvent(new CustomEvent('sign-in', { detail: why })) }, 'Sign in again'),
     // The first is the message.
     faults.length > 1 && h('ul', null, faults.slice(1).map((one) => h('li', null, faultText(one)))),
   );

@@ -14,6 +14,12 @@ export function parse(text) {
   ));
 }
 
+/** Whether two values are equal, in whichever order their fields are. */
+export function isSame(a, b) {
+  if (!a || !b || typeof a !== 'object' || typeof b !== 'object') return a === b;
+  return Object.keys({ ...a, ...b }).every((name) => isSame(a[name], b[name]));
+}
+
 /** What fits into a line stands on one. */
 const LINE_MAX = 96;
 

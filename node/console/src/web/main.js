@@ -23,10 +23,12 @@ import { segmentPage, segmentsPage } from './pages/segments.js';
 import { subjectPage } from './pages/subject.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
 import { webhookPage, webhooksPage } from './pages/webhooks.js';
-import { endSession, finishSignIn, isAdmin, loadSession, ownRoles, session } from './session.js';
-import { Store, sorted } from './store.js';
+import { endSession, expectNewToken, finishSignIn, isAdmin, loadSession, ownRoles, session } from './session.js';
+import { Store } from './store.js';
+import { orderedEnvironments } from './ui/columns.js';
 import { button, select } from './ui/controls.js';
 import { banner, showHealth, statusLine } from './ui/health.js';
+import { icon } from './ui/icons.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
 import { paletteButton } from './ui/palette.js';
 import { lackNotice } from './ui/rights.js';
@@ -34,6 +36,10 @@ import { closeNotices, notices } from './ui/saved.js';
 /** @import { Page } from './store.js' */
 
 const POLL_MS = 2000;
+/** An expiry changes no version, so polling does not reveal it. */
+const SESSION_CHECK_MS = 15_000;
+/** Parts of a page arrive late. Back waits this long for the page to reach its former height. */
+const RESTORE_MS = 3000;
 
 /** By section: its list, and the page of one object. @type {Record<string, ((page: Page, key: string, tab: string) => unknown)[]>} */
 const SECTIONS = {
@@ -62,6 +68,12 @@ const GROUPS = {
   Release: ['Flags', 'Releases', 'Segments', 'Cleanup'],
   Measure: ['Experiments', 'Metrics'],
   Investigate: ['Incident', 'History', 'Clients', 'Subject'],
+};
+
+/** @type {Record<string, string>} */
+const ICONS = {
+  Overview: 'house', Flags: 'flag', Releases: 'rocket', Segments: 'users', Cleanup: 'brush-cleaning', Experiments: 'flask-conical',
+  Metrics: 'chart-line', Incident: 'siren', History: 'history', Clients: 'server', Subject: 'user-search',
 };
 
 const ADMINISTRATION = ['Environments', 'Applications', 'Import', 'Tokens', 'Webhooks', 'Cluster'];
@@ -97,10 +109,36 @@ function signOut(error) {
   restart(error);
 }
 
+/** @param {Error} why The node's refusal of the token. */
+function signInAgain(why) {
+  // A mistyped token after signing out has loaded nothing.
+  if (store.version !== Infinity) expectNewToken();
+  signOut(api.token.get() && why.message);
+}
+
+function checkSession() {
+  if (api.token.get() && !document.hidden) refresh();
+}
+
+function rememberScroll() {
+  if (!main.inert && history.state?.top !== scrollY) history.replaceState({ top: scrollY }, '');
+}
+
+/** @param {AbortSignal} signal */
+function restoreScroll(signal) {
+  const top = history.state?.top ?? 0;
+  const growth = new ResizeObserver(() => {
+    if (!signal.aborted) scrollTo({ top });
+    if (scrollY >= top - 1) growth.disconnect();
+  });
+  growth.observe(main);
+  setTimeout(() => growth.disconnect(), RESTORE_MS);
+}
+
 /** @param {Page} page @param {string} section The current one. */
 function sectionLinks(page, section) {
   const links = (/** @type {string[]} */ names) => names.filter((name) => ownSections().includes(name)).map(
-    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, name),
+    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, ICONS[name] && icon(ICONS[name]), name),
   );
   return h(
     'nav', { 'aria-label': 'Sections' },
@@ -113,7 +151,7 @@ function sectionLinks(page, section) {
 
 /** @param {Page} page @param {string} section @param {string[]} rest */
 const navigation = (page, section, rest) => [
-  page.environments.size > 0 && select('Environment', page.env, sorted(page.environments).map(({ key, value }) => [key, value.name ?? key]), (env) => {
+  page.environments.size > 0 && select('Environment', page.env, orderedEnvironments(page).map((key) => [key, page.environments.get(key)?.value.name ?? key]), (env) => {
     const query = location.hash.match(/\?.*/)?.[0] ?? '';
     location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []) + query;
   }),
@@ -164,7 +202,8 @@ async function route(signal) {
   const title = fill(main, content).querySelector('h1');
   document.title = `${title.textContent} · ${wanted || env} · Pennon`;
   main.inert = false;
-  if (document.activeElement?.tagName !== 'SELECT') (main.querySelector('.tabs [aria-current]') ?? title).focus();
+  if (document.activeElement?.tagName !== 'SELECT') (main.querySelector('.tabs [aria-current]') ?? title).focus({ preventScroll: true });
+  restoreScroll(signal);
 }
 
 async function show() {
@@ -173,12 +212,14 @@ async function show() {
   const { signal } = visit;
   // Until it is replaced, the previous page would act on the previous environment.
   main.inert = true;
+  // A change that is being saved must still report its outcome.
+  for (const dialog of document.querySelectorAll('dialog')) if (!dialog.matches('.saving')) dialog.close();
   menuButton.ariaExpanded = 'false';
   try {
     await route(signal);
   } catch (why) {
     if (signal.aborted) return;
-    if (why.slug === 'unauthenticated' || (why.slug === 'forbidden' && store.version === Infinity)) signOut(api.token.get() && why.message);
+    if (why.slug === 'unauthenticated' || (why.slug === 'forbidden' && store.version === Infinity)) signInAgain(why);
     else fill(main, heading('Cannot load this page'), problem(why), button('Retry', show));
     main.inert = false;
   }
@@ -188,7 +229,8 @@ async function refresh() {
   try {
     await store.follow();
   } catch (why) {
-    if (why.slug === 'unauthenticated') signOut(api.token.get() && why.message);
+    // An open dialog reports an expiry itself, together with the outcome of its change.
+    if (why.slug === 'unauthenticated' && !document.querySelector('dialog')) signInAgain(why);
     else showHealth([`${why.message}. This page may be stale.`], true);
   }
 }
@@ -218,6 +260,10 @@ addEventListener('keydown', (event) => {
 });
 if (isAble) {
   addEventListener('hashchange', show);
+  addEventListener('sign-in', (event) => signInAgain(/** @type {CustomEvent} */ (event).detail));
+  setInterval(checkSession, SESSION_CHECK_MS);
+  history.scrollRestoration = 'manual';
+  for (const type of ['scrollend', 'click']) addEventListener(type, rememberScroll, { capture: true });
   api.token.onChange(() => restart(null));
   finishSignIn().then(show, (why) => (api.token.get() ? show() : signOut(why.message))).then(poll);
 } else {

@@ -25,11 +25,19 @@ export const personalMap = () => {
 /** A person whose sign-in expired is the same user afterwards. */
 const userId = () => (session.is_sign_in ? session.name : session.id);
 
+let isReplacingToken = false;
+
+/** A token that is no longer valid can only be replaced by another, so whoever signs in next keeps what was typed. */
+export function expectNewToken() {
+  isReplacingToken = !session.is_sign_in;
+}
+
 export async function loadSession() {
   const loaded = await api.ask(api.path('session'));
   const previous = userId();
   session = loaded;
-  if (userId() !== previous) for (const map of personalMaps) map.clear();
+  if (userId() !== previous && !isReplacingToken) for (const map of personalMaps) map.clear();
+  isReplacingToken = false;
 }
 
 /** The roles that are limited to projects or to disabling. For `*`, those of any environment. @param {string} env */
@@ -79,23 +87,28 @@ const redirectUri = () => new URL('.', document.baseURI).href;
 /** Whether the node has an identity provider. @returns {Promise<boolean>} */
 export const hasProvider = () => api.ask(api.path('sign-in')).then(({ oidc }) => oidc, () => false);
 
-export async function startSignIn() {
+/** Drafts are in this page's memory. To keep them, another tab signs in, shares the result, and closes. @param {boolean} inNewTab */
+export async function startSignIn(inNewTab) {
   const { url, ...started } = await api.evaluate('v1/sign-in:start', { redirect_uri: redirectUri() });
-  sessionStorage.setItem(STARTED, JSON.stringify({ ...started, place: location.hash }));
-  location.assign(url);
+  const tab = inNewTab ? window.open() : window;
+  if (!tab) throw new Error('The browser blocked the sign-in tab. Allow pop-ups for this page, and try again.');
+  tab.sessionStorage.setItem(STARTED, JSON.stringify({ ...started, inNewTab, place: location.hash }));
+  tab.opener = null;
+  tab.location.assign(url);
 }
 
 /** Completes a sign-in if the provider sent the browser here. Throws if it is refused. */
 export async function finishSignIn() {
   const query = new URLSearchParams(location.search);
   if (!query.has('code') && !query.has('error')) return;
-  const { state, place = '', ...secrets } = JSON.parse(sessionStorage.getItem(STARTED) ?? '{}');
+  const { state, place = '', inNewTab, ...secrets } = JSON.parse(sessionStorage.getItem(STARTED) ?? '{}');
   sessionStorage.removeItem(STARTED);
   history.replaceState(null, '', redirectUri() + place);
   if (!state || query.get('state') !== state) throw new Error('This sign-in was not started in this tab. Sign in again.');
   if (!query.has('code')) throw new Error(`The identity provider refused: ${query.get('error_description') ?? query.get('error')}`);
   const { token = '' } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
   api.token.share(token);
+  if (inNewTab) window.close();
 }
 
 /** Ends a sign-in on the cluster. Other tokens, and a cluster that cannot be reached, only lose this tab's copy. */

@@ -3,15 +3,14 @@
 // merges it when it is saved.
 
 import { h } from '../dom.js';
+import { isSame } from '../json.js';
 import { addressOf } from '../ui/description.js';
 import { hint, notice } from '../ui/layout.js';
+import { ruleSentence } from '../ui/sentences.js';
 /** @import { Json } from '../store.js' */
 
 /** The last description of each managed rule in a draft, which may outlive its owner. @type {WeakMap<Json, Json>} */
 const lastOwners = new WeakMap();
-
-/** @type {(a: unknown, b: unknown) => boolean} */
-const same = (a, b) => JSON.stringify(a) === JSON.stringify(b);
 
 /** @type {(owner: Json, rule: Json) => boolean} */
 const owns = (owner, rule) => (owner.rollout ? rule.id === owner.id : rule.serve?.rollout?.experiment?.key === owner.experiment);
@@ -29,8 +28,11 @@ export function managedParts(env, description, saved) {
   const link = (/** @type {Json} */ owner) => h(
     'a', { href: addressOf(env, owner) }, owner.rollout ? `rollout ${owner.rollout}` : `experiment ${owner.experiment}`,
   );
-  const view = (/** @type {Json} */ owner) => [h('p', null, `${owner.condition} → `, h('b', null, owner.serves)), hint('Managed by ', link(owner), '.')];
   const savedRules = (/** @type {Json} */ owner) => rulesOf(saved).filter((rule) => owns(owner, rule));
+  /** @type {(owner: Json, rule?: Json) => unknown} */
+  const view = (owner, rule = savedRules(owner)[0]) => [
+    h('p', null, ruleSentence({ ...rule, serve: { variant: owner.serves } }, { env })), hint('Managed by ', link(owner), '.'),
+  ];
   const ownerOf = (/** @type {Json} */ rule) => {
     const running = owners.find((owner) => owns(owner, rule));
     if (running) lastOwners.set(rule, running);
@@ -45,15 +47,15 @@ export function managedParts(env, description, saved) {
       const owner = ownerOf(rule);
       if (!owner) return undefined;
       if (!owners.includes(owner)) return hint('The ', link(owner), ' has ended. Saving does not restore its rule.');
-      return [view(owner), !rulesOf(base).some((old) => same(old, rule)) && notice('The JSON of your draft changes this rule.')];
+      return [view(owner, rule), !rulesOf(base).some((old) => isSame(old, rule)) && notice('The JSON of your draft changes this rule.')];
     },
     /** The managed rules that are newer than the draft. @type {(policy: Json, base: Json) => unknown[]} */
-    added: (policy, base) => missingFrom(policy).filter((owner) => missingFrom(base).includes(owner)).map(view),
+    added: (policy, base) => missingFrom(policy).filter((owner) => missingFrom(base).includes(owner)).map((owner) => view(owner)),
     /** A default that the draft has changed keeps its fields. @type {(policy: Json, base: Json, fields: unknown) => unknown} */
     default(policy, base, fields) {
       if (!rollout) return fields;
-      if (!same(policy.default, base.default)) return [notice('Your draft changes the default, which ', link(rollout), ' manages.'), fields];
-      return view({ ...rollout, condition: 'other subjects', serves: description?.default });
+      if (!isSame(policy.default, base.default)) return [notice('Your draft changes the default, which ', link(rollout), ' manages.'), fields];
+      return view({ ...rollout, serves: description?.default }, {});
     },
   };
 }

@@ -5,14 +5,15 @@ import { path } from '../api.js';
 import { fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
-import { button, choices, explained, field, input, numberInput, option, select } from '../ui/controls.js';
-import { variantLabel, variantOptions } from '../ui/description.js';
+import { button, choices, explained, field, input, numberInput, option, select, withSlider } from '../ui/controls.js';
+import { isGuard, variantLabel, variantOptions } from '../ui/description.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, live, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { splitBar } from '../ui/plots.js';
 import { act } from '../ui/review.js';
 import { mayEdit } from '../session.js';
+import { ruleActions } from './actions.js';
 import { managedParts, ownersIn } from './managed.js';
 import { addButton, removeButton, rulesCard } from './rules.js';
 import { ruleSuggestions } from './suggestions.js';
@@ -62,8 +63,8 @@ function splitFields(serve, variants) {
   }, { placeholder: 'subject_key' });
   const experiment = serve.rollout?.experiment?.key;
   return [
-    row(controls, explained(by, 'Subjects that share this attribute get the same variant.')), draw(),
-    experiment && notice(`This splits the subjects in experiment ${experiment}. Others continue with the next rule.`),
+    row(controls.map(withSlider), explained(by, 'Subjects that share this attribute get the same variant.')), draw(),
+    experiment && notice(`This splits the subjects in ${isGuard(experiment) ? 'a guarded rollout' : `experiment ${experiment}`}. Others continue with the next rule.`),
   ];
 }
 
@@ -150,6 +151,8 @@ export async function targeting(page, flag) {
       ),
       rulesCard(policy, [...segments.keys()], redraw, {
         outcome: (rule) => serveFields(rule, 'serve', variants, redraw),
+        wording: { env: page.env, flag: flag.value },
+        actions: (rule) => ruleActions(page, flag, off, rule, redraw),
         suggestions,
         template: { serve: { variant }, position: 'auto' },
         managed: (rule) => managed.rule(rule, base),

@@ -4,21 +4,42 @@
 import { h } from '../dom.js';
 import { button, explained, field, iconButton, input, option, select } from '../ui/controls.js';
 import { badge, card, hint, refill, row } from '../ui/layout.js';
+import { menu } from '../ui/menu.js';
 import { picker, suggesting } from '../ui/picker.js';
+import { ruleSentence } from '../ui/sentences.js';
+import { isTemporal, localOffset, withZone } from './times.js';
 /** @import { Json } from '../store.js' */
+/** @import { MenuItem } from '../ui/menu.js' */
+/** @import { Wording } from '../ui/sentences.js' */
 /** @import { Suggestions } from './suggestions.js' */
 
 const SUGGESTED_VALUES_MAX = 8;
 
+/** Each operator's verb, and its negation. @type {Record<string, [string, string]>} */
 export const OPERATORS = {
-  in: 'is', contains: 'contains', starts_with: 'starts with', ends_with: 'ends with', matches: 'matches',
-  lt: '<', lte: '≤', gt: '>', gte: '≥', before: 'is before', after: 'is after', in_cidr: 'is in the network',
-  semver_eq: 'is version', semver_lt: 'is a version <', semver_lte: 'is a version ≤',
-  semver_gt: 'is a version >', semver_gte: 'is a version ≥',
+  in: ['is', 'is not'],
+  in_segment: ['is in the segment', 'is not in the segment'],
+  contains: ['contains', 'does not contain'],
+  starts_with: ['starts with', 'does not start with'],
+  ends_with: ['ends with', 'does not end with'],
+  matches: ['matches', 'does not match'],
+  exists: ['exists', 'does not exist'],
+  lt: ['is <', 'is not <'],
+  lte: ['is ≤', 'is not ≤'],
+  gt: ['is >', 'is not >'],
+  gte: ['is ≥', 'is not ≥'],
+  before: ['is before', 'is not before'],
+  after: ['is after', 'is not after'],
+  in_cidr: ['is in the network', 'is not in the network'],
+  semver_eq: ['is version', 'is not version'],
+  semver_lt: ['is a version <', 'is not a version <'],
+  semver_lte: ['is a version ≤', 'is not a version ≤'],
+  semver_gt: ['is a version >', 'is not a version >'],
+  semver_gte: ['is a version ≥', 'is not a version ≥'],
 };
-const NAMES = Object.entries({ ...OPERATORS, exists: 'exists', in_segment: 'is in segment' });
+const NAMES = Object.entries(OPERATORS).flatMap(([op, [verb, negated]]) => [[op, verb], [`not ${op}`, negated]]);
 const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
-const COMPARING = Object.keys(OPERATORS);
+const COMPARING = Object.keys(OPERATORS).filter((op) => !['exists', 'in_segment'].includes(op));
 
 /** Each option with its label, operators and explanation. @type {[string, string, string[], string][]} */
 export const OPTIONS = [
@@ -30,8 +51,9 @@ export const OPTIONS = [
 ];
 
 /** The words that give these values. An unquoted number stands for the number and its digits. @param {Json} clause */
-export function valueWords({ op, values: list = [] }) {
-  const values = [...list];
+export function valueWords({ attribute, op, values: list = [] }) {
+  // A saved time names its zone, or an edit beside it would make it local.
+  const values = [...list].map((one) => (isTemporal({ op }) && typeof one === 'string' ? withZone(one, attribute, () => 'Z') : one));
   const typed = new Set(values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)));
   const needsQuotes = (/** @type {string} */ text) => /^$|^["\s]|\s$|[\r\n]/.test(text)
     || (op !== 'matches' && text.includes(',')) || (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
@@ -47,14 +69,24 @@ const valuesText = (clause) => (
   Array.isArray(clause.values ?? []) ? valueWords(clause).join(separatorOf(clause)) : clause.values
 );
 
+/** @param {string} op @param {string} text */
+export function typedWords(op, text) {
+  const pattern = op === 'matches' ? /[^\n]+/g : /\s*"(?:[^"\\]|\\.)*"|[^,\n]+/g;
+  return (text.match(pattern) ?? []).map((word) => word.trim()).filter(Boolean);
+}
+
+/** @param {Json} clause @param {string} text */
+function setLocalTimes(clause, text) {
+  clause.values = typedWords(clause.op, text).map((word) => withZone(word, clause.attribute, localOffset)).join(', ');
+}
+
 /**
  * Buttons that add a known value to a clause's field, or complete the word that is being typed.
  * @type {(clause: Json, known: string[], control: HTMLTextAreaElement) => unknown}
  */
 const valueButtons = (clause, known, control) => {
   const text = control.value;
-  const pattern = clause.op === 'matches' ? /[^\n]+/g : /\s*"(?:[^"\\]|\\.)*"|[^,\n]+/g;
-  const typed = (text.match(pattern) ?? []).map((word) => word.trim());
+  const typed = typedWords(clause.op, text);
   const last = text.endsWith(typed.at(-1) ?? ',') ? typed.at(-1) : undefined;
   const unused = known.filter((word) => !typed.includes(word));
   const isOpen = last && !known.includes(last);
@@ -62,7 +94,7 @@ const valueButtons = (clause, known, control) => {
   const kept = completions.length > 0 ? typed.slice(0, -1) : typed;
   const words = (completions.length > 0 ? completions : unused).slice(0, SUGGESTED_VALUES_MAX);
   return words.length > 0 && ['In use: ', words.map((word) => button(word, () => {
-    control.value = [...kept.filter(Boolean), word].join(separatorOf(clause));
+    control.value = [...kept, word].join(separatorOf(clause));
     control.focus();
     control.dispatchEvent(new Event('input', { bubbles: true }));
   }, { 'aria-label': `Add ${word}` }))];
@@ -72,6 +104,7 @@ const valueButtons = (clause, known, control) => {
 function setOperator(clause, op) {
   clause.values = op === 'exists' || [op, clause.op].includes('in_segment') ? [] : valuesText(clause).replaceAll(/"([\d.]+)"/g, '$1');
   clause.op = op;
+  if (isTemporal(clause)) setLocalTimes(clause, valuesText(clause));
   if (op === 'in_segment') delete clause.attribute;
   if (/^(semver|before|after)/.test(op)) clause.lenient = true;
   for (const [name, , operators] of OPTIONS) if (!operators.includes(op)) delete clause[name];
@@ -79,41 +112,47 @@ function setOperator(clause, op) {
 
 /**
  * @param {Json} clause @param {string[]} segments @param {() => void} redraw @param {HTMLElement} remove
- * @param {Suggestions} [known]
+ * @param {string} conjunction @param {Suggestions} [known]
  */
-const clauseFields = (clause, segments, redraw, remove, known) => {
+const clauseFields = (clause, segments, redraw, remove, conjunction, known) => {
   const { op } = clause;
   const options = OPTIONS.filter(([, , operators]) => operators.includes(op));
-  const placeholder = { before: '2030-01-31', after: '2030-01-31', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
+  const placeholder = { before: '2030-01-31 09:00', after: '2030-01-31 09:00', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
   const isChoice = op === 'in_segment' && Array.isArray(clause.values) && clause.values.length <= 1;
   const values = isChoice
     ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; }, { owner: clause })
-    : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Separate with commas' });
+    : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Values, separated by commas' });
   const attribute = field('Attribute', clause, 'attribute', {
-    required: true, placeholder: 'email, subject_key or $now',
+    required: true, placeholder: 'Attribute, such as email or $now',
   });
   const control = values.querySelector('textarea');
   const suggested = h('div', { class: 'suggested' });
   const suggest = () => control && op !== 'exists' && refill(
     suggested, valueButtons(clause, op === 'in_segment' ? segments : known?.values(clause) ?? [], control),
   );
-  return h('div', { class: 'clause', oninput: suggest }, row(
-    op !== 'in_segment' && suggesting(attribute, () => known?.attributes() ?? []),
-    option('Not', clause, 'negate'),
-    select('Operator', op, NAMES, (next) => {
+  const oninput = () => {
+    if (control && isTemporal(clause) && typeof clause.values === 'string') setLocalTimes(clause, control.value);
+    suggest();
+  };
+  return h('div', { class: 'clause', oninput }, row(
+    h('b', null, conjunction), op === 'in_segment' ? 'the subject' : suggesting(attribute, () => known?.attributes() ?? []),
+    select('Operator', clause.negate ? `not ${op}` : op, NAMES, (chosen) => {
+      const next = chosen.replace('not ', '');
+      clause.negate = next !== chosen || undefined;
+      if (next === op) return;
       setOperator(clause, next);
       if (next === 'in_segment') clause.values = segments.length === 1 ? [segments[0]] : [];
       redraw();
     }),
     op !== 'exists' && values, remove,
   ), suggest(), options.length > 0 && h(
-    'details', { open: options.some(([name]) => clause[name]) },
+    'details', { open: options.some(([name]) => name !== 'lenient' && clause[name]) },
     h('summary', null, 'Options'), row(options.map(([name, label, , text]) => explained(option(label, clause, name), text))),
   ));
 };
 
 /** @type {(label: string, list: unknown[], at: number, redraw: () => void) => HTMLElement} */
-export const removeButton = (label, list, at, redraw) => iconButton('×', label, () => {
+export const removeButton = (label, list, at, redraw) => iconButton('x', label, () => {
   list.splice(at, 1);
   redraw();
 });
@@ -127,7 +166,7 @@ export const addButton = (label, object, name, item, redraw) => button(label, ()
 /** The conditions in `owner.when`. @type {(owner: Json, segments: string[], redraw: () => void, suggestions?: Suggestions) => unknown} */
 export const conditionFields = (owner, segments, redraw, suggestions) => [
   owner.when?.length > 0
-    ? [...owner.when].map((clause, at) => clauseFields(clause, segments, redraw, removeButton('Remove condition', owner.when, at, redraw), suggestions))
+    ? [...owner.when].map((clause, at) => clauseFields(clause, segments, redraw, removeButton('Remove condition', owner.when, at, redraw), at > 0 ? 'and' : 'If', suggestions))
     : hint('No conditions.'),
   addButton('Add condition', owner, 'when', { op: 'in', values: '' }, redraw),
 ];
@@ -141,14 +180,16 @@ const ruleBox = (at, actions, ...content) => h(
 /**
  * @typedef {object} RuleKind
  * @property {(rule: Json) => unknown} outcome Draws what a rule does.
- * @property {Json} [template] That part of a new rule.
+ * @property {Wording} wording
+ * @property {(rule: Json) => MenuItem[]} [actions]
+ * @property {Json} [template] What a new rule does.
  * @property {(rule: Json) => unknown} [managed] Draws a rule that is read-only, and nothing for the others.
  * @property {Suggestions} [suggestions]
  * @property {unknown[]} [added] Read-only rules that follow those of the draft.
  */
 
 /** @type {(value: Json, segments: string[], redraw: () => void, kind: RuleKind) => HTMLElement} */
-export const rulesCard = (value, segments, redraw, { outcome, template, managed, suggestions, added = [] }) => {
+export const rulesCard = (value, segments, redraw, { outcome, wording, actions, template, managed, suggestions, added = [] }) => {
   /** @type {Json[]} */
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
@@ -164,16 +205,26 @@ export const rulesCard = (value, segments, redraw, { outcome, template, managed,
     redraw();
   };
   /** @type {(rule: Json, at: number) => HTMLElement} */
-  const editable = (rule, at) => ruleBox(
-    at, [
-      at > 0 && iconButton('↑', 'Move up', () => move(at, -1)),
-      at < rules.length - 1 && iconButton('↓', 'Move down', () => move(at, 1)),
-      removeButton('Remove rule', rules, at, redraw),
-    ],
-    conditionFields(rule, segments, redraw, suggestions),
-    outcome(rule),
-    rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
-  );
+  const editable = (rule, at) => {
+    const sentence = h('div', { class: 'sentence' }, ruleSentence(rule, wording));
+    const remove = () => {
+      rules.splice(at, 1);
+      redraw();
+    };
+    const box = ruleBox(
+      at, [
+        sentence,
+        at > 0 && iconButton('arrow-up', 'Move up', () => move(at, -1)),
+        at < rules.length - 1 && iconButton('arrow-down', 'Move down', () => move(at, 1)),
+        menu('Rule actions', () => [...actions?.(rule) ?? [], { icon: 'trash', label: 'Remove rule', run: remove, danger: true }]),
+      ],
+      conditionFields(rule, segments, redraw, suggestions),
+      outcome(rule),
+      rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
+    );
+    for (const type of ['input', 'change']) box.addEventListener(type, () => refill(sentence, ruleSentence(rule, wording)));
+    return box;
+  };
   const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map(
     (view, at) => (view ? ruleBox(at, badge('read-only', 'warn'), view) : editable(rules[at], at)),
   );

@@ -8,10 +8,10 @@ import { problem } from '../change.js';
 import { download, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
-import { KEY, button, choices, explained, field, form, numberField, option, select, submit } from '../ui/controls.js';
-import { nameWithLabel, variantLabel, variantOptions } from '../ui/description.js';
+import { KEY, button, choices, explained, field, form, numberField, option, select, submit, withSlider } from '../ui/controls.js';
+import { isGuard, variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, notice, objectTable, refill, row, watch } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, notice, objectTable, pagedTable, refill, row, watch } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
@@ -42,13 +42,17 @@ export async function experimentsPage(page) {
     page.store.list('experiment', page.env), page.store.list('flag'), watch(page, () => list(path('environments', page.env, 'pauses'), page.signal)),
   ]);
   const pausesOf = (/** @type {string} */ key) => pauses.result?.items.find((one) => one.key === key)?.value;
+  const guards = () => sorted(experiments).filter(({ key }) => isGuard(key));
   return [
     heading('Experiments', createLink(page, 'experiment')), hint(`Compare the variants of a flag in ${page.env} by their metrics.`),
     lackNotice(lackedCreator(page.env)),
     objectTable(pauses, experiments, ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
       [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value, flags.get(value.flag)?.value, pausesOf(key))),
       linkTo(page, 'flags', value.flag), value.metrics.join(', '),
-    ]),
+    ], ({ key }) => !isGuard(key)),
+    live(page, () => guards().length > 0 && h('details', null, h('summary', null, 'Measurements of rollout guards'), pagedTable(
+      ['Guard', 'Flag', 'Metrics'], guards(), ({ key, value }) => [linkTo(page, 'experiments', key), linkTo(page, 'flags', value.flag), value.metrics.join(', ')],
+    ))),
   ];
 }
 
@@ -109,7 +113,7 @@ function audienceCard(values, segments, suggestions) {
   const redraw = () => refill(conditions, conditionFields(values, segments, redraw, suggestions));
   const holdout = picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values });
   return card('Audience', hint('Only subjects that match all conditions take part.'), redraw(), row(
-    explained(numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 }), 'The share of those subjects that takes part.'),
+    explained(withSlider(numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 })), 'The share of those subjects that takes part.'),
     explained(field('Layer', values, 'layer', { placeholder: 'Optional' }), 'Experiments in one layer share no subjects.'),
     explained(holdout, 'A segment that stays out of the experiment.'),
   ));
@@ -174,7 +178,7 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
     ),
     lengthCard(values),
     card('Analysis', row(
-      explained(field('Bucket by', values, 'bucket_by', { placeholder: 'The subject key' }), 'Subjects that share this attribute get the same variant.'),
+      explained(field('Split by', values, 'bucket_by', { placeholder: 'The subject key' }), 'Subjects that share this attribute get the same variant.'),
       explained(field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }), 'Shows results by up to three attributes.'),
       explained(numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'None' }), 'Uses what subjects did before the test to get an answer sooner.'),
     ), row(
@@ -190,7 +194,7 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
 function decision(page, where, { state, verdict, control, variants, flag, earlier_phases: earlier = [] }, config) {
   const body = { variant: verdict.winner ?? earlier.map((one) => one.verdict.winner).filter(Boolean).at(-1) ?? control };
   return ['running', 'stopped'].includes(state) && row(
-    select('Variant to ship', body.variant, variants.map(({ variant }) => [variant, nameWithLabel(config, variant)]), (name) => { body.variant = name; }),
+    select('Variant to ship', body.variant, variants.map(({ variant }) => [variant, variantLabel(config, variant)]), (name) => { body.variant = name; }),
     button('Ship', async () => act(page, page.env, `${where}:ship`, {
       title: `Ship ${variantLabel(config, body.variant)} in ${page.env}?`, label: 'Ship', body,
       about: [`The experiment ends, and ${flag} serves ${variantLabel(config, body.variant)} to its audience.`, unsavedNotice(page.env, flag)],
@@ -228,9 +232,10 @@ export async function experimentPage(page, key, flag) {
       hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)),
       card(
         'Verdict', h('p', { class: isAlarming && 'no' }, results.verdict.text), outlook(results),
-        shown?.value.shipped && h('p', null, 'The variant ', h('b', null, nameWithLabel(config, shown.value.shipped)), ' was shipped.'),
+        shown?.value.shipped && h('p', null, 'The variant ', h('b', null, variantLabel(config, shown.value.shipped)), ' was shipped.'),
         results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.text)),
-        lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),
+        isGuard(key) ? hint('This is the guard of a rollout, which you control on the flag\'s page.')
+          : lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),
       ),
       row(
         Number(shown?.value.phases?.length) > 1

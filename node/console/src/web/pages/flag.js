@@ -9,22 +9,26 @@ import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { mayDisable, mayEdit } from '../session.js';
 import { isOpen, upcomingRow } from '../ui/agenda.js';
+import { orderedEnvironments } from '../ui/columns.js';
 import { KEY, button, explained, field, form, option, select, submit } from '../ui/controls.js';
 import { activityList, describe, killSwitch, statusBadge, variantLabel } from '../ui/description.js';
+import { diffView } from '../ui/difference.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { policyDeletions } from '../ui/followers.js';
-import { badge, card, environmentBadge, heading, hint, live, notice, row, tabs, watch } from '../ui/layout.js';
-import { diffLines, diffView, proceed, review, reviewButton } from '../ui/review.js';
+import { icon } from '../ui/icons.js';
+import { badge, card, environmentBadge, heading, hint, linkTo, live, notice, row, tabs, watch } from '../ui/layout.js';
+import { menu } from '../ui/menu.js';
+import { proceed, review, reviewButton, reviewItem } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
 import { sentences } from '../ui/sentences.js';
 import { flagSnippet } from '../ui/snippet.js';
 import { tester } from '../ui/subject.js';
-import { archiveButton, flagSwitch } from '../ui/switch.js';
+import { STAYS_HIDDEN, archiveItem, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
 import { flagAgenda, flagReleases, rolloutCard } from './releases.js';
 import { flagUsage } from './usage.js';
-/** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
-/** @import { Page } from '../store.js' */
+/** @import { FlagConfig, FlagDescription, PromoteEdit, TargetingPolicy } from '../openapi.js' */
+/** @import { Item, Page } from '../store.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
 /** The addresses of former tabs still work. */
@@ -32,13 +36,13 @@ const FORMER_TABS = new Map([['history', 'overview'], ['usage', 'overview'], ['t
 
 /** @param {Page} page @param {string} key */
 function tasks(page, key) {
-  /** @type {(name: string, href: string, text: string) => HTMLElement} */
-  const task = (name, href, text) => h('a', { href }, h('b', null, name), h('span', { class: 'about' }, text));
+  /** @type {(symbol: string, name: string, href: string, text: string) => HTMLElement} */
+  const task = (symbol, name, href, text) => h('a', { href }, h('b', null, icon(symbol), name), h('span', { class: 'about' }, text));
   return [h('h2', null, 'What do you want to do?'), h(
     'div', { class: 'tasks' },
-    task('Target', page.link('flags', key, 'targeting'), 'Choose who gets it: named users, a group or a fixed percentage.'),
-    task('Roll out', page.link('flags', key, 'releases'), 'Raise the percentage in steps. A guard can roll it back.'),
-    task('Run a test', page.link('experiments', '+', key), 'Start an experiment that measures which variant does better.'),
+    task('target', 'Target', page.link('flags', key, 'targeting'), 'Choose who gets it: named users, a group or a fixed percentage.'),
+    task('rocket', 'Roll out', page.link('flags', key, 'releases'), 'Raise the percentage in steps. A guard can roll it back.'),
+    task('flask-conical', 'Run a test', page.link('experiments', '+', key), 'Start an experiment that measures which variant does better.'),
   )];
 }
 
@@ -56,6 +60,20 @@ function duplication(page, key) {
   ];
 }
 
+/** @param {Page} page @param {string} key @param {Map<string, Item<TargetingPolicy>>} policies */
+function dependents(page, key, policies) {
+  const keys = [...policies.values()].filter(({ value }) => value.prerequisites?.some(({ flag }) => flag === key)).map((one) => one.key);
+  return keys.length > 0 && [
+    h('h3', null, `Dependent flags in ${page.env}`),
+    h('p', { class: 'dependents' }, keys.sort().map((other, at) => [at > 0 && ', ', linkTo(page, 'flags', other)])),
+  ];
+}
+
+/** Makes links of the web addresses in a text, such as that of a ticket. */
+const withLinks = (text = '') => text.split(/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)])/).map(
+  (part, at) => (at % 2 === 1 ? h('a', { href: part, target: '_blank', rel: 'noreferrer' }, part) : part),
+);
+
 /** @param {Watched<FlagDescription>} page @param {string} key @param {() => FlagConfig} flag */
 async function overview(page, key, flag) {
   const [flags, policies, agenda, past] = await Promise.all([
@@ -64,7 +82,7 @@ async function overview(page, key, flag) {
   ]);
   const targetingCard = () => {
     const policy = policies.get(key)?.value;
-    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'));
+    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'), dependents(page, key, policies));
   };
   const future = agenda.live((entries) => {
     // A rejected request changed nothing, so the past changes do not show it.
@@ -80,25 +98,34 @@ async function overview(page, key, flag) {
 
 /** @param {Page} page @param {string} key @param {string} [project] */
 async function comparison(page, key, project) {
-  const compared = await watch(page, () => Promise.all([...new Set([page.env, ...page.environments.keys()])].map(
-    async (to) => ({ to, ...(await describe(page, page.env, [key], { compare_with: to }))[0] }),
-  )));
+  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
+  /** @type {(object: {kind: string, key: string}, env: string) => Promise<unknown>} */
+  const valueIn = async (object, env) => (await page.store.list(object.kind, env)).get(object.key)?.value ?? null;
+  const compared = await watch(page, () => Promise.all([...new Set([page.env, ...orderedEnvironments(page)])].map(async (to) => {
+    const [description] = await describe(page, page.env, [key], { compare_with: to });
+    const differences = await Promise.all((description?.differences ?? []).map(
+      async (diff) => ({ ...diff, before: await valueIn(diff.object, to), after: await valueIn(diff.object, page.env) }),
+    ));
+    return { to, ...description, differences };
+  })));
   /** @type {Omit<PromoteEdit, 'to'>} */
   const edit = { flag: key, from: page.env };
   /** @param {FlagDescription & {to: string}} description */
   const column = ({ to, enabled, differences = [] }) => {
     const lines = differences.flatMap((diff) => diff.lines);
-    if (to === page.env) return card(to, enabled === null ? hint('No targeting.') : diffLines(lines));
+    const flag = flags.get(key)?.value;
+    const policy = policies.get(key)?.value;
+    if (to === page.env) return card(to, flag && policy ? sentences(page, flag, policy, flags) : hint('No targeting.'));
     const differs = lines.some((line) => line[0] !== ' ');
     return card(
-      to, differs ? [hint(`- only in ${to}, + only in ${page.env}`), differences.map(diffView)] : hint('No differences.'),
+      to, differs ? [hint(`- only in ${to}, + only in ${page.env}`), differences.map((diff) => diffView(diff, flags))] : hint('No differences.'),
       enabled !== null && (lackNotice(lackedEditor(to, project), 'Promoting') || reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } }))),
     );
   };
   const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
   return [
     unsavedNotice(page.env, key),
-    hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs.`),
+    hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs. To copy one rule, use its menu under Targeting.`),
     live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
     [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && card('Promotion options', row(
       select('Segments that differ', '', segments, (word) => { edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined); }),
@@ -122,14 +149,14 @@ async function delivery(page, key, flag) {
 const idleText = (env, off, { state, default: first, placeholder_version: placeholder }) => {
   const launch = `Turning it on now gives them all ${first}. If you save targeting first, its default is ${off} unless you choose another.`;
   return {
-    archived: 'This flag is archived. All subjects get the default in the code.',
+    archived: `This flag is archived. All subjects get the default in the code. ${STAYS_HIDDEN}`,
     off: `This flag is off in ${env}, so all subjects get ${off}. ${placeholder ? launch : 'Targeting applies once you turn it on.'}`,
     unconfigured: `This flag has no targeting in ${env}, so all subjects get the default in the code. ${launch}`,
   }[String(state)];
 };
 
-/** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription, action?: unknown) => HTMLElement} */
-const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description, action) => {
+/** Whose a flag is, and how old. @type {(page: Page, flag: FlagConfig, description?: FlagDescription) => HTMLElement} */
+const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description) => {
   const { created_at: at, created_by: by } = description ?? {};
   /** @type {(name: string, value?: string) => unknown} */
   const filterLink = (name, value) => (value ? h('a', { href: `${page.link('flags')}?${new URLSearchParams({ [name]: value })}` }, value) : 'None');
@@ -142,7 +169,7 @@ const facts = (page, { project, owner, tags = [], remove_by: removeBy }, descrip
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };
   const pairs = Object.entries(rows).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value)));
-  return h('div', { class: 'facts' }, h('dl', null, pairs), action);
+  return h('div', { class: 'facts' }, h('dl', null, pairs));
 };
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
@@ -158,12 +185,17 @@ export async function flagPage(page, key, tab) {
     watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]), lackedRole(page, object),
   ]);
   const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
-  const deleteButton = reviewButton(page, 'Delete flag', deletion, page.link('flags'));
-  const headline = live(described, () => !described.error && described.result && statusBadge(described.result));
-  const header = live(page, () => [
-    heading(key, headline, h('span', { class: 'switch-in' }, flagSwitch(page, page.env, now(), policies), environmentBadge(page, page.env))),
-    hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), now().value.description),
+  const actions = !lacked && menu('More actions', () => [
+    { icon: 'pencil', label: 'Edit details', run: () => location.assign(page.link('flags', key, 'variants')) },
+    { icon: 'copy', label: 'Duplicate', run: () => location.assign(page.link('flags', key, 'duplicate')) },
+    archiveItem(page, now()),
+    reviewItem(page, 'Delete flag', deletion, page.link('flags')),
   ]);
+  const headline = live(described, () => !described.error && described.result && statusBadge(described.result));
+  const header = [
+    heading(key, headline, live(page, () => h('span', { class: 'switch-in' }, flagSwitch(page, page.env, now(), policies), environmentBadge(page, page.env))), actions),
+    live(page, () => hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), withLinks(now().value.description))),
+  ];
   // The other tabs name the missing role beside their own controls.
   const hasOwnNotice = ['targeting', 'variants', 'releases'].includes(tab ?? '');
   const rights = () => {
@@ -175,16 +207,15 @@ export async function flagPage(page, key, tab) {
   const isNews = (/** @type {{obstacle?: string, experiment?: string}} */ one) => (tab && tab !== 'overview') || one.obstacle || one.experiment;
   const status = live(described, () => {
     const { result, error } = described;
-    if (error) return notice(`Cannot show the rollouts, experiments and pending changes of this flag: ${error.message}`);
     const idle = result && idleText(page.env, variantLabel(now().value, policies.get(key)?.value.off_variant ?? now().value.off_variant), result);
-    return [result && [killSwitch(result), activityList(page.env, { activity: result.activity.filter(isNews) })], idle && notice(idle)];
+    const text = error ? `Cannot update the state, rollouts, experiments and pending changes of this flag: ${error.message}` : idle;
+    const restore = now().value.archived && !lacked && form(archiveItem(page, now()).run, h('button', null, 'Restore'));
+    return h(
+      'div', { class: 'notice flag-state' }, result && killSwitch(result), text && h('p', null, text), restore,
+      result && activityList(page.env, { activity: result.activity.filter(isNews) }),
+    );
   });
-  // These act in all environments, so they stand apart from the switch.
-  const edit = () => !lacked && h(
-    'div', { class: 'heading' }, h('a', { class: 'button', href: page.link('flags', key, 'variants') }, 'Edit details'),
-    h('a', { class: 'button', href: page.link('flags', key, 'duplicate') }, 'Duplicate'), archiveButton(page, now()), deleteButton,
-  );
-  return [header, live(described, () => [facts(page, now().value, described.result, edit()), rights()]), status, await tabs(page, ['flags', key], {
+  return [header, live(described, () => [facts(page, now().value, described.result), rights()]), status, await tabs(page, ['flags', key], {
     Overview: () => overview(described, key, () => now().value),
     Targeting: () => targeting(described, flag),
     Variants: async () => {

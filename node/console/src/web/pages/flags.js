@@ -3,30 +3,38 @@
 
 import { list as readAll, path, read } from '../api.js';
 import { problem } from '../change.js';
-import { download, address, counted, fill, h } from '../dom.js';
+import { download, address, counted, fill, h, moment } from '../dom.js';
 import { pretty } from '../json.js';
 import { sorted } from '../store.js';
 import { bulkSelection } from '../ui/bulk.js';
+import { DETAILS, columnChooser, columnOf, isChosen, orderedEnvironments } from '../ui/columns.js';
 import { button, input } from '../ui/controls.js';
 import { activityText, describe, describedCells, descriptions, statusBadge } from '../ui/description.js';
 import { Filters, LABELS, labelsIn } from '../ui/filters.js';
-import { badge, createLink, heading, hint, linkTo, pagedTable, refill, row } from '../ui/layout.js';
+import { icon } from '../ui/icons.js';
+import { badge, createLink, heading, hint, pagedTable, refill, row } from '../ui/layout.js';
+import { menu } from '../ui/menu.js';
 import { sparkline } from '../ui/plots.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
 import { snippet } from '../ui/snippet.js';
 import { flagSwitch } from '../ui/switch.js';
 /** @import { FlagDescription } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
+/** @import { Column } from '../ui/layout.js' */
 
 /** A search of the rules waits this long for the next keystroke. */
 const TYPING_MS = 250;
 
 const STATES = [['', 'All active'], ['on', 'Turned on'], ['off', 'Not turned on'], ['archived', 'Archived']];
 
-const ORDERS = [
-  ['', 'Key, A to Z'], ['-key', 'Key, Z to A'], ['project', 'Project'], ['owner', 'Owner'],
-  ['remove_by', 'Removal date'], ['-changed', 'Recently changed'], ['changed', 'Longest unchanged'],
-];
+/** The node describes no more flags at once. */
+const DESCRIBED_MAX = 1000;
+
+/** From the widest audience to none. */
+const STATUS_ORDER = ['everyone', 'variant', 'percentage', 'targeted', 'nobody', 'rolled_back', 'turned_off', 'unconfigured', 'archived'];
+
+/** The filters that are shown on request. */
+const RARE_FILTERS = ['mentions', 'differs_from', 'owner', 'tag', 'no'];
 
 /** @type {(flags: Map<string, Item>, policies: Map<string, Item>, filters: Filters) => Item[]} */
 const matching = (flags, policies, filters) => {
@@ -42,32 +50,39 @@ const matching = (flags, policies, filters) => {
 };
 
 /**
- * Sorts flags that are in the order of their keys. Those without the field come last.
- * @type {(flags: Item[], policies: Map<string, Item>, order: string) => Item[]}
+ * Sorts flags that are in the order of their keys. Those without a rank come last.
+ * @type {(flags: Item[], rankOf: (flag: Item) => any, isDescending: boolean) => Item[]}
  */
-const ordered = (flags, policies, order) => {
-  if (order === '') return flags;
-  if (order === '-key') return flags.reverse();
-  if (order.endsWith('changed')) {
-    const changed = (/** @type {Item} */ { key, version }) => Math.max(version, policies.get(key)?.version ?? 0);
-    return flags.sort((a, b) => (order === 'changed' ? 1 : -1) * (changed(a) - changed(b)));
-  }
-  const groups = Map.groupBy(flags, ({ value }) => value[order]);
+const ordered = (flags, rankOf, isDescending) => {
+  const groups = Map.groupBy(flags, rankOf);
+  const { compare } = new Intl.Collator(undefined, { numeric: true });
   // `sort` puts undefined last.
-  return [...groups.keys()].sort(new Intl.Collator().compare).flatMap((name) => groups.get(name) ?? []);
+  return [...groups.keys()].sort((a, b) => (isDescending ? compare(b, a) : compare(a, b))).flatMap((rank) => groups.get(rank) ?? []);
 };
 
-/** The second column has the field that the list is sorted by, or else the project. @type {Record<string, string>} */
-const DETAILS = { project: 'Project', owner: 'Owner', remove_by: 'Remove by' };
+/** @param {{reads?: number[]}} description */
+const totalReads = ({ reads = [] }) => reads.reduce((sum, count) => sum + count, 0);
+
+/** The ranks in a column that the node fills. They are loaded once, so that no row moves under the pointer. @param {Page} page @param {string[]} keys @param {string} column */
+async function describedRanks(page, keys, column) {
+  const env = column === 'reads' ? page.env : [...page.environments.keys()].find((one) => columnOf(one) === column);
+  const ranks = new Map();
+  for (let at = 0; env && at < keys.length; at += DESCRIBED_MAX) {
+    for (const one of await describe(page, env, keys.slice(at, at + DESCRIBED_MAX), { with_reads: column === 'reads' })) {
+      ranks.set(one.key, column === 'reads' ? totalReads(one) : `${STATUS_ORDER.indexOf(one.status?.code ?? '')} ${one.status?.text}`);
+    }
+  }
+  return ranks;
+}
 
 /** @param {Page} page @param {Item} flag @param {unknown} checkbox */
 function nameCell(page, { key, value }, checkbox) {
   const isOverdue = value.remove_by < new Date().toISOString().slice(0, 10);
-  return h(
-    'div', { class: 'flag-name', title: [key, value.description].join('\n') }, checkbox, linkTo(page, 'flags', key),
-    value.server_only && badge('server-only', 'warn'), isOverdue && badge('overdue', 'warn'),
-    h('span', { class: 'about' }, value.description, ' ', [...value.tags ?? []].map((tag) => badge(tag))),
-  );
+  const link = h('a', { href: page.link('flags', key) }, key.split(/(?<=[._/:])/).map((part) => [part, h('wbr')]));
+  return h('div', { class: 'flag-name' }, checkbox, h('div', null, link, h(
+    'div', { class: 'about', title: value.description }, value.server_only && badge('server-only', 'warn'), isOverdue && badge('overdue', 'warn'),
+    value.description, ' ', [...value.tags ?? []].map((tag) => badge(tag)),
+  )));
 }
 
 /** @param {string} env @param {FlagDescription} description */
@@ -75,13 +90,13 @@ function statusLink(env, description) {
   const { key, activity } = description;
   const title = activity.map(activityText).join('\n');
   const tone = activity.some(({ obstacle }) => obstacle) ? 'warn' : 'about';
-  const marker = activity.length > 0 && h('span', { class: `in-progress ${tone}`, role: 'img', title }, '◷');
+  const marker = activity.length > 0 && h('span', { class: `in-progress ${tone}`, role: 'img', title }, icon('clock'));
   return h('a', { href: address(env, 'flags', key) }, statusBadge(description), marker);
 }
 
 /** @param {{reads?: number[]}} description */
 function readsCell({ reads = [] }) {
-  const total = reads.reduce((sum, count) => sum + count, 0);
+  const total = totalReads({ reads });
   return total > 0 ? [sparkline(reads), hint(total.toLocaleString())] : hint('None');
 }
 
@@ -118,78 +133,135 @@ const nodeFilter = (page, filters, redraw) => {
 /** The input of the OpenFeature CLI. It needs the token, so a plain link would not do. */
 const downloadManifest = async () => download('flags.json', pretty(await read('v1/manifest')));
 
-/** @param {Page} page */
-export async function flagsPage(page) {
-  const others = [...page.environments.keys()].filter((env) => env !== page.env);
-  const allowed = { search: null, mentions: null, differs_from: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: ORDERS, page: null };
-  const filters = new Filters(page, 'flags', allowed);
-  const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
-  const selection = await bulkSelection(page, flags, redraw);
-  const narrow = nodeFilter(page, filters, redraw);
-  const definitions = () => [...flags.values()].map(({ value }) => value);
-  const [controls, list, gaps] = [h('div'), h('div', { class: 'flag-list' }), h('div')];
-  const [status, ...otherStatuses] = [page.env, ...others].map((env) => describedCells(page, (keys) => describe(page, env, keys), (found) => statusLink(env, found)));
-  const reads = describedCells(page, async (keys) => {
-    const found = await descriptions(page, page.env, keys, { with_reads: true });
-    fill(gaps, found.gaps && hint(`The reads may be too low: ${found.gaps.join('; ')}.`));
-    return found.items;
-  }, readsCell);
-  const detail = () => (filters.get('sort') in DETAILS ? filters.get('sort') : 'project');
-  /** @type {(flag: Item, index: number, shown: Item[]) => unknown[]} */
-  const cells = (flag, _, shown) => {
-    const keys = shown.map(({ key }) => key);
-    return [
-      nameCell(page, flag, selection.box(flag)),
-      flag.value[detail()],
-      h('div', { class: 'switch-in' }, flagSwitch(page, page.env, flag, here), status(flag.key, keys)),
-      ...otherStatuses.map((cell) => cell(flag.key, keys)),
-      reads(flag.key, keys),
-    ];
-  };
-  function draw() {
-    const fault = filters.fault(definitions());
-    const found = fault ? [] : narrow(ordered(matching(flags, here, filters), here, filters.get('sort')));
-    const selectAll = selection.offer(Array.isArray(found) ? found : []);
-    if (fault) return fault;
-    if (!found) return hint('Searching …');
-    if (found instanceof Error) return [problem(found), filters.clearLink()];
-    if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or ', h('a', { href: page.link('import') }, 'import yours'), '.'), snippet(page)];
-    return [
-      h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
-      found.length > 0 && pagedTable(['Flag', DETAILS[detail()], page.env, ...others, 'Reads, 30 min'], found, cells, filters),
-    ];
-  }
-  function redraw() {
-    refill(list, draw());
-  }
+/** @param {Page} page @param {Filters} filters @param {() => Json[]} definitions @param {() => void} redraw @param {HTMLElement} sorter */
+function filterBar(page, filters, definitions, redraw, sorter) {
   /** @type {(label: string, name: string, placeholder: string) => HTMLElement} */
   const textFilter = (label, name, placeholder) => input(label, filters.get(name), (text) => {
     filters.type(name, text);
     redraw();
   }, { type: 'search', placeholder });
-  let drawnLabels = '';
-  function follow() {
-    const labels = LABELS.map((name) => labelsIn(definitions(), name));
-    // Replacing a select closes it, so that happens only when its options change.
-    if (drawnLabels !== JSON.stringify(labels)) {
-      refill(controls, row(
-        LABELS.map((name, at) => filters.labelSelect(name, labels[at], redraw)),
-        others.length > 0 && filters.select('Differs from', 'differs_from', redraw, [['', 'No comparison'], ...others.map((env) => [env, env])]),
-        filters.select('Show', 'state', redraw), filters.select('Sort by', 'sort', redraw),
-      ));
-    }
-    drawnLabels = JSON.stringify(labels);
-    redraw();
-  }
-  page.onChange(follow);
-  follow();
-  const filterBar = h(
-    'div', { class: 'filters flag-filters' },
-    row(textFilter('Search', 'search', 'Key or description'), textFilter('Targeting mentions', 'mentions', 'A customer or value')),
-    h('details', { open: matchMedia('(width > 720px)').matches }, h('summary', null, 'More filters'), controls),
+  const [project, owner, tag] = LABELS.map((name) => {
+    const element = h('div');
+    let drawn = '';
+    const follow = () => {
+      const labels = labelsIn(definitions(), name);
+      // Replacing a select closes it, so that happens only when its options change.
+      if (drawn !== JSON.stringify(labels)) refill(element, filters.labelSelect(name, labels, redraw));
+      drawn = JSON.stringify(labels);
+    };
+    page.onChange(follow);
+    follow();
+    return element;
+  });
+  const others = orderedEnvironments(page).filter((env) => env !== page.env).map((env) => [env, env]);
+  const rare = row(
+    textFilter('Targeting mentions', 'mentions', 'A customer or value'), owner, tag,
+    others.length > 0 && filters.select('Differs from', 'differs_from', redraw, [['', 'No comparison'], ...others]), sorter,
   );
+  rare.hidden = !RARE_FILTERS.some((name) => filters.get(name));
+  const more = button('More filters', () => {
+    rare.hidden = !rare.hidden;
+    more.ariaExpanded = String(!rare.hidden);
+  }, { 'aria-expanded': String(!rare.hidden) });
+  more.prepend(icon('list-filter'));
+  const usual = row(textFilter('Search', 'search', 'Key or description'), project, filters.select('Show', 'state', redraw), more, columnChooser(page));
+  return h('div', { class: 'filters flag-filters' }, usual, rare);
+}
+
+/** @typedef {Column & {cell: (flag: Item, shown: string[]) => unknown, rank?: (flag: Item) => unknown}} FlagColumn */
+
+/**
+ * All columns, by their name in the address.
+ * @param {Page} page @param {Map<string, Item>} policies @param {(flag: Item) => unknown} checkbox @param {HTMLElement} footnote
+ */
+function flagColumns(page, policies, checkbox, footnote) {
+  const reads = describedCells(page, async (keys) => {
+    const found = await descriptions(page, page.env, keys, { with_reads: true });
+    fill(footnote, `Reads are those of the last 30 minutes in ${page.env}.`, found.gaps && ` The reads may be too low: ${found.gaps.join('; ')}.`);
+    return found.items;
+  }, readsCell);
+  const latest = (/** @type {Item} */ flag) => [flag, policies.get(flag.key) ?? flag].sort((a, b) => b.version - a.version)[0];
+  /** @type {Record<string, FlagColumn>} */
+  const columns = {
+    key: { title: 'Flag', cell: (flag) => nameCell(page, flag, checkbox(flag)) },
+    changed: { title: DETAILS.changed, class: 'detail', cell: (flag) => moment(latest(flag).updated_at), rank: (flag) => latest(flag).version },
+    reads: { title: DETAILS.reads, class: 'detail', cell: ({ key }, shown) => reads(key, shown) },
+  };
+  for (const name of ['project', 'owner', 'remove_by']) {
+    columns[name] = { title: DETAILS[name], class: 'detail', cell: ({ value }) => value[name], rank: ({ value }) => value[name] };
+  }
+  for (const env of page.environments.keys()) {
+    const status = describedCells(page, (keys) => describe(page, env, keys), (found) => statusLink(env, found));
+    columns[columnOf(env)] = env === page.env
+      ? { title: env, class: 'selected', cell: (flag, shown) => h('div', { class: 'switch-in' }, flagSwitch(page, env, flag, policies), status(flag.key, shown)) }
+      : { title: env, class: 'other', cell: ({ key }, shown) => status(key, shown) };
+  }
+  return columns;
+}
+
+/** @param {Page} page */
+export async function flagsPage(page) {
+  const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
+  const selection = await bulkSelection(page, flags, redraw);
+  const [list, sorter, footnote] = [h('div', { class: 'flag-list' }), h('div'), hint()];
+  const columns = flagColumns(page, here, selection.box, footnote);
+  const ascending = (/** @type {string} */ name) => (name === 'key' ? '' : name);
+  const orders = Object.entries(columns).flatMap(([name, { title }]) => [[ascending(name), title], [`-${name}`, `${title}, descending`]]);
+  const allowed = { search: null, mentions: null, differs_from: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: orders, page: null };
+  const filters = new Filters(page, 'flags', allowed);
+  const narrow = nodeFilter(page, filters, redraw);
+  const definitions = () => [...flags.values()].map(({ value }) => value);
+  /** The order that is drawn. It follows the address once its ranks have arrived. */
+  let sorting = { column: 'key', isDescending: false, ranks: new Map() };
+
+  async function resort() {
+    const wanted = filters.get('sort');
+    const column = wanted.replace(/^-/, '') || 'key';
+    refill(sorter, filters.select('Sort by', 'sort', resort));
+    const ranks = await describedRanks(page, [...flags.keys()], column).catch((why) => why);
+    if (wanted !== filters.get('sort')) return;
+    if (ranks instanceof Map) sorting = { column, isDescending: wanted.startsWith('-'), ranks };
+    refill(list, [ranks instanceof Error && problem(ranks), draw()]);
+  }
+  /** @param {Item[]} found */
+  function inOrder(found) {
+    const { column, isDescending, ranks } = sorting;
+    if (column === 'key') return isDescending ? found.reverse() : found;
+    return ordered(found, columns[column].rank ?? (({ key }) => ranks.get(key)), isDescending);
+  }
+  /** @param {string} name @returns {FlagColumn} */
+  function sortable(name) {
+    const direction = sorting.isDescending ? 'descending' : 'ascending';
+    const order = name === sorting.column ? direction : undefined;
+    const sort = () => {
+      filters.set({ sort: order === 'ascending' ? `-${name}` : ascending(name) });
+      resort();
+    };
+    return { ...columns[name], order, sort };
+  }
+  function draw() {
+    const fault = filters.fault(definitions());
+    const found = fault ? [] : narrow(inOrder(matching(flags, here, filters)));
+    const selectAll = selection.offer(Array.isArray(found) ? found : []);
+    if (fault) return fault;
+    if (!found) return hint('Searching …');
+    if (found instanceof Error) return [problem(found), filters.clearLink()];
+    if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or ', h('a', { href: page.link('import') }, 'import yours'), '.'), snippet(page)];
+    const names = ['key', ...orderedEnvironments(page).map(columnOf), ...Object.keys(DETAILS)];
+    const chosen = names.filter((name) => columns[name] && (name === sorting.column || isChosen(page, name))).map(sortable);
+    return [
+      h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
+      found.length > 0 && pagedTable(chosen, found, (flag, _, shown) => chosen.map(({ cell }) => cell(flag, shown.map(({ key }) => key))), filters),
+    ];
+  }
+  function redraw() {
+    refill(list, draw());
+  }
+  await resort();
+  page.onChange(redraw);
+  const actions = menu('More actions', () => [{ icon: 'download', label: 'Download OpenFeature manifest', run: downloadManifest }]);
   return [
-    heading('Flags', createLink(page, 'flag')), lackNotice(lackedCreator(page.env), 'Editing flags'),
-    filterBar, list, gaps, row(button('Download OpenFeature manifest', downloadManifest)), selection.bar,
+    heading('Flags', createLink(page, 'flag'), actions), lackNotice(lackedCreator(page.env), 'Editing flags'),
+    filterBar(page, filters, definitions, redraw, sorter), list, footnote, selection.bar,
   ];
 }

@@ -7,16 +7,19 @@ import { capitalized, clock, counted, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { pendingTitle } from '../ui/agenda.js';
 import { button, field, form, select, submit, timeField } from '../ui/controls.js';
+import { kindLabel } from '../ui/description.js';
+import { differenceBody, objectTitle } from '../ui/difference.js';
 import { Filters } from '../ui/filters.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
-import { diffLines, reviewButton } from '../ui/review.js';
-/** @import { Json, Page } from '../store.js' */
+import { reviewButton } from '../ui/review.js';
+/** @import { Item, Json, Page } from '../store.js' */
 
-/** The node's diff of one change. That of a large value is fetched on request. @param {Json} line */
-function diffOf({ kind, key, environment, version, ...line }) {
+/** The node's diff of one change. That of a large value is fetched on request. @param {Json} line @param {Map<string, Item>} flags */
+function diffOf({ kind, key, environment, version, ...line }, flags) {
   const place = h('div', { class: 'difference', tabindex: 0 });
-  const show = (/** @type {Json} */ { before, lines = [] }) => fill(
-    place, before === undefined && hint('The previous value is no longer retained.'), lines.length > 0 ? diffLines(lines) : hint('No difference.'),
+  const show = (/** @type {Json} */ { before, after, lines = [] }) => fill(
+    place, before === undefined && hint('The previous value is no longer retained.'),
+    lines.length > 0 ? differenceBody({ object: { kind, key, environment }, lines, before, after }, flags) : hint('No difference.'),
   );
   const load = async () => show((await read(path('audit'), { kind, key, environment, before: Number(version) + 1, limit: 1, diff: 'lines' })).items[0]);
   return line.values_omitted ? fill(place, form(load, h('button', null, 'Show the change'))) : show(line);
@@ -33,7 +36,7 @@ function sentence({ kind, environment, key, op, title, short_title, after }, sco
   const name = [h('b', null, key), environment && environment !== scope.environment && ` in ${environment}`];
   if (kind === 'kill-switch') return [op === 'delete' ? 'Lifted the kill switch of ' : 'Turned off ', name];
   if (title && op !== 'delete' && kind === 'policy') return [name, `: ${title}`];
-  return [`${capitalized(op)}d ${kind} `, name, title && op === 'change' && `: ${title}`];
+  return [`${capitalized(op)}d ${kindLabel({ kind, key })} `, name, title && op === 'change' && `: ${title}`];
 }
 
 /** Whether a line is more than the record of a pending change, an experiment or a credential. @param {Json} line */
@@ -79,6 +82,7 @@ async function entryBody(page, lines, all) {
   // If the rights cannot be read, the node still checks them.
   const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
   const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);
+  const flags = await page.store.list('flag');
   const reducedFlags = new Set(all.filter(takesVariants).map(({ key }) => key));
   /** @param {{line: Json, isAllowed: boolean}} change */
   const cells = ({ line, isAllowed }) => {
@@ -86,7 +90,7 @@ async function entryBody(page, lines, all) {
     // A policy cannot come back without its flag and variants. With no environment, an undo covers the flag and all its policies.
     const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
-      [h('b', null, `${kind} ${key}`, environment && ` in ${environment}`), diffOf(line)],
+      [h('b', null, objectTitle({ kind, key, environment })), diffOf(line, flags)],
       isAllowed && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
     ];
   };

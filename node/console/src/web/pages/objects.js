@@ -3,7 +3,7 @@
 
 import { moment } from '../dom.js';
 import { KEY, checkbox, explained, field, form, numberField, option, select, submit, tagsField } from '../ui/controls.js';
-import { deleteButton, editor } from '../ui/draft.js';
+import { deleteMenu, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
 import { proceed, review } from '../ui/review.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
@@ -76,7 +76,7 @@ export const objectPage = (kind) => async (page, key) => {
   const guidance = kind === 'environment' && await nextStep(page);
   if (key) {
     return [
-      heading(key === '+' ? `Create ${kind}` : key, await deleteButton(page, { kind, key })), hint(about), guidance,
+      heading(key === '+' ? `Create ${kind}` : key, await deleteMenu(page, { kind, key })), hint(about), guidance,
       await editor(page, { kind, key }, initial, (value) => card('Settings', row(fields(value)), field('Description', value, 'description'))),
       kind === 'environment' && key === '+' && copyCard(page),
     ];
@@ -86,5 +86,6 @@ export const objectPage = (kind) => async (page, key) => {
     objectTable(page, await page.store.list(kind), ['Key', 'Settings', 'Updated'], (item) => [
       [linkTo(page, `${kind}s`, item.key), hint(item.value.description)], cell(item.value), moment(item.updated_at),
     ]),
+    kind === 'environment' && hint('To order or hide environments, choose Columns on the Flags page.'),
   ];
 };

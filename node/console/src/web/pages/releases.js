@@ -4,18 +4,19 @@
 import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
 import { address, clock, h, moment } from '../dom.js';
-import { pretty } from '../json.js';
+import { isSame, pretty } from '../json.js';
 import { session } from '../session.js';
 import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
 import { button } from '../ui/controls.js';
+import { diffLines, diffView, objectTitle } from '../ui/difference.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
 import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
 import { openGuards, rolloutView } from '../ui/ramp.js';
 import { moversView } from '../ui/movers.js';
-import { act, diffView, presented } from '../ui/review.js';
+import { act, presented } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
-/** @import { FlagConfig, PendingChange } from '../openapi.js' */
+/** @import { FlagConfig, ObjectDiff, PendingChange } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Agenda, Entry } from '../ui/agenda.js' */
 
@@ -44,13 +45,37 @@ export async function releasesPage(page) {
   })];
 }
 
-/** What a pending change does, its warnings, and what differs from its earlier review. @param {string} key @param {(flagCount: number) => unknown} [liveReview] */
-async function reviewOf(key, liveReview) {
+/**
+ * The values that a pending change recorded for a policy. They are left out if the node's diff may be between others,
+ * because the policy has changed since, or may change first.
+ * @param {Page} page @param {string} key @param {ObjectDiff['object']} object
+ */
+async function recordedValues(page, key, object) {
+  const all = await page.store.list('pending');
+  const writeOf = (/** @type {Item<PendingChange>} */ { value }) => value.writes.find((one) => isSame(object, { kind: one.kind, environment: one.environment, key: one.key }));
+  const item = all.get(key);
+  const shown = item && !item.value.rollout && !item.value.shortcut && writeOf(item)?.shown;
+  if (!shown) return undefined;
+  const values = { before: shown.before ?? null, after: shown.after ?? null };
+  if (!isOpen(item)) return values;
+  if ([...all.values()].some((other) => other !== item && isOpen(other) && writeOf(other))) return undefined;
+  const policies = await page.store.list('policy', object.environment);
+  return isSame(values.before, policies.get(object.key)?.value ?? null) ? values : undefined;
+}
+
+/** What a pending change does, its warnings, and what differs from its earlier review. @param {Page} page @param {string} key @param {(flagCount: number) => unknown} [liveReview] */
+async function reviewOf(page, key, liveReview) {
   const { warnings, diffs, differences = [], effects = [], movers } = await api.read(api.path('pending-changes', key, 'review'));
+  const [flags, all] = await Promise.all([page.store.list('flag'), page.store.list('pending')]);
+  // The unchanged lines of a repeated request show what changed outside the policy.
+  const isRepeated = all.get(key)?.value.timeline.slice(1).some(({ event }) => event === 'requested');
+  const views = await Promise.all(diffs.map(async (diff) => (
+    isRepeated ? [h('h3', null, objectTitle(diff.object)), diffLines(diff.lines)] : diffView({ ...await recordedValues(page, key, diff.object), ...diff }, flags)
+  )));
   const changed = differences.length > 0 && [
-    h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map(diffView)),
+    h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map((one) => diffView(one, flags))),
   ];
-  return [changed, warningList(warnings), effects.length > 0 && [moversView(movers, effects), liveReview?.(effects.length)], diffs.map(diffView)];
+  return [changed, effects.length > 0 && moversView(movers, effects), warningList(warnings), views, effects.length > 0 && liveReview?.(effects.length)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
@@ -75,8 +100,8 @@ function actions(page, entry, lacked) {
     const takesBack = verb === 'cancel' && value.step > 0 && value.state !== 'lapsed';
     const about = verb === 'resume' ? becomesAuthor
       : takesBack && h('p', null, 'The flag returns to what it served before the rollout.');
-    const review = takesBack ? async () => presented(await api.dryRun(request, '')) : ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
-      { view: await reviewOf(key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
+    const review = takesBack ? async () => presented(await api.dryRun(request, ''), await page.store.list('flag')) : ['approve', 'resume'].includes(verb) && (async (/** @type {string} */ _, /** @type {AbortSignal} */ closed) => (
+      { view: await reviewOf(page, key, (flagCount) => pendingLiveReview(page, closed, entry, flagCount)) }
     ));
     await change({ title: `${label} "${title}"?`, about, review, label, request, environments: [], danger: verb === 'cancel', urgent: takesBack });
     await page.refresh();
@@ -121,7 +146,7 @@ export async function releasePage(page, key) {
   const find = () => agenda.entries().find((entry) => entry.key === key);
   const first = find();
   if (!first) return [heading(key), agenda.live(() => hint('This pending change does not exist. Old ones are in the history.'))];
-  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(key).catch(problem)), lackedForPending(page, first.value)]);
+  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(page, key).catch(problem)), lackedForPending(page, first.value)]);
   const now = () => find() ?? first;
   const [{ kind, key: flag }] = first.value.writes;
   const flagLink = ['flag', 'policy'].includes(kind) && h('p', null, h('a', { href: address(first.value.writes[0].environment ?? page.env, 'flags', flag) }, `Open the flag ${flag}`));

@@ -2,7 +2,7 @@
 // The figures of an experiment's results. Every interval shown is the one that decides.
 
 import { h, shortTime } from '../dom.js';
-import { nameWithLabel } from '../ui/description.js';
+import { variantLabel } from '../ui/description.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
 /** @import { Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts } from '../openapi.js' */
@@ -76,7 +76,7 @@ function meanText(result, mean) {
 function variantTable({ variants, control, unit }, flag) {
   const titles = variants[0].metrics.map((one) => (one.denominator ? `${one.metric} per ${one.denominator}` : `${isRate(one) ? 'Rate' : 'Mean'} of ${one.metric}`));
   return table(['Variant', 'Subjects', ...titles], variants.map((arm) => [
-    [nameWithLabel(flag, arm.variant), ' ', arm.variant === control && badge('control')],
+    [variantLabel(flag, arm.variant), ' ', arm.variant === control && badge('control')],
     [grouped(arm.subjects), unit && hint(`${grouped(arm.units ?? 0)} values of ${unit}`)],
     ...arm.metrics.map((one) => {
       const matured = meanText(one, one.matured_mean ?? undefined);
@@ -95,7 +95,7 @@ function breakdownCard({ attribute, groups, omitted_subjects: omitted }, flag) {
   const rows = groups.flatMap((group) => group.comparisons.filter((one) => one.metric === metric).map((one) => ({ group, one })));
   const limit = limitOf(rows.map(({ one }) => one));
   return card(`${metric} by ${attribute}`, table(['Value', 'Subjects', 'Variant', 'Lift', '95% interval', 'Result'], rows.map(({ group, one }) => [
-    group.value ?? h('i', { class: 'about' }, 'no value'), grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), nameWithLabel(flag, one.variant), ...judged(one, limit),
+    group.value ?? h('i', { class: 'about' }, 'no value'), grouped(group.variants.reduce((sum, arm) => sum + arm.subjects, 0)), variantLabel(flag, one.variant), ...judged(one, limit),
   ])), omitted > 0 && hint(`Subjects with rarer values: ${grouped(omitted)}`));
 }
 
@@ -118,11 +118,11 @@ export function figures(results, flag) {
       const lift = all[at] && liftOf(all[at]);
       return lift ? [{ date, lift }] : [];
     });
-    return days.length > 0 && card(`${metric}: ${nameWithLabel(flag, variant)} over time`, timePlot(days));
+    return days.length > 0 && card(`${metric}: ${variantLabel(flag, variant)} over time`, timePlot(days));
   });
   return [
     variantTable(results, flag),
-    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), nameWithLabel(flag, one.variant), ...judged(one, limit)])),
+    table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), variantLabel(flag, one.variant), ...judged(one, limit)])),
     hint(results.fixed_interval ? `Intervals are for the end of the test at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they are valid however often you look.'),
     h('div', { class: 'columns' }, timelines), breakdowns.map((one) => breakdownCard(one, flag)), outcomes && outcomeCard(outcomes),
   ];

@@ -43,7 +43,7 @@ function guardList(guards, metrics) {
   /** @type {(start: number, removed: number, ...added: Guard[]) => void} */
   const splice = (...edit) => {
     guards.splice(...edit);
-    refill(list, guards.map((guard, at) => row(fields(guard), iconButton('×', 'Remove guard', () => splice(at, 1)))));
+    refill(list, guards.map((guard, at) => row(fields(guard), iconButton('x', 'Remove guard', () => splice(at, 1)))));
   };
   splice(0, 0);
   const [metric] = metrics.keys();

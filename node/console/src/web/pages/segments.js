@@ -4,8 +4,8 @@
 import { rulesCard } from '../builder/rules.js';
 import { ruleSuggestions } from '../builder/suggestions.js';
 import { h, moment } from '../dom.js';
-import { KEY, button, field, form, input, numberInput, select, submit } from '../ui/controls.js';
-import { deleteButton, editor, keptForm } from '../ui/draft.js';
+import { KEY, button, field, form, input, numberInput, select, submit, withSlider } from '../ui/controls.js';
+import { deleteMenu, editor, keptForm } from '../ui/draft.js';
 import { card, createLink, environmentBadge, heading, hint, linkTo, live, objectTable, pagedTable, refill, row, tabs } from '../ui/layout.js';
 import { suggesting } from '../ui/picker.js';
 import { proceed, review } from '../ui/review.js';
@@ -121,9 +121,9 @@ function shareField(rule, key) {
   const rollout = rule.rollout ?? { share: 100_000, of: 100_000, salt: `segment#${key.slice(0, 240)}#` };
   // Another total keeps the assignment, except with Unleash's bucketing.
   const of = rollout.algorithm?.startsWith('unleash') ? rollout.of : 100_000;
-  return row(numberInput('Percentage included', (rollout.share * 100) / rollout.of, (percent) => {
+  return row(withSlider(numberInput('Percentage included', (rollout.share * 100) / rollout.of, (percent) => {
     rule.rollout = { ...rollout, share: Math.round((percent * of) / 100), of };
-  }, { owner: rule, min: 0, max: 100, step: 100 / of, required: true }));
+  }, { owner: rule, min: 0, max: 100, step: 100 / of, required: true })));
 }
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
@@ -135,9 +135,9 @@ export async function segmentPage(page, key, tab) {
   const others = [...segments.keys()].filter((other) => other !== key);
   const suggestions = await ruleSuggestions(page);
   const project = live(page, () => hint('Project: ', h('b', null, segments.get(key)?.value.project ?? 'None')));
-  return [heading(key, environmentBadge(page, page.env), await deleteButton(page, object)), project, await tabs(page, ['segments', key], {
+  return [heading(key, environmentBadge(page, page.env), await deleteMenu(page, object)), project, await tabs(page, ['segments', key], {
     Members: async () => [await membersForm(page, key), memberList(page, () => segments.get(key)?.value ?? {})],
-    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { outcome: (rule) => shareField(rule, key), suggestions })),
+    Rules: () => editor(page, object, {}, (value, redraw) => rulesCard(value, others, redraw, { wording: { env: page.env }, outcome: (rule) => shareField(rule, key), suggestions })),
     Project: async () => {
       const flags = await page.store.list('flag');
       return editor(page, object, {}, (value) => card('Project', hint('A move needs the editor role in both projects.'), row(projectField(page.env, value, flags))));

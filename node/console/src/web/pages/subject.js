@@ -4,6 +4,7 @@
 import { evaluate, path } from '../api.js';
 import { counted, fill, h } from '../dom.js';
 import { form, input, select, submit } from '../ui/controls.js';
+import { isGuard } from '../ui/description.js';
 import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
 import { numberNotices, subjectFields, testSubject, variantView } from '../ui/subject.js';
 /** @import { Evaluation, EvaluationList, FlagConfig } from '../openapi.js' */
@@ -42,7 +43,7 @@ function results(page, items) {
   const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
     h('a', { href: page.link('flags', flag, 'explain') }, flag),
     variant === null ? 'The default in the code' : variantView(variant, value),
-    [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(`Experiment ${experiment}`), hint(detail)],
+    [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(isGuard(experiment) ? 'In a guarded rollout' : `Experiment ${experiment}`), hint(detail)],
   ];
   const show = (/** @type {Json} */ changes) => {
     const { text, reason } = Object.assign(state, changes, { at: 0 });

@@ -6,9 +6,10 @@ import { change } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { hasProvider, startSignIn } from '../session.js';
 import { button, choices, copyable, field, form, numberField, select, submit } from '../ui/controls.js';
-import { keptForm } from '../ui/draft.js';
+import { hasDrafts, keptForm } from '../ui/draft.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
-import { reviewButton } from '../ui/review.js';
+import { menu } from '../ui/menu.js';
+import { reviewItem } from '../ui/review.js';
 /** @import { Token } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
@@ -146,16 +147,17 @@ export async function tokensPage(page) {
       value.relay && hint('For relays'), value.service && hint(`Service ${value.service}`), value.rate_limit && hint(`${value.rate_limit} requests per second`),
     ],
     moment(at),
-    reviewButton(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } })),
+    menu(`Actions for ${key}`, () => [reviewItem(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } }))]),
   ])];
 }
 
 /** @param {string | null} error @param {() => unknown} proceed */
 export function signInPage(error, proceed) {
   const typed = { token: '' };
-  const provider = h('div', { hidden: true }, form(startSignIn, row(submit('Sign in with SSO'))));
+  const provider = h('div', { hidden: true }, form(() => startSignIn(hasDrafts()), row(submit('Sign in with SSO'))));
   hasProvider().then((has) => { provider.hidden = !has; });
-  return h('div', { class: 'alone' }, heading('Sign in'), provider, hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
+  const kept = hasDrafts() && h('p', null, 'Your unsaved edits are kept. Sign in again to continue, and do not reload this page.');
+  return h('div', { class: 'alone' }, heading('Sign in'), kept, provider, hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
     () => {
       api.token.set(typed.token.trim());
       return proceed();

@@ -7,7 +7,8 @@ import { fill, h } from '../dom.js';
 import { KEY, button, choices, copyable, field, form, option, submit } from '../ui/controls.js';
 import { keptForm } from '../ui/draft.js';
 import { badge, card, heading, hint, linkTo, notice, objectTable, pagedTable, polled, row } from '../ui/layout.js';
-import { reviewButton } from '../ui/review.js';
+import { menu } from '../ui/menu.js';
+import { reviewItem } from '../ui/review.js';
 /** @import { Webhook, WebhookDelivery, WebhookStatus } from '../openapi.js' */
 /** @import { Action } from '../ui/review.js' */
 /** @import { Page } from '../store.js' */
@@ -79,7 +80,7 @@ export async function webhooksPage(page) {
     objectTable(page, await page.store.list('webhook'), ['Webhook', 'Events', 'Delivered', 'Action'], ({ key, value }) => [
       [linkTo(page, 'webhooks', key), hint(value.url)],
       [...value.events ?? DEFAULT_GROUPS, ...value.environments ?? []].map((name) => badge(name)), delivery(key),
-      reviewButton(page, 'Delete webhook', () => ({ draft: { object: { kind: 'webhook', key }, base: value } })),
+      menu(`Actions for ${key}`, () => [reviewItem(page, 'Delete webhook', () => ({ draft: { object: { kind: 'webhook', key }, base: value } }))]),
     ]),
   ];
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Changes the definitions of many flags, or turns them off, through one review and one change set.
+// Changes the definitions of many flags, or turns them on or off, through one review and one change set.
 
 import { path } from '../api.js';
 import { counted, h } from '../dom.js';
@@ -10,18 +10,19 @@ import { hint, notice, refill, row } from './layout.js';
 import { picker, suggesting } from './picker.js';
 import { review } from './review.js';
 import { PROJECT } from './rights.js';
-import { turnOff } from './switch.js';
+import { STAYS_HIDDEN, turnOff } from './switch.js';
 /** @import { Item, Json, Page } from '../store.js' */
 
 /** The node previews no more drafts at once. */
 const FLAGS_MAX = 500;
 
-/** The one action that changes no definition. */
+/** The actions that change no definition. */
+const TURN_ON = 'Turn on';
 const TURN_OFF = 'Turn off';
 
 /**
  * @typedef {object} Action
- * @property {'tag' | 'project'} [asks] What the user has to enter.
+ * @property {'tag' | 'project' | 'owner'} [asks] What the user has to enter.
  * @property {(flags: string, text: string) => string} title
  * @property {(flag: Json, text: string) => Json | false} edit The fields to set, or false if the flag needs no change.
  */
@@ -42,6 +43,11 @@ const ACTIONS = {
     asks: 'project',
     title: (flags, project) => `Move ${flags} ${project ? `to the project ${project}` : 'to no project'}`,
     edit: (flag, project) => (flag.project ?? '') !== project && { project: project || undefined },
+  },
+  'Set owner': {
+    asks: 'owner',
+    title: (flags, owner) => (owner ? `Make ${owner} the owner of ${flags}` : `Remove the owner of ${flags}`),
+    edit: (flag, owner) => (flag.owner ?? '') !== owner && { owner: owner || undefined },
   },
   Archive: {
     title: (flags) => `Archive ${flags} in all environments`,
@@ -87,6 +93,22 @@ const turnOffAll = (page, flags, keys) => turnOff(page, page.env, `${path('envir
   immediate: keys.some((key) => !mayEdit(page.env, flags.get(key)?.value.project)),
 });
 
+/** @param {Page} page @param {Map<string, Item>} flags @param {string[]} keys */
+async function turnOnAll(page, flags, keys) {
+  const policies = await page.store.list('policy', page.env);
+  const drafts = keys.flatMap((key) => {
+    const base = policies.get(key)?.value;
+    return base && !base.enabled ? [{ object: { kind: 'policy', environment: page.env, key }, base, value: { ...base, enabled: true } }] : [];
+  });
+  const skipped = keys.filter((key) => !policies.has(key));
+  const notes = [
+    skipped.length > 0 && `These flags have no targeting in ${page.env}, so use their own switches: ${skipped.join(', ')}.`,
+    keys.some((key) => flags.get(key)?.value.archived) && STAYS_HIDDEN,
+  ].filter(Boolean).join(' ');
+  if (drafts.length === 0) throw new Error(`None of the selected flags would change. ${notes}`);
+  return review(page, `Turn on ${counted(drafts.length, 'flag')} in ${page.env}?`, { drafts }, { label: TURN_ON, about: notes && notice(notes) });
+}
+
 /** @type {(flags: Map<string, Item>, typed: Json, asks?: string) => unknown} */
 const argumentField = (flags, typed, asks) => {
   const known = () => labelsIn([...flags.values()].map(({ value }) => value), asks ?? '');
@@ -94,11 +116,15 @@ const argumentField = (flags, typed, asks) => {
     const rules = { required: true, pattern: '[^,]*[^,\\s][^,]*', title: 'Enter one tag, without commas.' };
     return suggesting(field('Tag name', typed, 'tag', rules), known);
   }
+  if (asks === 'owner') return suggesting(field('New owner', typed, 'owner', { placeholder: 'No owner' }), known);
   if (asks !== 'project') return undefined;
   if (mayEdit('*')) return suggesting(field('To project', typed, 'project', { ...PROJECT, placeholder: 'No project' }), known);
   const whyNot = (/** @type {string} */ project) => `Moving flags there needs ${roleWords('editor', '*', project)}.`;
   return picker('To project', typed.project ?? '', ownProjects('*'), (project) => { typed.project = project; }, { whyNot });
 };
+
+/** @param {string} env */
+const ownActions = (env) => [...mayCreate('*') ? Object.keys(ACTIONS) : [], ...mayCreate(env) ? [TURN_ON] : [], TURN_OFF];
 
 /**
  * @typedef {object} Options
@@ -110,7 +136,7 @@ const argumentField = (flags, typed, asks) => {
  * A selection of flags. A list draws `box` in its rows and `offer` above them, and puts `bar` after them.
  * @param {Page} page @param {Map<string, Item>} flags @param {() => void} redrawList @param {Options} [options]
  */
-export async function bulkSelection(page, flags, redrawList, { actions = [...mayCreate('*') ? Object.keys(ACTIONS) : [], TURN_OFF], check } = {}) {
+export async function bulkSelection(page, flags, redrawList, { actions = ownActions(page.env), check } = {}) {
   const mayDefine = await definitionRights(page);
   const mayChange = (/** @type {Item} */ flag) => mayDefine(flag) || (actions.includes(TURN_OFF) && mayDisable(page.env, flag.value.project));
   /** @type {Set<string>} */
@@ -148,7 +174,9 @@ export async function bulkSelection(page, flags, redrawList, { actions = [...may
       throw new Error(`Nothing was changed. These flags were deleted and are no longer selected: ${gone.join(', ')}.`);
     }
     const text = typed[ACTIONS[typed.action]?.asks ?? '']?.trim() ?? '';
-    if (await (typed.action === TURN_OFF ? turnOffAll(page, flags, keys) : apply(page, flags, keys, typed.action, text))) clear();
+    /** @type {typeof apply} */
+    const run = { [TURN_ON]: turnOnAll, [TURN_OFF]: turnOffAll }[String(typed.action)] ?? apply;
+    if (await run(page, flags, keys, typed.action, text)) clear();
   }
 
   const bar = form(submit, status, row(

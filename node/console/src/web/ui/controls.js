@@ -3,6 +3,7 @@
 
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
+import { icon } from './icons.js';
 /** @import { Json } from '../store.js' */
 
 /** Attributes of an input for a key. */
@@ -11,8 +12,8 @@ export const KEY = { required: true, maxlength: 256, pattern: '[A-Za-z0-9._:\\/\
 /** @type {(text: string, onclick: () => unknown, more?: Json) => HTMLButtonElement} */
 export const button = (text, onclick, more) => h('button', { type: 'button', 'aria-label': text, onclick: () => onclick(), ...more }, text);
 
-/** @type {(symbol: string, label: string, onclick: () => unknown) => HTMLButtonElement} */
-export const iconButton = (symbol, label, onclick) => button(symbol, onclick, { class: 'icon', 'aria-label': label, title: label });
+/** @type {(name: string, label: string, onclick: () => unknown) => HTMLButtonElement} */
+export const iconButton = (name, label, onclick) => fill(button(label, onclick, { class: 'icon', title: label }), icon(name));
 
 /** Marks a control, and blocks its form with the message. An empty one ends that. @type {(control: HTMLInputElement, message: string) => void} */
 export const setFault = (control, message) => {
@@ -76,6 +77,20 @@ export const numberInput = (label, value, set, { min, max, step, clear, ...more 
 export const numberField = (label, object, name, more) => numberInput(label, object[name], (number) => { object[name] = number; }, {
   ...more, owner: object, clear: more?.required ? undefined : () => { object[name] = undefined; },
 });
+
+/** Adds a slider for whole percentages to a number input, which still takes fractions. @param {HTMLElement} label */
+export function withSlider(label) {
+  const control = /** @type {HTMLInputElement} */ (label.querySelector('input'));
+  const slider = h('input', { type: 'range', value: control.value || control.placeholder, 'aria-label': `Slider for ${control.ariaLabel}` });
+  slider.addEventListener('input', () => {
+    control.value = slider.value;
+    control.dispatchEvent(new Event('input'));
+  });
+  control.addEventListener('input', () => {
+    if (!control.ariaInvalid) slider.value = control.value || control.placeholder;
+  });
+  return h('div', { class: 'percentage' }, label, slider);
+}
 
 /** An input for local time. The object has it in UTC. @type {(label: string, object: Json, name: string) => HTMLElement} */
 export const timeField = (label, object, name) => {

@@ -22,8 +22,11 @@ export const valueLabel = (name, value) => (typeof value === 'boolean' && ['on',
 /** @type {(flag: Json | undefined, name: string) => string} */
 export const variantLabel = (flag, name) => valueLabel(name, flag?.variants[name]);
 
-/** `on (true)`, for use beside a sentence of the node that has the name. @type {(flag: Json | undefined, name: string) => string} */
-export const nameWithLabel = (flag, name) => (variantLabel(flag, name) === name ? name : `${name} (${variantLabel(flag, name)})`);
+/** A rollout stores its rule, and the measurements of its guards, under such a name. @param {string} name */
+export const isGuard = (name) => /^rollout-\d+$/.test(name);
+
+/** @param {{kind: string, key: string}} object */
+export const kindLabel = ({ kind, key }) => (kind === 'experiment' && isGuard(key) ? 'guard' : kind);
 
 /** Each variant's name and label. @type {(flag?: Json) => string[][]} */
 export const variantOptions = (flag) => Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
@@ -31,8 +34,8 @@ export const variantOptions = (flag) => Object.keys(flag?.variants ?? {}).map((n
 /** Who turned a flag off, when and why. @param {NonNullable<FlagDescription['turned_off']>} record */
 const turnedOffText = ({ by, at, reason, held }) => `Turned off${held ? ' and held' : ''} by ${by} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
 
-/** @type {(described: Pick<FlagDescription, 'turned_off'>, more?: string) => unknown} */
-export const killSwitch = ({ turned_off: record }, more = 'notice') => record && h('p', { class: `kill-switch ${more}` }, turnedOffText(record));
+/** @type {(described: Pick<FlagDescription, 'turned_off'>) => unknown} */
+export const killSwitch = ({ turned_off: record }) => record && h('p', { class: 'kill-switch' }, turnedOffText(record));
 
 /** Who gets the feature. @param {FlagDescription} description */
 export function statusBadge({ status, state, summary, turned_off: record }) {

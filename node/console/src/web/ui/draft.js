@@ -10,7 +10,8 @@ import { parse, pretty } from '../json.js';
 import { personalMap } from '../session.js';
 import { KEY, button, checkbox, faultIn, field, form, input, submit } from './controls.js';
 import { environmentBadge, notice, refill, row } from './layout.js';
-import { proceed, review, reviewButton } from './review.js';
+import { menu } from './menu.js';
+import { proceed, review, reviewItem } from './review.js';
 import { lackNotice, lackedRole } from './rights.js';
 /** @import { DraftEdit } from '../openapi.js' */
 /** @import { Item, Json, Name, Page } from '../store.js' */
@@ -112,8 +113,10 @@ export const keptForm = (id, initial, draw) => {
   return show();
 };
 
+export const hasDrafts = () => [...drafts.values()].some(isDirty);
+
 addEventListener('beforeunload', (event) => {
-  if ([...drafts.values()].some(isDirty)) event.preventDefault();
+  if (hasDrafts()) event.preventDefault();
 });
 
 /** @param {Draft} draft */
@@ -226,10 +229,10 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
 };
 
 /** @param {Page} page @param {Name} object */
-export async function deleteButton(page, object) {
+export async function deleteMenu(page, object) {
   const objects = await page.store.list(object.kind, object.environment);
   const edit = () => (object.kind === 'environment' ? { delete_environment: { environment: object.key } } : { draft: { object, base: objects.get(object.key)?.value } });
   // The address must not name an environment that is gone.
   const next = object.kind === 'environment' && object.key === page.env ? address('', 'environments') : page.link(`${object.kind}s`);
-  return objects.has(object.key) && !await lackedRole(page, object) && reviewButton(page, `Delete ${object.kind}`, edit, next);
+  return objects.has(object.key) && !await lackedRole(page, object) && menu('More actions', () => [reviewItem(page, `Delete ${object.kind}`, edit, next)]);
 }

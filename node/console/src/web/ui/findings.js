@@ -3,6 +3,7 @@
 
 import { ask, path } from '../api.js';
 import { address, h } from '../dom.js';
+import { isGuard } from './description.js';
 import { badge, hint, poll } from './layout.js';
 /** @import { CheckFinding, FindingList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
@@ -46,7 +47,7 @@ function findingItem(page, { check, severity, text, remedy, flag, pending, exper
   const href = (pending && page.link('releases', pending)) || (experiment && page.link('experiments', experiment))
     || (flag && page.link('flags', flag)) || (place && page.link(place));
   const title = text.replace(`environment ${page.env}: `, '');
-  return item(label, severity === 'bad' ? 'no' : 'warn', [
+  return item(isGuard(experiment ?? '') ? 'Guard' : label, severity === 'bad' ? 'no' : 'warn', [
     href ? h('a', { href }, title) : title,
     changes.map((one) => h('p', null, `${one.text}: `, h('code', null, one.undo))),
   ], remedy);

@@ -7,6 +7,7 @@ import { fill, h, keeper } from '../dom.js';
 import { mayCreate, mayEdit } from '../session.js';
 import { sorted } from '../store.js';
 import { button, input } from './controls.js';
+import { icon } from './icons.js';
 /** @import { Query } from '../api.js' */
 /** @import { Fetched } from '../routes.js' */
 /** @import { Item, Page } from '../store.js' */
@@ -43,7 +44,7 @@ export const linkTo = (page, collection, key) => h('a', { href: page.link(collec
 /** No key can be `+`, so it names the page that creates one. @type {(page: Page, kind: string) => HTMLElement | false} */
 export const createLink = (page, kind) => {
   const isAllowed = { flag: mayCreate('*'), segment: mayCreate(page.env), experiment: mayCreate(page.env) }[kind] ?? mayEdit('*');
-  return isAllowed && h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, `Create ${kind}`);
+  return isAllowed && h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, icon('plus'), `Create ${kind}`);
 };
 
 /** Replaces the content of an element, and keeps the focus. @type {(element: HTMLElement, content: unknown) => HTMLElement} */
@@ -113,16 +114,29 @@ export const watch = async (page, request) => {
   return watched;
 };
 
-/** @type {(columns: string[], rows: unknown[][]) => HTMLElement} */
-export const table = (columns, rows) => h('div', { class: 'table', tabindex: 0 }, h(
-  'table', null,
-  h('thead', null, h('tr', null, columns.map((text) => h('th', { scope: 'col' }, text)))),
-  h('tbody', null, rows.map((cells) => h('tr', null, cells.map((cell, at) => h('td', { 'data-label': columns[at] }, cell))))),
-));
+/** @typedef {{title: string, class?: string, order?: 'ascending' | 'descending', sort?: () => void}} Column */
+
+/** @param {Column} column */
+const headerCell = ({ title, class: kind, order, sort }) => h(
+  'th', { scope: 'col', class: kind, 'aria-sort': order },
+  sort ? h('button', { type: 'button', onclick: sort }, title, order && icon(order === 'ascending' ? 'arrow-up' : 'arrow-down')) : title,
+);
+
+/** @type {(titles: (string | Column)[], rows: unknown[][]) => HTMLElement} */
+export const table = (titles, rows) => {
+  const columns = titles.map((title) => (typeof title === 'string' ? { title } : title));
+  /** @type {(content: unknown, at: number) => HTMLElement} */
+  const cell = (content, at) => h('td', { 'data-label': columns[at].title, class: columns[at].class }, content);
+  return h('div', { class: 'table', tabindex: 0 }, h(
+    'table', null,
+    h('thead', null, h('tr', null, columns.map(headerCell))),
+    h('tbody', null, rows.map((cells) => h('tr', null, cells.map(cell)))),
+  ));
+};
 
 /**
  * A table that shows one page of its items. `position` outlives the element.
- * @type {<T>(columns: string[], items: T[], cells: (item: T, index: number, shown: T[]) => unknown[], position?: {at: number}) => HTMLElement}
+ * @type {<T>(columns: (string | Column)[], items: T[], cells: (item: T, index: number, shown: T[]) => unknown[], position?: {at: number}) => HTMLElement}
  */
 export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
   const element = h('div');
@@ -133,20 +147,20 @@ export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
     const first = position.at * PAGE_SIZE;
     const shown = items.slice(first, first + PAGE_SIZE);
     return refill(element, [table(columns, shown.map(cells)), last > 0 && row(
-      button('Previous', () => turn(-1), { disabled: position.at === 0 }),
-      button('Next', () => turn(1), { disabled: position.at === last }),
+      button('Previous', () => turn(-1).scrollIntoView(), { disabled: position.at === 0 }),
+      button('Next', () => turn(1).scrollIntoView(), { disabled: position.at === last }),
       hint(`${first + 1}–${first + shown.length} of ${items.length}`),
     )]);
   };
   return turn(0);
 };
 
-/** A searchable list of objects. @type {<V>(page: Page, map: Map<string, Item<V>>, columns: string[], cells: (item: Item<V>) => unknown[]) => unknown} */
-export const objectTable = (page, map, columns, cells) => {
+/** A searchable list of objects. @type {<V>(page: Page, map: Map<string, Item<V>>, columns: string[], cells: (item: Item<V>) => unknown[], fits?: (item: Item<V>) => boolean) => unknown} */
+export const objectTable = (page, map, columns, cells, fits = () => true) => {
   const state = { at: 0, text: '' };
   const draw = () => {
-    const found = sorted(map).filter(({ key }) => key.toLowerCase().includes(state.text));
-    return found.length > 0 ? pagedTable(columns, found, cells, state) : h('p', { class: 'nothing' }, map.size > 0 ? 'No matches.' : 'None yet.');
+    const found = sorted(map).filter(fits).filter(({ key }) => key.toLowerCase().includes(state.text));
+    return found.length > 0 ? pagedTable(columns, found, cells, state) : h('p', { class: 'nothing' }, state.text ? 'No matches.' : 'None yet.');
   };
   const list = live(page, draw);
   return [map.size > PAGE_SIZE && row(input('Search', '', (text) => {

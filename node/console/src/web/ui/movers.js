@@ -21,7 +21,7 @@ export function moversView(movers, effects) {
   const { flags, notes } = movers ?? { flags: [], notes: effects.flatMap(({ lines }) => lines) };
   const rest = flags.slice(OPEN_MAX);
   return h(
-    'section', { class: 'movers', 'aria-label': 'Who gains and who loses' }, flags.slice(0, OPEN_MAX).map(flagView),
+    'section', { class: 'movers', tabindex: 0, 'aria-label': 'Who gains and who loses' }, flags.slice(0, OPEN_MAX).map(flagView),
     rest.length > 0 && h('details', null, h('summary', null, `${rest.length} more`), rest.map(flagView)), notes.map((text) => hint(text)),
     flags.some(({ groups }) => groups.length > 0) && hint('A group is the subjects who go from one rule to the other, like its example. It may be only a part of either rule.'),
   );

@@ -5,6 +5,7 @@ import { problem } from '../change.js';
 import { address, fill, h } from '../dom.js';
 import { sorted } from '../store.js';
 import { button } from './controls.js';
+import { kindLabel } from './description.js';
 import { badge } from './layout.js';
 import { bestMatches } from './picker.js';
 /** @import { Page } from '../store.js' */
@@ -17,7 +18,7 @@ const SHOWN_MAX = 20;
 const objectTargets = async (page, kind) => {
   const objects = await page.store.list(kind, kind === 'flag' ? undefined : page.env);
   return sorted(objects).map(({ key, value }) => (
-    { name: key, kind: value.archived ? `archived ${kind}` : kind, href: page.link(`${kind}s`, key) }
+    { name: key, kind: value.archived ? `archived ${kind}` : kindLabel({ kind, key }), href: page.link(`${kind}s`, key) }
   ));
 };
 
@@ -89,7 +90,6 @@ function open(page, sections) {
     isLoading = false;
     draw();
   });
-  page.signal.addEventListener('abort', () => dialog.close());
   document.body.append(dialog);
   dialog.showModal();
   draw();

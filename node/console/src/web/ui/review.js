@@ -4,34 +4,36 @@
 import * as api from '../api.js';
 import { change, isNote, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
-import { short } from '../json.js';
+import { isSame, short } from '../json.js';
 import { form } from './controls.js';
+import { diffView } from './difference.js';
 import { row, table } from './layout.js';
 import { liveReview } from './live-review.js';
 import { moversView } from './movers.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Change, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
-/** @import { Json, Page } from '../store.js' */
+/** @import { Item, Json, Page } from '../store.js' */
+/** @import { MenuItem } from './menu.js' */
 
 /** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
+/** The diffs of further objects are one click away. */
+const DIFFS_MAX = 8;
 const REMAINING = 'Some changes remain. You can undo each in the list of changes.';
 const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 
 /** @param {Edit} edit */
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
 
-/** @param {string[]} lines Each starts with `+`, `-` or a space. */
-export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)));
-
-/** @param {ObjectDiff} diff */
-export const diffView = ({ object, lines }) => [
-  h('h3', null, `${object.kind} ${object.key}`, object.environment && ` in ${object.environment}`), diffLines(lines),
-];
-
-/** The lines of a flag's definition need no context, and would bury the change. @param {ObjectDiff} diff */
-const compact = (diff) => (diff.object.kind === 'flag' ? { ...diff, lines: diff.lines.filter((line) => line[0] !== ' ') } : diff);
+/** Adds the values that a diff is between, if the store has the version that its change replaces. @param {Page} page @param {ObjectDiff} diff @param {Json[]} changes */
+async function withValues(page, diff, changes) {
+  const { kind, environment, key } = diff.object;
+  const own = changes.find((one) => one.kind === kind && one.environment === environment && one.key === key);
+  if (!own || own.op === 'members' || !['policy', 'segment'].includes(kind)) return diff;
+  const stored = own.expected_version ? (await page.store.list(kind, own.environment)).get(key) : { version: 0, value: null };
+  return stored && stored.version === own.expected_version ? { before: stored.value, after: own.value ?? null, ...diff } : diff;
+}
 
 /** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
 const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
@@ -54,21 +56,24 @@ function beforeAndAfter(page, edit) {
       rows.push([one.subject_key + attributes.join(''), `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
     }
     fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
-  }, h('h3', null, 'Result for one subject, before and after'), row(subjectFields(), h('button', null, 'Evaluate')), results);
+  }, row(subjectFields(), h('button', null, 'Evaluate')), results);
 }
 
-/** The review of any write, as `change` takes it. @param {Preview} preview @param {unknown} [live] @param {unknown} [tester] */
-export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, live, tester) {
+/** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] */
+export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester) {
   // The node counts a flag once in each environment, and lists only the first ones.
-  const flags = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
+  const affected = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
+  const views = diffs.map((diff) => diffView(diff, flags));
   const view = [
     summary && diffs.length === 0 && total === 0 && h('p', null, summary),
-    // The buttons stay in view, so what must be read comes first. The dialog has its own notice of an approval.
+    total > 0 && [h('h3', null, `Effect on ${affected}`), moversView(movers, effects)],
+    // The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
-    total > 0 && [h('h3', null, `Effect on ${flags}`), moversView(movers, effects), live],
-    diffs.map(compact).map(diffView),
-    tester,
+    views.slice(0, DIFFS_MAX),
+    views.length > DIFFS_MAX && h('details', null, h('summary', null, counted(views.length - DIFFS_MAX, 'more object')), views.slice(DIFFS_MAX)),
+    total > 0 && live,
+    tester && h('details', null, h('summary', null, 'Test one subject'), tester),
   ];
   return { view, allowed, needs_approval };
 }
@@ -92,11 +97,19 @@ export const review = async (page, title, edit, action) => {
     const why = ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ');
     throw new api.Problem('unchanged', remaining ? `${why}. ${REMAINING}` : `${why}.`);
   }
+  const flags = new Map(await page.store.list('flag'));
+  for (const one of /** @type {(Item & Json)[]} */ (changes)) {
+    if (one.kind === 'flag' && !flags.has(one.key)) flags.set(one.key, one);
+  }
+  await page.refresh();
+  const worded = await Promise.all(diffs.map((diff) => withValues(page, diff, /** @type {Json[]} */ (changes))));
+  if (page.signal.aborted) return null;
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const tester = total > 0 && beforeAndAfter(page, edit);
   // The dry run of a schedule lacks the notes on the edit.
   const scheduled = async (/** @type {string} */ at) => {
     const later = await api.dryRun(request, at);
+    later.diffs = later.diffs.map((diff) => worded.find(({ object, lines }) => isSame({ object, lines }, diff)) ?? diff);
     return { ...later, warnings: [...later.warnings.filter((one) => !isNote(one) || !warnings.some(({ message }) => message === one.message)), ...warnings.filter(isNote)] };
   };
   const written = await change({
@@ -106,7 +119,7 @@ export const review = async (page, title, edit, action) => {
     first: requests,
     ...action,
     review: async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => (
-      presented(at ? await scheduled(at) : preview, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
+      presented(at ? await scheduled(at) : { ...preview, diffs: worded }, flags, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
     ),
     guarded,
     request,
@@ -122,11 +135,22 @@ export const proceed = (page, written, next) => {
   if (written) location.hash = written.pending ? page.link('releases', written.pending) : next;
 };
 
-/** A button that reviews an edit. The review's button has the same name. @type {(page: Page, title: string, edit: () => Edit | Promise<Edit>, next?: string) => HTMLElement} */
-export const reviewButton = (page, title, edit, next) => form(async () => {
-  const written = await review(page, title, await edit(), { label: title, danger: DESTRUCTIVE.test(title) });
-  if (next) proceed(page, written, next);
-}, h('button', { class: DESTRUCTIVE.test(title) && 'destructive' }, title));
+/** A menu item that reviews an edit. The review's button has the same name. @type {(page: Page, title: string, edit: () => Edit | Promise<Edit>, next?: string) => MenuItem} */
+export const reviewItem = (page, title, edit, next) => ({
+  icon: { Archive: 'archive', Restore: 'archive-restore' }[title] ?? 'trash',
+  label: title,
+  danger: DESTRUCTIVE.test(title),
+  async run() {
+    const written = await review(page, title, await edit(), { label: title, danger: DESTRUCTIVE.test(title) });
+    if (next) proceed(page, written, next);
+  },
+});
+
+/** The same as a button. @param {Parameters<typeof reviewItem>} item */
+export function reviewButton(...item) {
+  const { label, danger, run } = reviewItem(...item);
+  return form(run, h('button', { class: danger && 'destructive' }, label));
+}
 
 /** Reviews and posts an action in an environment. @type {(page: Page, env: string, where: string, plan: Action) => Promise<api.Outcome | null>} */
 export const act = async (page, env, where, { body, query, ...plan }) => {
@@ -135,7 +159,7 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
   const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
     const preview = await api.dryRun(request, at);
     // A kill switch asks nothing of clients, and a change that needs a time does not apply to what is served now.
-    return presented(preview, !plan.urgent && !plan.needsTime && liveReviewOf(page, closed, request, preview));
+    return presented(preview, await page.store.list('flag'), !plan.urgent && !plan.needsTime && liveReviewOf(page, closed, request, preview));
   };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();

@@ -74,7 +74,7 @@ export function tester(page, key) {
   const explain = async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject(), query);
     const variant = found.variant === null ? h('b', null, 'the default in the code') : variantView(found.variant, found.value);
-    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', variant, ' ', badge(found.reason), found.detail), killSwitch(found, ''), numberNotices(), tree(found.lines));
+    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', variant, ' ', badge(found.reason), found.detail), killSwitch(found), numberNotices(), tree(found.lines));
   };
   if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
   return card('Test targeting', form(explain, row(subjectFields(), timeField('At an earlier time (optional)', query, 'as_of'), submit('Evaluate')), result));

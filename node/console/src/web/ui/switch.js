@@ -6,11 +6,13 @@ import { h } from '../dom.js';
 import { mayDisable, mayEdit, roleWords } from '../session.js';
 import { button, checkbox } from './controls.js';
 import { continueFirstDraft, unsavedNotice } from './draft.js';
-import { act, reviewButton } from './review.js';
+import { act, reviewItem } from './review.js';
 import { variantView } from './subject.js';
 /** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Action } from './review.js' */
+
+export const STAYS_HIDDEN = 'An archived flag stays hidden from clients, even if it is turned on, until you restore it.';
 
 /** Opens the dialog of a `:disable` route. @type {(page: Page, env: string, where: string, plan: Omit<Action, 'label'>) => ReturnType<typeof act>} */
 export const turnOff = (page, env, where, plan) => {
@@ -44,10 +46,10 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
       about: [h('p', null, 'All subjects will get ', served, '.'), unsavedNotice(env, key)],
       immediate: !mayEdit(env, value.project),
     });
-  }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true });
+  }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true, title: value.archived && STAYS_HIDDEN });
 };
 
-/** @type {(page: Page, flag: Item<FlagConfig>) => HTMLElement | false} */
-export const archiveButton = (page, { key, value }) => mayEdit('*', value.project) && reviewButton(page, value.archived ? 'Restore' : 'Archive', () => (
+/** @param {Page} page @param {Item<FlagConfig>} flag */
+export const archiveItem = (page, { key, value }) => reviewItem(page, value.archived ? 'Restore' : 'Archive', () => (
   { draft: { object: { kind: 'flag', key }, base: value, value: { ...value, archived: !value.archived } } }
 ));

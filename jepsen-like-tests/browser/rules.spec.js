@@ -1,0 +1,131 @@
+// How a rule reads, and what its controls do.
+
+import { expect } from '@playwright/test';
+import { BOOLEAN, put } from './cluster.js';
+import { test } from './fixtures.js';
+
+const GERMANS = [{ attribute: 'country', op: 'in', values: ['DE'] }];
+const ON = { variant: 'on' };
+const split = (on, more) => ({ rollout: { weights: [{ variant: 'off', weight: 100 - on }, { variant: 'on', weight: on }], bucket_by: 'org', salt: 'pepper', ...more } });
+const policy = (rules, env) => put('policy', 'checkout', { enabled: true, rules, default: { variant: 'off' } }, env);
+const savedRules = async (cluster, env = 'staging') => (await cluster.call(`environments/${env}/policies/checkout`)).value.rules;
+
+async function edit(ui, cluster, ...rules) {
+  await cluster.write(policy(rules));
+  await ui.open('flags/checkout/targeting');
+}
+
+test.use({ timezoneId: 'Europe/Berlin', viewport: { width: 1366, height: 768 } });
+
+test.beforeEach(({ cluster }) => cluster.furnish());
+
+test('a rule reads the same in the editor, the review, the overview and the history', async ({ page, ui, cluster }) => {
+  const sentence = '<i>pilot</i>If country is DE and zip is not 01067 or 10115, serve 75% false and 25% true, split by org';
+  await edit(ui, cluster, { id: '<i>pilot</i>', when: GERMANS, serve: split(25) });
+  await ui.click('Add condition');
+  await ui.fill('Attribute', 'zip');
+  await ui.choose('Operator', 'is not');
+  await ui.fill('Values', '01067, 10115');
+  await expect(page.locator('.sentence')).toHaveText(sentence);
+  await ui.click('Review and save');
+  await expect(page.locator('dialog ins')).toHaveText(`Rule 1 ${sentence}`);
+  await ui.confirm();
+  await ui.open('flags/checkout');
+  await expect(page.locator('.sentences li').first()).toHaveText(sentence);
+  await page.locator('.story summary').first().click();
+  await expect(page.locator('ins')).toHaveText(`Rule 1 ${sentence}`);
+});
+
+test('a scheduled rule reads as a sentence', async ({ page, ui, cluster }) => {
+  await edit(ui, cluster, { when: GERMANS, serve: ON });
+  await ui.fill('Values', 'AT');
+  await ui.click('Review and save');
+  await ui.fill('Apply later', '2999-01-05T09:00');
+  await expect(page.getByRole('button', { name: 'Schedule change' })).toBeEnabled();
+  await expect(page.locator('ins')).toHaveText('Rule 1 If country is AT, serve true');
+  await ui.click('Schedule change');
+  await page.getByRole('link', { name: 'View the pending change' }).click();
+  await expect(page.locator('main ins')).toHaveText('Rule 1 If country is AT, serve true');
+});
+
+test('a changed salt reads "reassigns subjects", and is named in the exact diff', async ({ page, ui, cluster }) => {
+  await edit(ui, cluster, { when: GERMANS, serve: split(25) });
+  await ui.field('Edit as JSON').check();
+  await ui.fill('JSON', JSON.stringify(policy([{ when: GERMANS, serve: split(25, { salt: 'chili' }) }]).value));
+  await ui.click('Review and save');
+  await expect(page.locator('ins')).toHaveText(/split by org reassigns subjects$/);
+  await ui.unfold('Exact diff');
+  await expect(page.locator('.exact ins')).toContainText('chili');
+});
+
+test('a review leads with who gains, and fits a laptop', async ({ page, ui, cluster }) => {
+  await edit(ui, cluster, { when: GERMANS, serve: split(25) });
+  await ui.fill('Values', 'AT');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog h3').first()).toHaveText('Effect on 1 flag');
+  for (const part of ['.gain', '.loss', 'ins', '[name=reason]', '.primary']) await expect(page.locator(`dialog ${part}`)).toBeInViewport({ ratio: 1 });
+});
+
+test('a slider and its number follow each other', async ({ ui, cluster }) => {
+  await edit(ui, cluster, { when: GERMANS, serve: split(25) });
+  await ui.field('Slider for true %').press('ArrowRight');
+  await expect(ui.field('true %')).toHaveValue('26');
+  await expect(ui.field('Slider for false %')).toHaveValue('74');
+  await ui.fill('true %', '0.5');
+  await ui.save();
+  await expect(ui.field('false %')).toHaveValue('99.5');
+});
+
+test('a typed time gets the offset of its day, and a saved one stays UTC', async ({ page, ui, cluster }) => {
+  await edit(ui, cluster, { when: [{ attribute: '$now', op: 'after', values: ['2031-01-01 12:00'], lenient: true }], serve: ON });
+  await ui.fill('Values', `${await ui.field('Values').inputValue()}, 2030-11-26 9:00, 2030-07-01`);
+  await ui.click('Review and save');
+  await expect(page.locator('dialog code', { hasText: 'UTC' })).toContainText(['2031-01-01 12:00 UTC', '2030-11-26 09:00 UTC+01:00', '2030-07-01 00:00 UTC+02:00']);
+  await ui.confirm();
+  expect((await savedRules(cluster))[0].when[0].values).toEqual(['2031-01-01T12:00:00Z', '2030-11-26T09:00:00+01:00', '2030-07-01T00:00:00+02:00']);
+});
+
+test('a paused rule resumes with the same buckets', async ({ page, ui, cluster }) => {
+  const rule = { when: GERMANS, serve: split(25) };
+  await edit(ui, cluster, rule);
+  await ui.pick('Pause rule', 'Rule actions');
+  await ui.save();
+  await page.reload();
+  await ui.sees('serve 100% false, split by org');
+  await ui.pick('Resume rule', 'Rule actions');
+  await ui.sees('25% true');
+  await ui.save();
+  expect(await savedRules(cluster)).toEqual([rule]);
+});
+
+for (const [name, own] of [['is added', []], ['replaces its counterpart', [{ when: GERMANS, serve: split(10, { salt: 'theirs' }) }]]]) {
+  test(`a copied rule ${name}, in the buckets of the other environment`, async ({ page, ui, cluster }) => {
+    const other = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: split(5, { salt: 'theirs' }) };
+    await cluster.write(policy([other, ...own], 'production'));
+    await edit(ui, cluster, { when: GERMANS, serve: split(50) });
+    await ui.pick('Copy to production', 'Rule actions');
+    await expect(page.locator('dialog ins')).toContainText('50% true');
+    await expect(page.locator('dialog .loss')).toHaveCount(0);
+    await ui.fill('Reason', 'launch');
+    await ui.confirm('Copy rule');
+    expect(await savedRules(cluster, 'production')).toMatchObject([other, { when: GERMANS, serve: { rollout: { bucket_by: 'org', salt: 'theirs' } } }]);
+  });
+}
+
+test('the overview links to dependent flags and to a ticket', async ({ page, ui, cluster }) => {
+  await cluster.write(
+    put('flag', 'checkout', { ...BOOLEAN, description: 'See https://tickets.example/7. javascript:void(0)' }), put('flag', 'wallet', BOOLEAN),
+    put('policy', 'wallet', { enabled: true, prerequisites: [{ flag: 'checkout', variants: ['on'] }], default: ON }),
+  );
+  await ui.open('flags/checkout');
+  await expect(page.locator('.dependents a')).toHaveText(['wallet']);
+  await expect(page.locator('a[target]')).toHaveAttribute('href', 'https://tickets.example/7');
+});
+
+test('a guard is not listed as an experiment', async ({ page, ui, cluster }) => {
+  await cluster.write(put('metric', 'errors', { kind: 'conversion' }));
+  await cluster.call('environments/staging/flags/checkout:rollout', { steps: [5, 100], every_seconds: 3600, metric: 'errors' });
+  await ui.open('experiments');
+  await ui.unfold('Measurements of rollout guards');
+  await expect(page.locator('th:first-child')).toHaveText(['Guard']);
+});
