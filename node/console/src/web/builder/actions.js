@@ -4,6 +4,7 @@
 import { path, read } from '../api.js';
 import { mayEdit } from '../session.js';
 import { orderedEnvironments } from '../ui/columns.js';
+import { isGuard } from '../ui/description.js';
 import { counterpart } from '../ui/difference.js';
 import { review } from '../ui/review.js';
 import { sharesOf } from '../ui/sentences.js';
@@ -33,7 +34,7 @@ async function copyRule(page, flag, rule, environment) {
   const base = (await page.store.list('policy', environment)).get(flag.key)?.value;
   /** @type {Json[]} */
   const rules = base?.rules ?? [];
-  const replaced = counterpart(rule, rules);
+  const replaced = counterpart(rule, rules.filter(({ id, serve }) => !serve.rollout?.experiment && !isGuard(id)));
   const copy = { id: rule.id ?? replaced?.id, when: rule.when, serve: rule.serve };
   if (rule.serve.rollout || rule.serve.percentages) {
     const { bucket_by, if_missing } = rule.serve.rollout ?? {};

@@ -39,7 +39,7 @@ export const killSwitch = ({ turned_off: record }) => record && h('p', { class: 
 
 /** Who gets the feature. @param {FlagDescription} description */
 export function statusBadge({ status, state, summary, turned_off: record }) {
-  const title = record ? turnedOffText(record) : state === 'on' && `Serves ${summary}`;
+  const title = record ? turnedOffText(record) : state === 'on' && `${status?.text}. Serves ${summary}`;
   return h('span', { class: 'status', 'data-code': status?.code, title }, status?.text);
 }
 

@@ -17,6 +17,7 @@ import { variantView } from './subject.js';
  * @typedef {object} Wording
  * @property {string} env
  * @property {Json} [flag] Its definition.
+ * @property {boolean} [withValues] Whether a variant comes with its value. A past or proposed rule may have another.
  * @property {RuleDescription} [described] The node's description of the rule.
  * @property {Json} [other] The rule that it is compared with. A shortened list starts with the values that this one lacks.
  */
@@ -68,8 +69,8 @@ const percentText = (percent) => `${Number(percent.toFixed(3))}%`;
 const splitBy = (split) => split?.bucket_by && `, split by ${[split.bucket_by].flat().join(' or ')}`;
 
 /** @param {Json} serve @param {Wording} wording */
-function served(serve, { env, flag, described }) {
-  const value = (/** @type {string} */ name) => (flag?.variants[name] === undefined ? h('b', null, name) : variantView(name, flag.variants[name]));
+function served(serve, { env, flag, described, withValues }) {
+  const value = (/** @type {string} */ name) => (withValues ? variantView(name, flag?.variants[name]) : h('b', null, variantLabel(flag, name)));
   if (!serve.rollout && !serve.percentages) return value(serve.variant);
   if (described?.rollout || described?.experiment) {
     const owner = h('a', { href: addressOf(env, described) }, described.rollout ? 'a rollout' : 'an experiment');
@@ -106,7 +107,7 @@ export const targetSentence = ({ subjects, variant }, wording) => ['If the subje
 /** A whole policy, in the order of evaluation. @param {Page} page @param {FlagConfig} flag @param {Json} policy @param {Map<string, Item>} flags @param {FlagDescription} [description] */
 export function sentences({ env }, flag, policy, flags, description) {
   const { prerequisites = [], targets = [], rules = [] } = policy;
-  const wording = { env, flag };
+  const wording = { env, flag, withValues: true };
   const off = () => served({ variant: policy.off_variant ?? flag.off_variant }, wording);
   const bar = (/** @type {Json} */ serve) => serve.rollout && !serve.rollout.experiment && splitBar(Object.keys(flag.variants).map((name) => percentage(serve, name)));
   const steps = [
