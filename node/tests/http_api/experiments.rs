@@ -430,6 +430,10 @@ async fn stored_results_outlive_their_events_and_eviction_is_reported() {
         before["verdict"]["text"],
         "Variant on is better than off on buy (+150.00%), but worse on errors."
     );
+    assert_eq!(
+        before["verdict"]["screen_text"],
+        "Variant true is better than false on buy (+150.00%), but worse on errors."
+    );
     let cursor = api.get(&format!("{EVENTS}?limit=1")).await.json["next"].take();
     for _ in 0..2 {
         api.send(

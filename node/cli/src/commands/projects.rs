@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{FlagConfig, Object, ops};
+use pennon_editing::present::words::label;
 use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
@@ -17,6 +18,7 @@ use super::usage::StaleArgs;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, or_dash, shown, some_of};
 use crate::remote::connection::{Asking, decode};
+use crate::remote::describe;
 
 #[derive(Args, Debug, Default)]
 pub(crate) struct LabelArgs {
@@ -234,6 +236,7 @@ impl CleanupCommand {
             .project(self.filter.project.as_deref())
             .owner(self.filter.owner.as_deref());
         let found = asking.call(list).await?;
+        let flags = describe::definitions(asking).await;
         let rows = found.items.iter().cloned().map(|one| {
             let services = one.services.as_deref();
             let of_services =
@@ -246,7 +249,10 @@ impl CleanupCommand {
                 (_, "unused", _) => {
                     "end the flags, experiments and pending changes that need it".into()
                 }
-                (_, _, Some(variant)) => format!("keep variant {variant} in the code{of_services}"),
+                (_, _, Some(variant)) => format!(
+                    "keep variant {} in the code{of_services}",
+                    label(flags.get(&one.key), &variant)
+                ),
                 _ if !of_services.is_empty() => format!("remove it from the code{of_services}"),
                 _ => "ask its owner".into(),
             };

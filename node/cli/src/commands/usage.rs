@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_client::api::{FlagUsage, ops};
+use pennon_editing::present::words::label;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
@@ -12,6 +13,7 @@ use super::objects::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::output::terminal::{or_dash, shown};
 use crate::remote::connection::Asking;
+use crate::remote::describe;
 
 #[derive(Args, Debug)]
 #[group(multiple = false)]
@@ -73,12 +75,14 @@ impl StaleArgs {
             let rest = json!({"unknown_because": unknown_because});
             return asking.terminal.list("items", &items, &rest);
         }
+        let flags = describe::definitions(asking).await;
         let rows = items.into_iter().map(|one| {
+            let flag = flags.get(&one.key);
             vec![
                 one.key.into(),
                 one.status.into(),
                 or_dash(one.last_used_at.as_deref().map(moment)).into(),
-                or_dash(one.single_variant).into(),
+                or_dash(one.single_variant.as_deref().map(|name| label(flag, name))).into(),
             ]
         });
         print_rows(

@@ -1,5 +1,7 @@
 //! Asks the node for flags in words.
 
+use std::collections::BTreeMap;
+
 use pennon_client::api::{DescribeRequest, FlagDescription, ObjectName, ops};
 use pennon_editing::managed::{Owner, Owners};
 use pennon_editing::present::words::meant;
@@ -92,6 +94,17 @@ pub(crate) async fn definition(asking: &Asking, flag: &str) -> Option<Flag> {
         .await
         .ok()??;
     Flag::from_stored(&found.value).ok()
+}
+
+/// All definitions by their keys, likewise.
+pub(crate) async fn definitions(asking: &Asking) -> BTreeMap<String, Flag> {
+    let all = asking
+        .list(Kind::Flag, None)
+        .await
+        .into_iter()
+        .flat_map(|list| list.into_inner().items);
+    all.filter_map(|one| Some((one.key, Flag::from_stored(&one.value).ok()?)))
+        .collect()
 }
 
 /// The name of a variant that may be given as `true` or `false`.

@@ -275,15 +275,12 @@ mod tests {
             (half(), "serve 50% on / 50% off by default"),
             (
                 with("rules", json!([rule("DE", "off")])),
-                r#"serve off if country in "DE""#,
+                "serve off if country is DE",
             ),
-            (
-                with("rules", json!([])),
-                r#"remove the rule for country in "DE""#,
-            ),
+            (with("rules", json!([])), "remove the rule: country is DE"),
             (
                 with("rules", many),
-                r#"serve on if country in "A"; serve on if country in "B"; and 2 more"#,
+                "serve on if country is A; serve on if country is B; and 2 more",
             ),
             (with("off_variant", json!("on")), "When off: serve on"),
             (base(), "no difference"),

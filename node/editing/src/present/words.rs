@@ -87,7 +87,6 @@ pub(crate) fn labelled(flag: Option<&Flag>, mut policy: Policy) -> Policy {
 /// What a flag serves while it is off: `variant old ("v1")`.
 pub fn off_value(flag: &Flag) -> String {
     match flag.variants.get(&flag.off_variant) {
-        Some(Value::Bool(value)) if !flag.archived => value.to_string(),
         Some(value) if !value.is_null() && !flag.archived => {
             format!(
                 "variant {} ({})",

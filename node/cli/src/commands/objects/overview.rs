@@ -89,7 +89,7 @@ pub(super) async fn run(asking: &Asking, environment: &str, key: &str) -> Result
             } else {
                 "Targeting, once it is enabled"
             },
-            targeting(&described, &flag, policy.as_ref()),
+            targeting(asking, &described, &flag, policy.as_ref()).await,
         ),
         (
             "Flags that depend on it",
@@ -135,18 +135,28 @@ fn facts(flag: &Flag) -> Vec<String> {
 }
 
 /// In the order of evaluation.
-fn targeting(described: &FlagDescription, flag: &Flag, policy: Option<&Policy>) -> Vec<String> {
+async fn targeting(
+    asking: &Asking,
+    described: &FlagDescription,
+    flag: &Flag,
+    policy: Option<&Policy>,
+) -> Vec<String> {
     let mut lines = Vec::new();
     for needed in policy.iter().flat_map(|policy| &policy.prerequisites) {
+        let other = describe::definition(asking, needed.flag.as_str()).await;
+        let variants = needed
+            .variants
+            .iter()
+            .map(|name| label(other.as_ref(), name));
         let verb = if needed.negate {
             "does not serve"
         } else {
             "serves"
         };
         lines.push(format!(
-            "Only if flag {} {verb} variant {}",
+            "Only if flag {} {verb} {}",
             needed.flag,
-            needed.variants.join(" or ")
+            Vec::from_iter(variants).join(" or ")
         ));
     }
     for target in policy.iter().flat_map(|policy| &policy.targets) {

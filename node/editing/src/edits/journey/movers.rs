@@ -122,8 +122,8 @@ fn losses_come_first_and_a_dropped_condition_shows_in_the_example() {
         own(policy(&[(&free, 100.0)], 0.0)),
         &[
             "f in staging",
-            "lose it | all | country in DE, CH and plan in pro | default | country=CH plan=pro",
-            "gain it | all | default | country in AT, DE | country=DE, no plan",
+            "lose it | all | country is DE or CH and plan is pro | default | country=CH plan=pro",
+            "gain it | all | default | country is AT or DE | country=DE, no plan",
         ],
     );
 }
@@ -137,8 +137,8 @@ fn a_share_is_exact_and_of_its_group() {
         own(salted),
         &[
             "f in staging",
-            "lose it | 12.5% (50% of those here who have it) | default | country in DE | key=anyone-",
-            "gain it | 37.5% | default | country in DE | key=anyone-",
+            "lose it | 12.5% (50% of those here who have it) | default | country is DE | key=anyone-",
+            "gain it | 37.5% | default | country is DE | key=anyone-",
         ],
     );
 }
@@ -239,8 +239,8 @@ fn keys_that_enter_or_leave_a_large_segment_are_counted() {
         members(1..5_003),
         &[
             "f in staging",
-            "lose it | 1 subject | in_segment beta | default | key=c0",
-            "gain it | 3 subjects | default | in_segment beta | key=c500",
+            "lose it | 1 subject | the subject is in the segment beta | default | key=c0",
+            "gain it | 3 subjects | default | the subject is in the segment beta | key=c500",
         ],
     );
 }
@@ -255,8 +255,8 @@ fn a_member_with_a_common_key_does_not_stand_for_everyone() {
         segment(json!({"included": ["user-2"]})),
         &[
             "f in staging",
-            "lose it | 1 subject | in_segment beta | default | key=user-1",
-            "gain it | 1 subject | default | in_segment beta | key=user-2",
+            "lose it | 1 subject | the subject is in the segment beta | default | key=user-1",
+            "gain it | 1 subject | default | the subject is in the segment beta | key=user-2",
         ],
     );
 }
@@ -318,7 +318,7 @@ fn a_flag_that_is_off_is_compared_as_if_on() {
         off(0.0),
         &[
             "f in staging, once it is enabled",
-            "lose it | all | country in DE | country in DE",
+            "lose it | all | country is DE | country is DE",
             "g in staging, once f is enabled",
             "lose it",
         ],
@@ -341,7 +341,7 @@ fn the_unchosen_default_of_an_early_disable_is_no_loss() {
         own(first),
         &[
             "f in staging, once it is enabled",
-            "gain it | all | flag off | country in DE",
+            "gain it | all | flag off | country is DE",
         ],
     );
 }
