@@ -14,7 +14,7 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
   await ui.inspect('create-metric');
   await ui.save();
   await ui.open('experiments/+');
-  for (const [label, text] of [['Key', 'retry'], ['Bucket by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
+  for (const [label, text] of [['Key', 'retry'], ['Split by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
   await ui.fill('Weight of true', '2');
   await ui.leaveAndReturn();
   await expect(ui.field('Weight of true')).toHaveValue('2');

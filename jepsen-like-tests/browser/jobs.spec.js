@@ -188,7 +188,7 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
     await ui.sees(expected);
   }
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
-  await expect(page.getByRole('row', { name: /^off \(false\) control/ })).toContainText('10.00%');
+  await expect(page.getByRole('row', { name: /^false control/ })).toContainText('10.00%');
   await ui.inspect('experiment');
   await ui.open('flags/checkout/targeting');
   await ui.sees('in experiment one-page, except holdout holdout');

@@ -117,7 +117,7 @@ test('an undo lifts no kill switch that came during its review', async ({ page, 
   await ui.open('history');
   await page.locator('main summary').first().click();
   await ui.click('Undo');
-  await expect(page.getByRole('dialog')).toContainText('+ State: on');
+  await expect(page.getByRole('dialog')).toContainText('Switch Turned on');
   // The flag is already off, so this leaves the policy at its version.
   await cluster.call('environments/staging/flags/checkout:disable?reason=INC-9', {});
   await ui.click('Undo');

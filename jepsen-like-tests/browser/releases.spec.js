@@ -42,7 +42,7 @@ test('one person requests a change, and only another approves it', { tag: '@core
   await signIn(other, cluster, 'bob');
   await other.getByRole('link', { name: 'Releases' }).click();
   await other.getByRole('link', { name: 'checkout in production: turn on' }).click();
-  await bob.sees('+ State: on');
+  await bob.sees('Switch Turned on');
   await bob.inspect('approval');
   await bob.click('Approve');
   await bob.confirm('Approve');

@@ -93,7 +93,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     hint('A guard watches a metric or a query. It must allow each step, and rolls back on a regression.'),
     guardList(guards, metrics),
     h('details', { open: hasMore }, h('summary', null, 'More options'), row(
-      explained(field('Bucket by', typed, 'bucket_by'), 'Subjects that share this attribute get the same variant.'),
+      explained(field('Split by', typed, 'bucket_by'), 'Subjects that share this attribute get the same variant.'),
       explained(field('Continue rule', typed, 'rule'), 'The name or position of a rule whose split to continue.'),
       explained(numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), 'How many checks must fail to roll back. Several can see the same scrape.'),
       explained(numberField('Longest wait (hours)', typed, 'hours', { min: 0 }), 'Rolls back if a step is still waiting after this long.'),
