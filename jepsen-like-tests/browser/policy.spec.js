@@ -290,6 +290,8 @@ for (const [title, defer] of [
     await defer(ui, cluster);
     await expect(page.locator('.saved h2')).toHaveText(title);
     await expect(page.locator('.saved')).not.toContainText('Saved');
+    // With the focus, the notice stays open however long the inspection takes.
+    await page.getByRole('link', { name: 'View the pending change' }).focus();
     await ui.inspect(title.toLowerCase().replace(' ', '-'));
     await page.getByRole('link', { name: 'View the pending change' }).click();
     await expect(page.locator('.card .notice')).toContainText(warning);
