@@ -134,7 +134,7 @@ test('a review follows "Apply later", and Resume shows what differs since', asyn
   const dialog = page.getByRole('dialog');
   await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
-  await expect(dialog).toContainText('+ State: on');
+  await expect(dialog).toContainText('Switch Turned on');
   await expect(dialog).not.toContainText('"DE"');
   await ui.fill('Apply later', '2999-01-05T09:00');
   await expect(dialog).toContainText('"DE"');
@@ -143,7 +143,7 @@ test('a review follows "Apply later", and Resume shows what differs since', asyn
 
   await cluster.call(`pending-changes/${exclusion}:cancel`, {});
   await ui.click('Resume');
-  await expect(dialog.getByRole('region', { name: 'Differences' }).locator('del')).toContainText([/"DE"/]);
+  await expect(dialog.getByRole('region', { name: 'Differences' }).locator('del')).toContainText([/DE/]);
   await ui.inspect('resume-differences');
   await ui.confirm('Resume');
   await ui.sees('scheduled');

@@ -319,7 +319,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await ui.open('experiments/+');
   await ui.fill('Flag', 'search');
   await ui.click('Start experiment');
-  await expect(page.getByRole('dialog')).toContainText('+ State: on');
+  await expect(page.getByRole('dialog')).toContainText('Switch Turned on');
   await ui.click('Cancel');
   await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');

@@ -75,7 +75,7 @@ test('a flag reads as sentences, with one timeline in local time that includes w
   await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');
   await ui.click('Schedule a return to today\'s default');
   await ui.fill('Apply later', '2099-01-07T18:00');
-  await expect(page.locator('dialog :is(del, ins)')).toHaveText([/Default: serve 50% true/, /Default: serve 10% true/]);
+  await expect(page.locator('dialog :is(del, ins)')).toHaveText([/Default Serve 50% true/, /Default Serve 10% true/]);
   await ui.click('Schedule change');
   await ui.sees('The change is not applied yet');
   await ui.open('releases');

@@ -224,6 +224,10 @@ api_types! {
         object: super::ObjectName,
         /// Each starts with `+`, `-` or a space.
         lines: Vec<String>,
+        /// A policy or a segment before the change, without unchanged lists of subjects. Null if there was none. Omitted if a long list changes.
+        before?: Value,
+        /// The same after the change.
+        after?: Value,
     }
 
     /// The effect on one flag.

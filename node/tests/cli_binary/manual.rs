@@ -490,7 +490,7 @@ fn everyday_jobs() {
     let node = crate::import::at_current_level(node);
     let page = Page::open("everyday.md", &node.url);
     std::fs::write(page.file("users.csv"), "name,id\nAda,user-1\n").unwrap();
-    let (table, _) = page.text.split_once("\n## ").unwrap();
+    let (_, table) = page.text.split_once("\n## Command summary").unwrap();
     let jobs = Vec::from_iter(table.split("\n| ").skip(2));
     assert_eq!(jobs.len(), OUTCOMES.len());
     let first = |line: &str, field: &str| {

@@ -17,6 +17,8 @@ use super::words::{self, condition, exact_serve, name, names};
 use crate::stored;
 
 const SHOWN_MAX: usize = 20;
+/// The most subject keys that a diff carries in its values.
+const SUBJECTS_MAX: usize = 10_000;
 /// With more lines, a diff lists additions and removals without their order.
 const ORDERED_MAX: usize = 2_000;
 
@@ -65,7 +67,30 @@ pub fn with_flag(
         }
         _ => lines.push("+ Only the notation differs".into()),
     }
-    with_lines(object, lines)
+    let mut diff = with_lines(object, lines);
+    let subjects: usize = old
+        .subjects
+        .iter()
+        .chain(&new.subjects)
+        .map(|(_, keys)| keys.len())
+        .sum();
+    if matches!(object.stored_kind(), Kind::Policy | Kind::Segment)
+        && (subjects <= SUBJECTS_MAX || old.subjects == new.subjects)
+    {
+        diff.before = Some(without_same_subjects(before, after));
+        diff.after = Some(without_same_subjects(after, before));
+    }
+    diff
+}
+
+fn without_same_subjects(value: &Value, other: &Value) -> Value {
+    let Some(fields) = value.as_object() else {
+        return Value::Null;
+    };
+    let kept = fields.iter().filter(|(name, field)| {
+        !["included", "excluded", "targets"].contains(&name.as_str()) || other[name] != **field
+    });
+    kept.map(|(name, field)| (name, field.clone())).collect()
 }
 
 pub(crate) fn with_lines(object: &ObjectId, lines: Vec<String>) -> ObjectDiff {
@@ -381,6 +406,24 @@ mod tests {
             "  variant a: hosts = [\"x\"]",
         ];
         assert_eq!(diff.lines, expected);
+    }
+
+    #[test]
+    fn a_diff_has_the_values_of_targeting_only() {
+        let segment = ObjectId::segment("e".parse().unwrap(), "s");
+        let diff = of(
+            &segment,
+            &json!({"included": ["a"]}),
+            &json!({"included": ["a"], "excluded": ["b"]}),
+        );
+        assert_eq!(
+            [diff.before, diff.after],
+            [Some(json!({})), Some(json!({"excluded": ["b"]}))]
+        );
+        assert_eq!(
+            of(&ObjectId::flag("f"), &Value::Null, &json!({})).after,
+            None
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! What a change does, in one line: the title of an entry in a timeline.
 
 use pennon_evaluator::Version;
-use pennon_evaluator::document::{Document, Flag, Policy, Rule};
+use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
@@ -110,6 +110,9 @@ fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Val
             );
         }
         (_, Value::Null, _) => vec!["create".into()],
+        (Kind::Segment, ..) if let [Ok(old), Ok(new)] = [before, after].map(Segment::from_json) => {
+            of_segment_rules(&old, &new)
+        }
         _ => Vec::new(),
     };
     let parts = match parts.is_empty() {
@@ -220,6 +223,26 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
     }
     if before.map_or(&[][..], |policy| &policy.prerequisites) != after.prerequisites {
         parts.push("change the prerequisites".into());
+    }
+    parts
+}
+
+/// The added rules, or else the removed ones. Nothing if the members change too, so that the diff says it all.
+fn of_segment_rules(old: &Segment, new: &Segment) -> Vec<String> {
+    if old.included != new.included || old.excluded != new.excluded {
+        return Vec::new();
+    }
+    let added = new.rules.iter().filter(|rule| !old.rules.contains(rule));
+    let mut parts = Vec::from_iter(added.map(|rule| {
+        let share = rule
+            .rollout
+            .as_ref()
+            .map_or(String::new(), |one| format!(" {} of {}", one.share, one.of));
+        format!("include{share}: {}", sentence::of(&rule.when))
+    }));
+    if parts.is_empty() {
+        let removed = old.rules.iter().filter(|rule| !new.rules.contains(rule));
+        parts.extend(removed.map(|rule| format!("remove the rule: {}", sentence::of(&rule.when))));
     }
     parts
 }

@@ -231,9 +231,9 @@ export async function experimentPage(page, key, flag) {
       results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
       hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)),
       card(
-        'Verdict', h('p', { class: isAlarming && 'no' }, results.verdict.text), outlook(results),
+        'Verdict', h('p', { class: isAlarming && 'no' }, results.verdict.screen_text ?? results.verdict.text), outlook(results),
         shown?.value.shipped && h('p', null, 'The variant ', h('b', null, variantLabel(config, shown.value.shipped)), ' was shipped.'),
-        results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.text)),
+        results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.screen_text ?? verdict.text)),
         isGuard(key) ? hint('This is the guard of a rollout, which you control on the flag\'s page.')
           : lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),
       ),

@@ -60,12 +60,11 @@ function duplication(page, key) {
   ];
 }
 
-/** @param {Page} page @param {string} key @param {Map<string, Item<TargetingPolicy>>} policies */
-function dependents(page, key, policies) {
-  const keys = [...policies.values()].filter(({ value }) => value.prerequisites?.some(({ flag }) => flag === key)).map((one) => one.key);
+/** @param {Page} page @param {string[]} [keys] */
+function dependents(page, keys = []) {
   return keys.length > 0 && [
     h('h3', null, `Dependent flags in ${page.env}`),
-    h('p', { class: 'dependents' }, keys.sort().map((other, at) => [at > 0 && ', ', linkTo(page, 'flags', other)])),
+    h('p', { class: 'dependents' }, keys.map((other, at) => [at > 0 && ', ', linkTo(page, 'flags', other)])),
   ];
 }
 
@@ -82,7 +81,7 @@ async function overview(page, key, flag) {
   ]);
   const targetingCard = () => {
     const policy = policies.get(key)?.value;
-    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'), dependents(page, key, policies));
+    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'), dependents(page, page.result?.dependents));
   };
   const future = agenda.live((entries) => {
     // A rejected request changed nothing, so the past changes do not show it.

@@ -27,6 +27,7 @@ const KINDS = {
       explained(field('Name', value, 'name'), 'Shown in the sidebar instead of the key.'),
       explained(numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }), 'A client that is out of contact for longer reports STALE.'),
       explained(option('Protected', value, 'protected'), 'Changes ask for a reason.'),
+      explained(option('Always confirm', value, 'always_confirm'), 'If it is protected, the CLI also asks before an enable or a delete.'),
       explained(option('Require approval', value, 'require_approval'), 'Another person approves changes, except turning a flag off.'),
       explained(option('Hold every disable', value, 'hold_disables'), 'A flag that is turned off stays off until someone turns it on.'),
       explained(option('Protect flags in use', value, 'protect_read_flags'), 'Refuses to archive or delete a flag that clients still read.'),

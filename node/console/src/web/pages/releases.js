@@ -4,7 +4,7 @@
 import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
 import { address, clock, h, moment } from '../dom.js';
-import { isSame, pretty } from '../json.js';
+import { pretty } from '../json.js';
 import { session } from '../session.js';
 import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
 import { button } from '../ui/controls.js';
@@ -16,7 +16,7 @@ import { moversView } from '../ui/movers.js';
 import { act, presented } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
-/** @import { FlagConfig, ObjectDiff, PendingChange } from '../openapi.js' */
+/** @import { FlagConfig, PendingChange } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
 /** @import { Agenda, Entry } from '../ui/agenda.js' */
 
@@ -45,33 +45,15 @@ export async function releasesPage(page) {
   })];
 }
 
-/**
- * The values that a pending change recorded for a policy. They are left out if the node's diff may be between others,
- * because the policy has changed since, or may change first.
- * @param {Page} page @param {string} key @param {ObjectDiff['object']} object
- */
-async function recordedValues(page, key, object) {
-  const all = await page.store.list('pending');
-  const writeOf = (/** @type {Item<PendingChange>} */ { value }) => value.writes.find((one) => isSame(object, { kind: one.kind, environment: one.environment, key: one.key }));
-  const item = all.get(key);
-  const shown = item && !item.value.rollout && !item.value.shortcut && writeOf(item)?.shown;
-  if (!shown) return undefined;
-  const values = { before: shown.before ?? null, after: shown.after ?? null };
-  if (!isOpen(item)) return values;
-  if ([...all.values()].some((other) => other !== item && isOpen(other) && writeOf(other))) return undefined;
-  const policies = await page.store.list('policy', object.environment);
-  return isSame(values.before, policies.get(object.key)?.value ?? null) ? values : undefined;
-}
-
 /** What a pending change does, its warnings, and what differs from its earlier review. @param {Page} page @param {string} key @param {(flagCount: number) => unknown} [liveReview] */
 async function reviewOf(page, key, liveReview) {
   const { warnings, diffs, differences = [], effects = [], movers } = await api.read(api.path('pending-changes', key, 'review'));
   const [flags, all] = await Promise.all([page.store.list('flag'), page.store.list('pending')]);
   // The unchanged lines of a repeated request show what changed outside the policy.
   const isRepeated = all.get(key)?.value.timeline.slice(1).some(({ event }) => event === 'requested');
-  const views = await Promise.all(diffs.map(async (diff) => (
-    isRepeated ? [h('h3', null, objectTitle(diff.object)), diffLines(diff.lines)] : diffView({ ...await recordedValues(page, key, diff.object), ...diff }, flags)
-  )));
+  const views = diffs.map((diff) => (
+    isRepeated ? [h('h3', null, objectTitle(diff.object)), diffLines(diff.lines)] : diffView(diff, flags)
+  ));
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map((one) => diffView(one, flags))),
   ];

@@ -4,7 +4,7 @@
 import * as api from '../api.js';
 import { change, isNote, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
-import { isSame, short } from '../json.js';
+import { short } from '../json.js';
 import { form } from './controls.js';
 import { diffView } from './difference.js';
 import { row, table } from './layout.js';
@@ -25,15 +25,6 @@ const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 
 /** @param {Edit} edit */
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
-
-/** Adds the values that a diff is between, if the store has the version that its change replaces. @param {Page} page @param {ObjectDiff} diff @param {Json[]} changes */
-async function withValues(page, diff, changes) {
-  const { kind, environment, key } = diff.object;
-  const own = changes.find((one) => one.kind === kind && one.environment === environment && one.key === key);
-  if (!own || own.op === 'members' || !['policy', 'segment'].includes(kind)) return diff;
-  const stored = own.expected_version ? (await page.store.list(kind, own.environment)).get(key) : { version: 0, value: null };
-  return stored && stored.version === own.expected_version ? { before: stored.value, after: own.value ?? null, ...diff } : diff;
-}
 
 /** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
 const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
@@ -102,14 +93,12 @@ export const review = async (page, title, edit, action) => {
     if (one.kind === 'flag' && !flags.has(one.key)) flags.set(one.key, one);
   }
   await page.refresh();
-  const worded = await Promise.all(diffs.map((diff) => withValues(page, diff, /** @type {Json[]} */ (changes))));
   if (page.signal.aborted) return null;
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const tester = total > 0 && beforeAndAfter(page, edit);
   // The dry run of a schedule lacks the notes on the edit.
   const scheduled = async (/** @type {string} */ at) => {
     const later = await api.dryRun(request, at);
-    later.diffs = later.diffs.map((diff) => worded.find(({ object, lines }) => isSame({ object, lines }, diff)) ?? diff);
     return { ...later, warnings: [...later.warnings.filter((one) => !isNote(one) || !warnings.some(({ message }) => message === one.message)), ...warnings.filter(isNote)] };
   };
   const written = await change({
@@ -119,7 +108,7 @@ export const review = async (page, title, edit, action) => {
     first: requests,
     ...action,
     review: async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => (
-      presented(at ? await scheduled(at) : { ...preview, diffs: worded }, flags, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
+      presented(at ? await scheduled(at) : preview, flags, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
     ),
     guarded,
     request,
