@@ -58,7 +58,9 @@ def commands(c: Cluster) -> None:
         disables.append(milliseconds(c.cli, "flag disable other -e e"))
         c.cli("flag enable other -e e")
     edit, disable = map(statistics.median, [edits, disables])
-    print(f"  {c.binary}: segment add {edit:.0f} ms, {edit / disable:.1f} times flag disable")
+    print(
+        f"  {c.binary}: segment add {edit:.0f} ms, {edit / disable:.1f} times flag disable"
+    )
 
 
 def follower(c: Cluster, command: str) -> None:
@@ -85,7 +87,9 @@ def follower(c: Cluster, command: str) -> None:
             costs.append(cpu_ms(process.pid) - before)
     until(lambda: not c.call(f"{ENV}/clients")["items"])
     cost, switch = map(statistics.median, [costs, switches])
-    print(f"    {command}: {cost:.1f} ms of CPU; a kill switch after it {switch:.0f} ms")
+    print(
+        f"    {command}: {cost:.1f} ms of CPU; a kill switch after it {switch:.0f} ms"
+    )
 
 
 def restart(binary: str, edits: int) -> None:

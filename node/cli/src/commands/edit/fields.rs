@@ -52,10 +52,11 @@ impl FlagFields {
         let why = if let Ok(ReferenceInUseProblem { users, .. }) =
             serde_json::from_value(problem.clone())
         {
-            let names = users.iter().filter_map(|user| user.split(": ").next());
+            let mut names = Vec::from_iter(users.iter().filter_map(|user| user.split(": ").next()));
+            names.dedup();
             format!(
                 "it is still used by {}; change that targeting first",
-                Vec::from_iter(names).join(", ")
+                names.join(", ")
             )
         } else if problem["faults"][0]["pointer"] == "/off_variant" && self.off_variant.is_none() {
             "it is served while the flag is off; choose another with --off-variant".into()

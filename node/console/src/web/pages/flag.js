@@ -27,8 +27,8 @@ import { STAYS_HIDDEN, archiveItem, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
 import { flagAgenda, flagReleases, rolloutCard } from './releases.js';
 import { flagUsage } from './usage.js';
-/** @import { FlagConfig, FlagDescription, PromoteEdit, TargetingPolicy } from '../openapi.js' */
-/** @import { Item, Page } from '../store.js' */
+/** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
+/** @import { Page } from '../store.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
 /** The addresses of former tabs still work. */
