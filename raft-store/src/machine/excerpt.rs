@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
-use crate::model::level::{LIVE_REVIEWS, SERVICES};
+use crate::model::level::{ALWAYS_CONFIRM, LIVE_REVIEWS, SERVICES};
 use crate::storage::codec;
 
 /// Begins a patch and the hash of its result, in place of a state. No state has this format.
@@ -63,6 +63,9 @@ impl Excerpt {
         for (id, _, value) in self.objects.iter_mut().flatten() {
             if level < SERVICES && id.stored_kind() == Kind::Token {
                 *value = with_fields(value, |name| name != "service");
+            }
+            if level < ALWAYS_CONFIRM && id.stored_kind() == Kind::Environment {
+                *value = with_fields(value, |name| name != "always_confirm");
             }
             if level < LIVE_REVIEWS && id.stored_kind() == Kind::Environment {
                 *value = with_fields(value, |name| name != "live_review");
@@ -301,6 +304,14 @@ impl Machine {
         next.put_compiled(version, &removals);
         for (changed_at, states) in excerpt.by_version(self.version()) {
             next.put_compiled(changed_at, &states);
+            for CompiledChange {
+                environment, key, ..
+            } in &states
+            {
+                if let Some(here) = next.environments.get_mut(environment) {
+                    here.note_skipped(key, self.version(), version);
+                }
+            }
         }
         for (key, value) in &excerpt.flags {
             next.put_relayed(&ObjectId::flag(key.as_str()), version, Some(value));
@@ -326,8 +337,7 @@ impl Machine {
         }
         for environment in Vec::from_iter(next.environments.keys().cloned()) {
             let here = next.environments.get_mut(&environment)?;
-            // A client can have a version that the relay skipped, to which a patch would not fit.
-            here.edits.clear();
+
             if excerpt.whole.contains(&environment) {
                 (here.floor, here.changed_at) = (version, version);
                 here.recent.clear();

@@ -24,6 +24,8 @@ pub(super) struct Edits {
     forward: Patches,
     /// Their inverses. They are bounded separately, because the inverse of a removal holds what was removed.
     backward: Patches,
+    /// On a relay: pairs of versions between which it skipped an edit. A client can bring such a version from a node, with a state to which no patch fits.
+    skipped: Vector<(Version, Version)>,
 }
 
 /// A patch for each of the latest versions of a state, oldest first.
@@ -75,7 +77,7 @@ impl Machine {
 impl Compiled {
     /// The patch from what a state was at version `have` to what it is now, if one is known.
     pub fn patch_since(&self, key: &StateKey, have: Version) -> Option<Patch> {
-        Patch::chain(&self.edits.get(key)?.forward.after(have)?)
+        Patch::chain(&self.edits_from(key, have)?.forward.after(have)?)
     }
 
     /// A large state as it was at version `have`, if it has changed since and those edits are known.
@@ -85,10 +87,28 @@ impl Compiled {
         key: &StateKey,
         have: Version,
     ) -> Option<EncodedState> {
-        let mut inverses = self.edits.get(key)?.backward.after(have)?;
+        let mut inverses = self.edits_from(key, have)?.backward.after(have)?;
         inverses.reverse();
         let bytes = Patch::chain(&inverses)?.apply(self.state(key)?.encoded.bytes())?;
         EncodedState::from_bytes(environment, bytes.into()).ok()
+    }
+
+    fn edits_from(&self, key: &StateKey, have: Version) -> Option<&Edits> {
+        let edits = self.edits.get(key)?;
+        let is_known = edits
+            .skipped
+            .iter()
+            .all(|(from, to)| have <= *from || have >= *to);
+        is_known.then_some(edits)
+    }
+
+    /// Notes that a state's latest edit may stand for several between these versions.
+    pub(super) fn note_skipped(&mut self, key: &StateKey, from: Version, to: Version) {
+        if let Some(edits) = self.edits.get_mut(key) {
+            edits.skipped.push_back((from, to));
+            let oldest = edits.forward.since.min(edits.backward.since);
+            edits.skipped.retain(|(_, to)| *to > oldest);
+        }
     }
 
     pub(super) fn note_edit(
@@ -115,6 +135,7 @@ impl Compiled {
         let mut edits = earlier.unwrap_or_else(|| Edits {
             forward: Patches::new(since),
             backward: Patches::new(since),
+            skipped: Vector::new(),
         });
         let bytes_max = new.bytes().len() / 2;
         match patch.inverse(old.bytes()) {

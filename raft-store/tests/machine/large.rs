@@ -2,14 +2,14 @@
 
 use pennon_evaluator::{MemberAction, MemberEdit, StateKey, StateKind, Version};
 use pennon_raft_store::codec::Unreadable;
-use pennon_raft_store::command::{Batch, Command, Expected, Outcome, Refusal};
+use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
 use pennon_raft_store::level::LARGE_VALUES;
-use pennon_raft_store::machine::Answer;
+use pennon_raft_store::machine::{Answer, Machine};
 use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned, compile_extended};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, e, policy, put, reload, request, segment};
+use crate::support::{Cluster, e, env, policy, put, reload, request, segment};
 
 fn cluster(level: u32, value: &str) -> Cluster {
     let mut cluster = Cluster::with_flag();
@@ -225,5 +225,61 @@ proptest! {
             let compiled = compile_extended(&cluster.machine, &e(), &key(), object.version).unwrap().unwrap();
             prop_assert_eq!(compiled.encode(), state(&cluster));
         }
+    }
+}
+
+#[test]
+fn a_relay_has_a_patch_for_the_versions_that_it_has_seen_and_no_others() {
+    let mut cluster = cluster(LARGE_VALUES, &large());
+    let mut relay = Machine::new(ClusterId::new(0));
+    let mut held = Vec::new();
+    for (n, is_seen) in [true, true, false, false, true, false, true, true]
+        .into_iter()
+        .enumerate()
+    {
+        let version = cluster.written(vec![members(MemberAction::Add, &[&format!("x{n}")])]);
+        held.push((version, is_seen.then(|| state(&cluster))));
+        if is_seen {
+            let excerpt = cluster
+                .machine
+                .excerpt(None, Some(relay.excerpt_base(None)));
+            relay = relay.with_excerpt(&excerpt).unwrap();
+        }
+    }
+    held.pop();
+    let here = relay.compiled(&e()).unwrap();
+    for (version, bytes) in held {
+        let patch = here.patch_since(&key(), version);
+        assert_eq!(patch.is_some(), bytes.is_some(), "{version}");
+        assert!(
+            here.state_at(&e(), &key(), version)
+                .map(|old| old.bytes().clone())
+                == bytes
+        );
+        assert!(
+            patch
+                .zip(bytes)
+                .is_none_or(|(patch, old)| patch.apply(&old).unwrap() == state(&cluster))
+        );
+    }
+}
+
+#[test]
+fn a_relay_gets_only_the_settings_that_its_release_can_read() {
+    let mut cluster = cluster(14, "{}");
+    cluster.written(vec![put(env("e"), r#"{"always_confirm":true}"#)]);
+    for level in [13, 14] {
+        let excerpt = cluster.machine.excerpt(None, None).for_level(level);
+        let relay = Machine::new(ClusterId::new(0))
+            .with_excerpt(&excerpt)
+            .unwrap();
+        assert_eq!(
+            relay
+                .object(&env("e"))
+                .unwrap()
+                .value
+                .contains("always_confirm"),
+            level == 14
+        );
     }
 }
