@@ -219,3 +219,26 @@ fn writes_with_more_values_than_one_request_takes_are_not_sent_for_review() {
         .exits(0)
         .complains("not validated: they are too large for one request");
 }
+
+#[test]
+fn the_undo_of_a_small_edit_uploads_only_its_ids() {
+    let node = crate::import::node();
+    node.run("env create e").exits(0);
+    let ids = String::from_iter((0..2_000).map(|n| format!(" user-{n}")));
+    node.run(&format!("segment add s -e e {ids}")).exits(0);
+    for (edit, id, reverse) in [
+        ("add", "new", "remove"),
+        ("remove", "user-1", "add"),
+        ("exclude", "user-2", "add"),
+    ] {
+        let version = node
+            .run(&format!("segment {edit} s {id} -e e -o json"))
+            .json()["version"]
+            .take();
+        let undone = node.run(&format!("undo {version} -o json")).exits(0).json();
+        assert_eq!(
+            undone["changes"][0]["value"],
+            json!({"action": reverse, "ids": [id]})
+        );
+    }
+}

@@ -231,10 +231,7 @@ impl Editor {
             )),
             _ => {}
         }
-        if found.is_some_and(|text| text.len() >= Patch::VALUE_LEN_MIN)
-            && self.view.level() >= LARGE_VALUES
-            && moves_to.is_none()
-        {
+        if self.is_large_segment(&object) && moves_to.is_none() {
             return self.review_members(object, &edit, notes);
         }
         let written = stored::value(&self.view, &object);
@@ -245,6 +242,15 @@ impl Editor {
         segment.project = moves_to.or(segment.project);
         let values = vec![(object, segment.to_json_like(&written))];
         self.review(Edited { values, notes })
+    }
+
+    fn is_large_segment(&self, object: &ObjectId) -> bool {
+        object.stored_kind() == Kind::Segment
+            && self.view.level() >= LARGE_VALUES
+            && self
+                .view
+                .object(object)
+                .is_some_and(|found| found.value.len() >= Patch::VALUE_LEN_MIN)
     }
 
     /// The dry run checks this too, but only after the review has made several copies of the list.

@@ -3,9 +3,9 @@
 mod period;
 
 use pennon_client::api;
-use pennon_evaluator::document::{Document, Policy};
+use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, Version};
+use pennon_evaluator::{Code, MemberAction, MemberEdit, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::level::{RESTORED_KILL_SWITCHES, SPARED_HISTORY};
 use pennon_raft_store::merge::merge;
@@ -20,6 +20,41 @@ use crate::edits::{EditError, Edited, invalid, note};
 use crate::version::UNTIL_UPGRADED;
 use crate::warnings::Naming;
 use crate::{managed, placeholder, rollouts, stored};
+
+/// The one edit of members that leads to `wanted`, if there is one. With it, the caller need not upload the segment.
+fn member_edit(mut current: Segment, mut wanted: Segment) -> Option<MemberEdit> {
+    let sort = |segment: &mut Segment| {
+        segment.included.sort();
+        segment.excluded.sort();
+    };
+    sort(&mut current);
+    sort(&mut wanted);
+    let only_in = |keys: &[String], others: &[String]| {
+        Vec::from_iter(
+            keys.iter()
+                .filter(|key| others.binary_search(key).is_err())
+                .cloned(),
+        )
+    };
+    let added = only_in(&wanted.included, &current.included);
+    let excluded = only_in(&wanted.excluded, &current.excluded);
+    let (action, ids) = match (added.is_empty(), excluded.is_empty()) {
+        (false, _) => (MemberAction::Add, added),
+        (true, false) => (MemberAction::Exclude, excluded),
+        (true, true) => (
+            MemberAction::Remove,
+            [
+                only_in(&current.included, &wanted.included),
+                only_in(&current.excluded, &wanted.excluded),
+            ]
+            .concat(),
+        ),
+    };
+    let edit = MemberEdit { action, ids };
+    current.edit_members(&edit);
+    sort(&mut current);
+    (current == wanted).then_some(edit)
+}
 
 impl Editor {
     /// Reverses the changes of one version, each given with what it replaced.
@@ -68,6 +103,14 @@ impl Editor {
         }
         for (object, record) in cleared {
             self.restore_kill_switch(&object, record, &mut edited);
+        }
+        if let [(object, value)] = &edited.values[..]
+            && self.is_large_segment(object)
+            && let Some(current) = stored::document(&self.view, object)
+            && let Ok(wanted) = Segment::from_json(value)
+            && let Some(edit) = member_edit(current, wanted)
+        {
+            return self.review_members(object.clone(), &edit, edited.notes);
         }
         self.review_as(edited, Naming::None, base)
     }
