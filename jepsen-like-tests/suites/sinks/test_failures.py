@@ -51,7 +51,7 @@ def cluster(url):
             send(started, ENV, better, events)
             wait_for_sinks(started, ENV)
         assert verdict(started) == ("clickhouse", "inconclusive")
-        assert verdict(started, "--backend local") == ("local", "winner")
+        assert verdict(started, "--backend local") == ("local", "invalid")
         yield started
 
 

@@ -127,10 +127,12 @@ impl Core {
         deadline: Instant,
     ) -> Result<(Backend, Summed), SumsError> {
         if backend == Some(Backend::ClickHouse) {
-            return Ok((
-                Backend::ClickHouse,
-                self.clickhouse_sums(&query, deadline).await?,
-            ));
+            let mut summed = self.clickhouse_sums(&query, deadline).await?;
+            // Only a node's own events show a stalled import. ClickHouse must stay usable if they cannot be read.
+            if let Ok(local) = self.local_sums(query).await {
+                summed.arrivals = local.arrivals;
+            }
+            return Ok((Backend::ClickHouse, summed));
         }
         let mut local = self.local_sums(query.clone()).await?;
         if backend.is_none() && (local.lacks_events || local.lacks_history) {
