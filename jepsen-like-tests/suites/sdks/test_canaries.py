@@ -36,7 +36,8 @@ def test_a_cached_canary_rule_applies_only_once_a_node_confirms_it(
     client = connect(cluster.urls, **options)
     cluster.start("n1")
     until(lambda: client.is_enabled("a", "ada"))
-    until(client.changed, ["a"])
+    # A slow callback thread also reports the load of the cache.
+    until(lambda: set(client.changed()), {"a"})
 
 
 PYTHON_PROGRAM = """
