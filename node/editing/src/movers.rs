@@ -7,6 +7,7 @@ mod candidates;
 mod comparison;
 mod example;
 mod input;
+pub(crate) mod readers;
 mod rows;
 mod search;
 mod versions;

@@ -124,9 +124,28 @@ impl Editor {
             abridged,
             "examined with fewer test subjects, because the change is large",
         );
+        self.add_readers(&mut movers.flags, views, at_ms);
         movers.flags = without_repeats(movers.flags);
         arrange(&mut movers);
         preview.movers = Some(movers);
+    }
+
+    /// Adds the applications and browsers that gain or lose flags. Those flags do change, even if no subject moves.
+    fn add_readers(&self, entries: &mut Vec<FlagMovers>, views: [&Machine; 2], at_ms: u64) {
+        for (readers, mut policies) in movers::readers::changed(views) {
+            policies.retain(|policy| self.caller.may_see(policy)); // I12
+            let flags = BTreeSet::from_iter(policies.iter().map(ObjectId::key));
+            entries.retain(|entry| !entry.groups.is_empty() || !flags.contains(&*entry.flag));
+            entries.extend(readers.entry(&policies, |environment, key| {
+                Versions::load(
+                    views,
+                    environment,
+                    vec![key],
+                    (self.loaded)(environment),
+                    at_ms,
+                )
+            }));
+        }
     }
 
     /// Whether a view has no policy, or the placeholder that is stored now.

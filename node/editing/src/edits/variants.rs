@@ -1,8 +1,9 @@
 //! Keeps the variants that rollouts, pending changes and experiments depend on.
 
 use pennon_evaluator::document::{Document, Flag, Policy};
-use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::command::{ObjectId, Refusal};
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Operation, Request};
 use serde_json::Value;
 
 use super::{EditError, invalid};
@@ -36,6 +37,43 @@ pub(super) fn check_draft(
         }
     }
     Ok(())
+}
+
+/// The planner stops at the first policy that needs a removed variant. This adds those of the other environments.
+pub(super) fn name_all_users(
+    view: &Machine,
+    caller: &Caller,
+    request: &Request,
+    refusal: &mut Refusal,
+) {
+    let Refusal::InUse { object, users } = refusal else {
+        return;
+    };
+    let after = request.changes().find_map(|write| match &write.operation {
+        Operation::Put(text) if write.object == *object => Flag::parse(text).ok(),
+        _ => None,
+    });
+    let (Some(before), Some(after)) = (document::<Flag>(view, object), after) else {
+        return;
+    };
+    for environment in view.environments() {
+        let id = ObjectId::policy(environment.clone(), object.key());
+        let prefix = format!("{id}: ");
+        let is_covered = users.iter().any(|user| user.starts_with(&prefix))
+            || request.changes().any(|write| write.object == id);
+        let mut removed = before
+            .variants
+            .keys()
+            .filter(|name| !after.variants.contains_key(*name));
+        // I12
+        if !is_covered
+            && caller.may_see(&id)
+            && let Some(policy) = document(view, &id)
+            && let Some(variant) = removed.find(|variant| names(&policy, variant))
+        {
+            users.push(format!("{prefix}it serves {variant}"));
+        }
+    }
 }
 
 /// What uses a variant in one environment, and the verb that ends it.

@@ -4,7 +4,7 @@ mod accuracy;
 
 use pennon_client::api::Movers;
 use pennon_raft_store::command::{ObjectId, Origin};
-use pennon_raft_store::plan::{Request, RequestedWrite};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use serde_json::{Value, json};
 
 use super::world::{FLAG, World, policy_id, put};
@@ -432,5 +432,109 @@ fn keys_that_move_only_with_some_attributes_are_an_upper_bound() {
         ],
         segment(excluding),
         &["f in staging", "lose it | up to 3 subjects"],
+    );
+}
+
+fn definition(key: &str, field: &str, content: Value) -> RequestedWrite {
+    let flag =
+        json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+    put(ObjectId::flag(key), with(flag, field, content))
+}
+
+fn shop(tag: &str) -> RequestedWrite {
+    put(ObjectId::application("shop"), json!({"tags": [tag]}))
+}
+
+/// The application `shop` has the tag `web`.
+fn tagged(tag: &str) -> Vec<RequestedWrite> {
+    vec![
+        definition(FLAG, "tags", json!([tag])),
+        own(policy(&[], 100.0)),
+        shop("web"),
+    ]
+}
+
+#[test]
+fn an_application_loses_a_flag_with_its_tag() {
+    let hidden = "hidden from application shop | all | what the flag serves | default in code";
+    for write in [definition(FLAG, "tags", json!([])), shop("other")] {
+        check(tagged("web"), write, &["f in staging", hidden]);
+    }
+}
+
+#[test]
+fn an_application_gains_a_flag_with_its_tag() {
+    let shown = "shown to application shop | all | default in code | what the flag serves";
+    for write in [definition(FLAG, "tags", json!(["web"])), shop("other")] {
+        check(tagged("other"), write, &["f in staging", shown]);
+    }
+}
+
+#[test]
+fn the_flags_of_an_application_share_one_entry() {
+    let mut before = other_flag("g", policy(&[], 100.0));
+    before[0] = definition("g", "tags", json!(["web"]));
+    before.push(put(policy_id("production"), policy(&[], 0.0)));
+    before.extend(tagged("web"));
+    check(
+        before,
+        shop("other"),
+        &[
+            "2 flags in production, staging",
+            "hidden from application shop",
+        ],
+    );
+}
+
+#[test]
+fn a_tag_of_no_application_moves_nobody() {
+    check(
+        tagged("web"),
+        definition(FLAG, "tags", json!(["web", "more"])),
+        &[],
+    );
+}
+
+#[test]
+fn a_deleted_application_loses_its_flags() {
+    let mut delete = shop("web");
+    delete.operation = Operation::Delete;
+    check(
+        tagged("web"),
+        delete,
+        &[
+            "f in staging",
+            "hidden from application shop | all | what the flag serves | default in code",
+        ],
+    );
+}
+
+#[test]
+fn an_untagged_prerequisite_stays_in_snapshots() {
+    let dependent = with(
+        policy(&[], 100.0),
+        "prerequisites",
+        json!([{"flag": FLAG, "variants": ["on"]}]),
+    );
+    let mut before = other_flag("g", dependent);
+    before[0] = definition("g", "tags", json!(["web"]));
+    before.extend(tagged("web"));
+    let movers = review(
+        &world(before),
+        definition(FLAG, "tags", json!([])),
+        WORK_MAX,
+    );
+    assert_eq!(
+        movers.flags[0].groups[0].change,
+        "hidden from web pages and OFREP callers of application shop"
+    );
+}
+
+#[test]
+fn browsers_lose_a_flag_that_becomes_server_only() {
+    check(
+        vec![own(policy(&[], 100.0))],
+        definition(FLAG, "server_only", json!(true)),
+        &["f in staging", "hidden from browsers | all"],
     );
 }

@@ -13,8 +13,9 @@ use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, che
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::Editor;
-use crate::edits::{EditError, effects};
+use crate::edits::{EditError, effects, variants};
 use crate::live::{LivePlan, PlannedChange};
+use crate::movers::readers;
 use crate::present::diff;
 use crate::releases::review::Review;
 
@@ -77,6 +78,20 @@ impl Editor {
             self.add_effects(&mut preview, &run);
         }
         let asks = |name: &String| has_setting(&self.view, name, "always_confirm");
+        // An application belongs to no environment, so only those that always ask do so for it.
+        let policies = readers::changed([&self.view, after])
+            .into_values()
+            .flatten();
+        for name in BTreeSet::from_iter(
+            policies.filter_map(|policy| Some(policy.environment()?.to_string())),
+        ) {
+            if asks(&name)
+                && has_setting(&self.view, &name, "protected")
+                && !preview.protected.contains(&name)
+            {
+                preview.protected.push(name);
+            }
+        }
         preview.always_confirm = preview.protected.iter().any(asks).then_some(true);
         Ok(preview)
     }
@@ -298,7 +313,8 @@ impl Editor {
                 writes,
                 compiled,
             },
-            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+            Planned::Answered(Outcome::Refused { mut refusal, .. }) => {
+                variants::name_all_users(&self.view, &self.caller, &request, &mut refusal);
                 return Err(EditError::Refused(refusal.into()));
             }
             _ => return Ok(None),
