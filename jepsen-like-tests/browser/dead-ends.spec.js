@@ -95,3 +95,10 @@ test('an archived flag says that it stays hidden, and offers to restore it', asy
   await ui.confirm('Restore');
   expect(await cluster.variant('u')).toBe('off');
 });
+
+test('a search says that it matches an archived flag', async ({ ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
+  await ui.open('flags?search=checkout');
+  await ui.sees('also matches 1 archived flag');
+});

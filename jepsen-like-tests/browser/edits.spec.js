@@ -20,7 +20,7 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
   await ui.open('flags/checkout/variants');
   await page.getByLabel('Remove variant').first().click();
   await ui.click('Review and save');
-  await ui.sees('The variant on cannot be removed: the targeting of checkout in');
+  await ui.sees('The variant on cannot be removed: the targeting of checkout in production, checkout in staging, wallet in staging');
   await ui.click('Discard');
   await expect(page.getByRole('alert')).toHaveCount(0);
   // Two names can be swapped.

@@ -135,9 +135,9 @@ test('a review follows "Apply later", and Resume shows what differs since', asyn
   await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await expect(dialog).toContainText('Switch Turned on');
-  await expect(dialog).not.toContainText('"DE"');
+  await expect(dialog).not.toContainText('country is DE');
   await ui.fill('Apply later', '2999-01-05T09:00');
-  await expect(dialog).toContainText('"DE"');
+  await expect(dialog).toContainText('country is DE');
   await ui.click('Schedule change');
   await page.getByRole('link', { name: 'View the pending change' }).click();
 

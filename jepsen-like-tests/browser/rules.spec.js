@@ -85,6 +85,26 @@ test('a typed time gets the offset of its day, and a saved one stays UTC', async
   expect((await savedRules(cluster))[0].when[0].values).toEqual(['2031-01-01T12:00:00Z', '2030-11-26T09:00:00+01:00', '2030-07-01T00:00:00+02:00']);
 });
 
+test('a condition on the time starts with "is after"', async ({ ui, cluster }) => {
+  await edit(ui, cluster);
+  await ui.click('Add rule');
+  await ui.fill('Attribute', '$now');
+  await expect(ui.field('Operator')).toHaveValue('after');
+});
+
+test('a pilot that is widened to the default keeps its organizations', async ({ ui, cluster }) => {
+  const variants = () => Promise.all(Array.from({ length: 40 }, (_, n) => cluster.variant('u', { country: 'DE', org: `o${n}` })));
+  await edit(ui, cluster, { when: GERMANS, serve: split(50) });
+  const before = await variants();
+  await ui.pick('Remove rule', 'Rule actions');
+  await ui.choose('Serve', 'A percentage split');
+  await ui.fill('true %', '60');
+  await ui.save();
+  const after = await variants();
+  expect(new Set(after.filter((_, n) => before[n] === 'on'))).toEqual(new Set(['on']));
+  expect(after).toContain('off');
+});
+
 test('a paused rule resumes with the same buckets', async ({ page, ui, cluster }) => {
   const rule = { when: GERMANS, serve: split(25) };
   await edit(ui, cluster, rule);

@@ -151,6 +151,10 @@ test('receipts and the Clients page name clients that are out of contact or reje
   await expect(rowOf(page, 'leaky-1')).toHaveCount(1);
   await expect(page.locator('.saved').getByText(/\ball\b/i)).toHaveCount(0);
   await ui.inspect('absent-receipt');
+  // The next receipt names the same clients, and replaces this one.
+  await page.getByRole('switch').click();
+  await ui.click('Turn on');
+  await expect(page.locator('.saved')).toHaveText([/Turn on checkout.*silent-1/]);
   await Promise.all(streams.map(({ body }) => body.cancel()));
 });
 

@@ -196,6 +196,7 @@ async function route(signal) {
   };
   sessionStorage.setItem('pennon-place', env);
   refill(menu, [paletteButton(page, ownSections()), live(page, () => navigation(page, section ?? 'Overview', rest))]);
+  menu.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest' });
   if (!section) throw new Error(`The console has no page named ${name}.`);
   const content = isUnknown ? unknownEnvironment(page, wanted, [section.toLowerCase(), ...rest]) : await sectionPage(page, section, rest);
   if (signal.aborted) return;

@@ -24,7 +24,7 @@ export const ABSENT_STATES = new Map([['out-of-contact', 'out of contact'], ['re
 /** Shows for each of these environments who has a version, until nobody can act on an older one, or to the signal. */
 export async function followAll(environments, version, element, signal) {
   const all = environments.map((key) => ({ key, part: h('div'), wait: FIRST_WAIT }));
-  fill(element, all.map(({ key, part }) => [all.length > 1 && h('h3', null, key), part]));
+  fill(element, all.map(({ key, part }) => h('div', null, all.length > 1 && h('h3', null, key), part)));
   // In turn, so that one whose applications are late keeps nobody from seeing the others.
   const queue = [...all];
   const some = async () => {
@@ -54,6 +54,7 @@ async function isSettled({ key, part, wait }, version, signal) {
 export function receipts(said) {
   const { connected, acknowledged, unnamed, laggards, laggards_total: behind, settled_in_ms: settles, absent } = said;
   const warning = absent && absentText(absent);
+  const isAlarming = warning && absent.clients.filter(({ excused }) => excused).length < absent.out_of_contact + absent.rejected;
   const nodes = said.nodes.map((node) => h(
     'span', { class: `node ${node.applied ? 'yes' : 'no'}`, title: nodeSays(node) }, node.name, node.applied ? ' ✓' : ' …',
   ));
@@ -65,7 +66,7 @@ export function receipts(said) {
     'div', null,
     h('p', null, 'Nodes: ', nodes),
     connected > 0 && !warning && h('progress', { max: connected, value: acknowledged, 'aria-label': 'Clients up to date' }),
-    h('p', { class: warning && 'warn' }, warning ? `Delivered to ${acknowledged}; ${warning}.` : people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
+    h('p', { class: isAlarming && 'warn' }, warning ? `Delivered to ${acknowledged}; ${warning}.` : people, unnamed > 0 && ` ${counted(unnamed, 'stream')} without a name cannot send receipts.`),
     warning && absentTable(absent, laggards),
     behind > 0 && lagging(laggards, behind, absent?.clients ?? []),
     said.polled && hint(`${counted(said.polled, 'client')} got it by polling.`),

@@ -68,13 +68,20 @@ function splitFields(serve, variants) {
   ];
 }
 
-/** @type {(parent: Json, name: string, variants: string[][], redraw: () => void) => unknown} */
-const serveFields = (parent, name, variants, redraw) => {
+/** A new split starts with the attribute of the saved ones, because only then can it keep their subjects. @param {Json} [policy] */
+function sharedBucketing({ rules = [], default: serve } = {}) {
+  const splits = [serve, ...[...rules].map((rule) => rule.serve)].flatMap((one) => one?.rollout ?? []).filter((one) => !one.experiment);
+  const attribute = splits[0]?.bucket_by;
+  return attribute && splits.every((one) => String(one.bucket_by) === String(attribute)) ? { rollout: { bucket_by: attribute } } : {};
+}
+
+/** @type {(parent: Json, name: string, variants: string[][], redraw: () => void, saved?: Json) => unknown} */
+const serveFields = (parent, name, variants, redraw, saved) => {
   const serve = parent[name];
   const isSplit = serve.rollout || serve.percentages;
   return [row(
     select('Serve', isSplit ? '' : serve.variant, [...variants, ['', 'A percentage split']], (variant) => {
-      parent[name] = variant ? { variant } : { ...serve, percentages: { [serve.variant]: 100 } };
+      parent[name] = variant ? { variant } : { ...serve, ...sharedBucketing(saved), percentages: { [serve.variant]: 100 } };
       redraw();
     }),
     name === 'serve' && field('Rule name', parent, 'id', { placeholder: 'Optional' }),
@@ -150,7 +157,7 @@ export async function targeting(page, flag) {
         addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
       ),
       rulesCard(policy, [...segments.keys()], redraw, {
-        outcome: (rule) => serveFields(rule, 'serve', variants, redraw),
+        outcome: (rule) => serveFields(rule, 'serve', variants, redraw, saved()),
         wording: { env: page.env, flag: flag.value },
         actions: (rule) => ruleActions(page, flag, off, rule, redraw),
         suggestions,
@@ -158,7 +165,7 @@ export async function targeting(page, flag) {
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),
-      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw)), returning),
+      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw, saved())), returning),
     ];
   }, hooks);
 }

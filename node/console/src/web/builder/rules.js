@@ -125,6 +125,11 @@ const clauseFields = (clause, segments, redraw, remove, conjunction, known) => {
   const attribute = field('Attribute', clause, 'attribute', {
     required: true, placeholder: 'Attribute, such as email or $now',
   });
+  attribute.addEventListener('input', () => {
+    if (clause.attribute !== '$now' || clause.op !== 'in') return;
+    setOperator(clause, 'after');
+    redraw();
+  });
   const control = values.querySelector('textarea');
   const suggested = h('div', { class: 'suggested' });
   const suggest = () => control && op !== 'exists' && refill(

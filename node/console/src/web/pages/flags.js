@@ -36,9 +36,8 @@ const STATUS_ORDER = ['everyone', 'variant', 'percentage', 'targeted', 'nobody',
 /** The filters that are shown on request. */
 const RARE_FILTERS = ['mentions', 'differs_from', 'owner', 'tag', 'no'];
 
-/** @type {(flags: Map<string, Item>, policies: Map<string, Item>, filters: Filters) => Item[]} */
-const matching = (flags, policies, filters) => {
-  const state = filters.get('state');
+/** @type {(flags: Map<string, Item>, policies: Map<string, Item>, filters: Filters, state?: string) => Item[]} */
+const matching = (flags, policies, filters, state = filters.get('state')) => {
   const words = filters.get('search').toLowerCase().split(' ').filter(Boolean);
   return sorted(flags).filter(({ key, value }) => {
     if (Boolean(value.archived) !== (state === 'archived') || !filters.matchesLabels(value)) return false;
@@ -247,10 +246,12 @@ export async function flagsPage(page) {
     if (!found) return hint('Searching …');
     if (found instanceof Error) return [problem(found), filters.clearLink()];
     if (flags.size === 0) return [h('p', { class: 'nothing' }, 'No flags yet. Create one, or ', h('a', { href: page.link('import') }, 'import yours'), '.'), snippet(page)];
+    const archived = filters.get('search') && !filters.get('state') ? matching(flags, here, filters, 'archived').length : 0;
     const names = ['key', ...orderedEnvironments(page).map(columnOf), ...Object.keys(DETAILS)];
     const chosen = names.filter((name) => columns[name] && (name === sorting.column || isChosen(page, name))).map(sortable);
     return [
       h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
+      archived > 0 && hint(`The search also matches ${counted(archived, 'archived flag')}. For those, set Show to Archived.`),
       found.length > 0 && pagedTable(chosen, found, (flag, _, shown) => chosen.map(({ cell }) => cell(flag, shown.map(({ key }) => key))), filters),
     ];
   }

@@ -46,7 +46,8 @@ export const affectsFlags = ({ kind }) => !['pending', 'experiment', 'token', 'w
 const isOwnChange = (kind, op) => kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind));
 
 /** The change that names a change set. Pending changes, experiments and kill switches mostly follow from another. @param {Json[]} lines */
-const headline = (lines) => lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
+const headline = (lines) => lines.find(({ kind, op }) => kind === 'environment' && op !== 'change')
+  ?? lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
   // The experiment that a guard creates follows from its rollout.
   ?? lines.find(({ kind, op }) => (op === 'create' && kind === 'experiment' ? lines.every((one) => one.kind !== 'pending') : isOwnChange(kind, op)))
   ?? lines.find(({ kind }) => kind === 'kill-switch')

@@ -2,6 +2,7 @@
 // The kinds that need only a list and a form.
 
 import { moment } from '../dom.js';
+import { orderedEnvironments } from '../ui/columns.js';
 import { KEY, checkbox, explained, field, form, numberField, option, select, submit, tagsField } from '../ui/controls.js';
 import { deleteMenu, editor } from '../ui/draft.js';
 import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
@@ -66,7 +67,7 @@ function copyCard(page) {
   const save = async () => proceed(page, await review(page, `Copy ${copy.from} to ${copy.to}?`, { copy_environment: copy }, { label: 'Copy' }), page.link('environments'));
   return page.environments.size > 0 && !lackedEditor('*') && card(
     'Or copy an environment', hint('The copy gets its targeting and segments, but no rollouts, experiments or settings.'),
-    form(save, row(select('Copy from', copy.from, [...page.environments.keys()], (from) => { copy.from = from; }), field('New environment', copy, 'to', KEY), submit('Review the copy'))),
+    form(save, row(select('Copy from', copy.from, orderedEnvironments(page), (from) => { copy.from = from; }), field('New environment', copy, 'to', KEY), submit('Review the copy'))),
   );
 }
 

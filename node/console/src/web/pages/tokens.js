@@ -157,7 +157,7 @@ export function signInPage(error, proceed) {
   const provider = h('div', { hidden: true }, form(() => startSignIn(hasDrafts()), row(submit('Sign in with SSO'))));
   hasProvider().then((has) => { provider.hidden = !has; });
   const kept = hasDrafts() && h('p', null, 'Your unsaved edits are kept. Sign in again to continue, and do not reload this page.');
-  return h('div', { class: 'alone' }, heading('Sign in'), kept, provider, hint('Enter an admin or writer token. It is kept until you close this tab.'), form(
+  return h('div', { class: 'alone' }, heading('Sign in'), kept, provider, hint('Enter your token. It is kept until you close this tab.'), form(
     () => {
       api.token.set(typed.token.trim());
       return proceed();

@@ -70,16 +70,20 @@ export const variantRenames = async (page, key, before, after) => {
   if (names.size === 0 && removed.length === 0) return { drafts: [] };
   const needsIt = (/** @type {{flag: string}} */ one) => one.flag === key;
   const users = (await allPolicies(page)).filter(({ object, base }) => object.key === key || base.prerequisites?.some(needsIt));
+  const uses = new Map(removed.map((name) => [name, new Set()]));
   const drafts = users.flatMap(({ object, base }) => {
     const rename = (/** @type {string} */ name) => {
-      if (!removed.includes(name)) return names.get(name) ?? name;
-      throw new Error(`The variant ${name} cannot be removed: the targeting of ${object.key} in ${object.environment} uses it. Change that first.`);
+      uses.get(name)?.add(`${object.key} in ${object.environment}`);
+      return names.get(name) ?? name;
     };
     /** @type {TargetingPolicy} */
     const value = parse(JSON.stringify(base));
     renameIn(object.key, value, key, rename);
     return JSON.stringify(value) === JSON.stringify(base) ? [] : [{ object, base, value }];
   });
+  for (const [name, places] of uses) {
+    if (places.size > 0) throw new Error(`The variant ${name} cannot be removed: the targeting of ${[...places].join(', ')} uses it. Change that first.`);
+  }
   const pairs = [...names].map((pair) => pair.join(' to ')).join(' and ');
   const revalued = [...names].filter(([old, name]) => JSON.stringify(before.variants[old]) !== JSON.stringify(after.variants[name]));
   const values = revalued.length > 0

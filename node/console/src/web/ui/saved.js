@@ -13,8 +13,17 @@ export const notices = h('div', { class: 'notices', 'aria-live': 'polite' });
 // The page leaves room for them, so they never cover a control for good.
 new ResizeObserver(() => document.documentElement.style.setProperty('--notices', `${notices.offsetHeight}px`)).observe(notices);
 
+const WARNINGS = ':is(.warn, .notice, .no, .copy)';
+
+/** The environments whose receipts each notice follows. @type {WeakMap<Element, string[]>} */
+const followed = new WeakMap();
+
 /** A warning, or a secret that cannot be shown again, stays until the user closes it. @param {Element} notice */
-const mustStay = (notice) => Boolean(notice.querySelector('.warn, .notice, .no, .copy'));
+const mustStay = (notice) => Boolean(notice.querySelector(WARNINGS));
+
+/** A client that lacks a version also lacks a later one, so the later receipt names it. @param {Element} notice @param {string[]} environments */
+const isSuperseded = (notice, environments) => !notice.firstElementChild?.querySelector(WARNINGS)
+  && followed.get(notice)?.every((key) => environments.includes(key));
 
 /** @param {Element} notice */
 const close = (notice) => notice.dispatchEvent(new Event('close'));
@@ -26,7 +35,7 @@ export const closeNotices = () => [...notices.children].forEach(close);
  * @param {{environments: string[], version: number}} delivery Whose receipts to follow.
  */
 export async function showSaved(title, content, { environments, version }) {
-  [...notices.children].filter((earlier) => !mustStay(earlier)).forEach(close);
+  [...notices.children].filter((earlier) => !mustStay(earlier) || isSuperseded(earlier, environments)).forEach(close);
   const ended = new AbortController();
   const receipts = h('div', { class: 'receipts' });
   const onclose = () => {
@@ -37,6 +46,7 @@ export async function showSaved(title, content, { environments, version }) {
     'section', { class: 'saved', 'aria-label': title, onclose },
     h('div', null, h('h2', null, title), content), receipts, button('Close', onclose),
   );
+  followed.set(notice, environments);
   notices.prepend(notice);
   await followAll(environments, version, receipts, ended.signal);
   const closeIfQuiet = () => {
