@@ -140,6 +140,17 @@ impl Failure {
         self
     }
 
+    /// If a query parameter is at fault, names the option of the same name in the text.
+    #[must_use]
+    pub(crate) fn with_option(mut self, parameter: &str) -> Failure {
+        if self.problem()["faults"][0]["parameter"] == parameter {
+            self.message =
+                self.message
+                    .replacen(&format!("{parameter}: "), &format!("--{parameter}: "), 1);
+        }
+        self
+    }
+
     /// Replaces the exit code.
     #[must_use]
     pub fn with_exit(self, exit: Exit) -> Failure {
@@ -337,6 +348,9 @@ impl Failure {
         failure.problem = problem.map(|problem| Box::new(problem.fields().clone()));
         match (exit, problem) {
             (Exit::OutcomeUnknown, _) => failure.hint("Check the current state before retrying."),
+            _ if error.proxy_message().is_some() && error.status() == Some(413) => failure.hint(
+                "Let the proxy accept bodies of 16 MiB. In nginx, that is client_max_body_size.",
+            ),
             _ if error.proxy_message().is_some() => {
                 failure.hint("Check the URL, the proxy's settings, and that it reaches a node.")
             }
@@ -396,6 +410,8 @@ pub const RENEWAL: &str = "Renew it with its own CA: pennon init --renew, \
 /// How many faults, and users of an object, the detail of a problem names by itself.
 const FAULTS_NAMED: usize = 1;
 const USERS_NAMED: usize = 3;
+/// Further users are only in the JSON output.
+const USERS_MAX: usize = 15;
 
 /// The fields of a problem that say more than its detail, a line each.
 fn details(problem: &Map<String, Value>) -> Vec<String> {
@@ -411,9 +427,10 @@ fn details(problem: &Map<String, Value>) -> Vec<String> {
         let place = place.unwrap_or("(the whole value)");
         shown(&format!("{place}: {}", brief(&fault["message"])))
     });
-    let users = list("users").iter().skip(USERS_NAMED);
+    let users = list("users").iter().take(USERS_MAX).skip(USERS_NAMED);
     let users = users.map(|user| format!("used by {}", shown(&brief(user))));
-    faults.chain(users).collect()
+    let rest = (list("users").len() > USERS_MAX).then(|| "-o json lists the others".into());
+    faults.chain(users).chain(rest).collect()
 }
 
 #[cfg(test)]

@@ -129,9 +129,15 @@ impl<'a> Edit<'a> {
                 self.policy.default = Serve::Variant(request.control.clone());
                 let message = format!(
                     "this is the flag's first targeting, so its default is now {}",
-                    request.control
+                    crate::present::words::label(Some(flag), &request.control)
                 );
                 self.notes.push(Code::Note.warning(message));
+            }
+            if self.written.is_null() {
+                self.note(
+                    Code::Note
+                        .warning("the flag had no targeting here, so this also turns it on".into()),
+                );
             }
         } else {
             let ExperimentStart {

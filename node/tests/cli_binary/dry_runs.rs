@@ -152,10 +152,10 @@ fn a_review_says_in_words_what_happens_to_an_experiment() {
     node.run("metric create m --kind conversion").exits(0);
     let start = "experiment start x -e e --flag f --control off --metric m";
     let review = node.run(&format!("{start} --dry-run")).exits(0);
-    review.prints("+ phase 1: 50% off / 50% on, running");
+    review.prints("+ phase 1: 50% false / 50% true, running");
     node.run(start).exits(0);
     let review = node.run("experiment stop x -e e --dry-run").exits(0);
-    let text = review.prints("+ phase 1: 50% off / 50% on, ended").out;
+    let text = review.prints("+ phase 1: 50% false / 50% true, ended").out;
     assert!(!text.contains('{'), "{text}");
     node.run("flag rollout f on=70 --rule 1 -e e --dry-run")
         .complains("this begins phase 2 of experiment x in e;");

@@ -124,7 +124,7 @@ fn the_answer_comes_first_then_everything_on_the_way_to_it() {
     ✓ signed_up after "2020-01-01T00:00:00Z"  (it is "2024-06-01T10:00:00Z")
     ✓ experiment form-test  (enrolled)
       ✓ not in the holdout held  (not listed, and no rule matches)
-        ✗ rule 1, without clauses
+        ✗ rule 1, without conditions
           ✗ share [0, 5): bucket 20 of 100 = murmur3-v1("helduser-42")
       ✓ layer checkout, slots [0, 9000): slot 3082 of 10000 = murmur3-v1("layer=checkoutuser-42")
     · bucket 2 of 4 = murmur3-v1("formuser-42")

@@ -199,7 +199,7 @@ fn everyday_commands_work() {
         ("rollout start rolling -e e --steps 5,100 --every 1d", "5%"),
         ("experiment results x -e e", "x"),
         ("experiment ship x on -e e", "version"),
-        ("experiment list -e e", "shipped on"),
+        ("experiment list -e e", "shipped true"),
         ("explain f -e e --subject ana", "staff"),
         ("flag target f bo -e e --serve on --at +1d", "scheduled"),
         ("flag target f cy -e e --serve on --at +2d", "scheduled"),

@@ -72,6 +72,87 @@ fn a_flag_lists_those_that_depend_on_it() {
 }
 
 #[test]
+fn several_flags_are_edited_and_enabled_by_one_command() {
+    let node = node(&["flag create g", "flag edit f g --owner ada"]);
+    node.run("flag enable f typo g -e a").exits(3);
+    node.run("policy get f -e a").exits(3);
+    node.run("flag enable f g -e a --at +1d").exits(0);
+    node.run("flag enable f g -e a").exits(0);
+    for flag in ["f", "g"] {
+        node.run(&format!("flag get {flag}")).prints("ada");
+        node.run(&format!("eval {flag} -e a --subject u"))
+            .prints("true");
+        node.run(&format!("pending list -e a --flag {flag}"))
+            .prints("scheduled");
+    }
+    node.run("flag edit f g --remove-tag x")
+        .complains("cannot edit f");
+}
+
+#[test]
+fn a_variant_in_use_names_every_environment() {
+    let node = node(&["env create b", "flag enable f -e a", "flag enable f -e b"]);
+    node.run("flag edit f --remove-variant on")
+        .complains("policy f in a, policy f in b;");
+}
+
+#[test]
+fn a_split_shows_its_attribute() {
+    let node = node(&["flag rollout f -e a on=10,off=90 --bucket-by team"]);
+    node.run("rule list f -e a").prints(" by team");
+}
+
+#[test]
+fn the_end_of_a_trial_names_the_customer() {
+    let node = node(&[
+        "flag target f acme globex -e a --serve on",
+        "flag target f acme -e a --remove --at +1d",
+    ]);
+    node.run("pending list").prints("stop targeting acme");
+    node.run("flag enable f -e a").complains("all targeted");
+}
+
+#[test]
+fn deleting_an_environment_names_all_obstacles() {
+    let node = node(&[
+        "metric create m --kind conversion",
+        "rollout start f -e a --steps 5,100 --every 1d --guard m",
+        "env edit a --protected true",
+    ]);
+    node.run("env delete a --with-policies --yes")
+        .complains("is protected")
+        .complains("the guarded rollout a-");
+    node.run("experiment list -e a").prints("A guard");
+}
+
+#[test]
+fn an_experiment_on_a_new_boolean_says_what_it_does() {
+    let node = node(&["metric create m --kind conversion"]);
+    node.run("experiment start x --flag f --control false --metric m -e a")
+        .complains("also turns it on");
+    node.run("experiment ship x on -e a --dry-run")
+        .prints("shipped: true");
+    node.run("experiment ship x on -e a").exits(0);
+    node.run("experiment list -e a").prints("shipped true");
+}
+
+#[test]
+fn an_error_names_its_option() {
+    let node = node(&[]);
+    for (line, text) in [
+        ("flag disable f -e a --at 2020-01-01T00:00Z", "--at: "),
+        ("flag rollout f -e a on=1 --at 2020-01-01T00:00Z", "--at: "),
+        ("flag rollout f -e a on=1 --rule x", "--rule: "),
+        (
+            "env edit a --staleness-bound 1h",
+            "--staleness-bound: must be from 1s",
+        ),
+    ] {
+        node.run(line).complains(text);
+    }
+}
+
+#[test]
 fn enabling_an_archived_flag_says_that_it_stays_hidden() {
     let node = node(&["flag enable f -e a", "flag archive f"]);
     node.run("flag enable f -e a")
@@ -103,8 +184,13 @@ fn answering(node: &Single, line: &str, answers: &str) -> bool {
 
 #[test]
 fn a_protected_environment_asks_before_an_enable_or_a_delete_only_with_its_setting() {
-    let node = node(&["env edit a --protected true"]);
+    let node = node(&[
+        "env edit a --protected true",
+        "flag edit f --add-tag t",
+        r#"app put shop --value {"tags":["t"]}"#,
+    ]);
     assert!(answering(&node, "flag enable f -e a", "n\n"));
+    node.run("env edit a --protected false").exits(0);
     node.run("env edit a --always-confirm true").exits(0);
     assert!(answering(&node, "flag disable f -e a", "n\n"));
     for line in [
@@ -112,6 +198,7 @@ fn a_protected_environment_asks_before_an_enable_or_a_delete_only_with_its_setti
         "flag enable f -e a -o json",
         "policy delete f -e a",
         "flag delete f --with-policies",
+        "app delete shop",
     ] {
         assert!(!answering(&node, line, "n\n"), "{line}");
     }

@@ -100,7 +100,7 @@ impl ReviewArgs {
                     let invalid: ValidationProblem =
                         serde_json::from_value(failure.problem()).unwrap_or_default();
                     return Err(explained(
-                        failure,
+                        failure.with_option("at"),
                         code,
                         invalid.owner,
                         invalid.field.as_deref(),
@@ -292,6 +292,7 @@ fn explained(
         (Some("percentages"), "add_rule" | "change_rule") => "--serve: ",
         (Some("position"), "move_rule") => "--to: ",
         (Some("position"), _) => "--position: ",
+        (_, "set_percentages") if code == Some(Code::UnknownRule) => "--rule: ",
         _ => "",
     };
     // In JSON, these errors have the CLI's own form, with `exit_code`.

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use pennon_client::api::{Evaluation, EvaluationRequest, Object, ops};
 use pennon_editing::present::explanation::{Tree, tree};
+use pennon_editing::present::words;
 use pennon_raft_store::command::Kind;
 use serde_json::Value;
 
@@ -208,7 +209,9 @@ async fn all(
         listing.add(asking, &page, page.items.iter().map(row).map(Ok))?;
     }
     match asking.terminal.is_table() && listing.rows.is_empty() {
-        true => asking.terminal.note("no active flags in this environment"),
+        true => asking
+            .terminal
+            .note("no active flags in this environment that this token can read"),
         false => listing.print(asking, ["FLAG", "VALUE", "VARIANT", "REASON"])?,
     }
     Ok(enabled)
@@ -238,7 +241,7 @@ pub(crate) fn reason(evaluation: &Evaluation, bucket: Option<String>) -> String 
     let experiment = evaluation
         .experiment
         .as_ref()
-        .map(|key| format!("experiment {key}"));
+        .map(|key| words::experiment(key));
     let parts = [Some(text), bucket, experiment, evaluation.detail.clone()];
     shown(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
 }

@@ -121,7 +121,7 @@ pub enum PendingVerb {
         #[arg(long, value_name = "TIME", value_parser = future_time)]
         at: String,
     },
-    /// Hold back a change
+    /// Pause a change
     Pause(ActionArgs<IdArgs>),
     /// Resume a paused or suspended change
     Resume(ResumeArgs<IdArgs>),
@@ -143,7 +143,7 @@ pub enum RolloutCommand {
     /// Show the latest rollout of a flag
     #[command(alias = "status")]
     Get(PolicyArgs),
-    /// Hold back further steps; the guard keeps watching
+    /// Take no further steps; the guard keeps watching
     Pause(ActionArgs<PolicyArgs>),
     /// Resume a paused or suspended rollout
     Resume(ResumeArgs<PolicyArgs>),

@@ -50,7 +50,10 @@ impl Review {
         why: &WriteArgs,
         operation: &O,
     ) -> Result<WriteArgs, Failure> {
-        let may_ask = self == Self::Print { yes: false } && is_interactive();
+        let may_ask = self == Self::Print { yes: false }
+            && is_interactive()
+            && !why.is_dry_run()
+            && any_always_confirms(asking).await?;
         let is_wanted = match self {
             Self::None => false,
             Self::Print { .. } | Self::PrintWhole => may_ask || asking.terminal.is_table(),
@@ -97,6 +100,20 @@ impl Review {
     }
 }
 
+/// Only then must a write wait for its review, which says whether it touches such an environment.
+async fn any_always_confirms(asking: &Asking) -> Result<bool, Failure> {
+    match asking.list(Kind::Environment, None).await {
+        Ok(all) => Ok(all
+            .items
+            .iter()
+            .any(|one| one.value["always_confirm"] == true)),
+        // Without a quorum, the write would fail in the same way.
+        Err(failure) if failure.exit() == Exit::Unreachable => Err(failure),
+        // The review decides for a token that cannot list them.
+        Err(_) => Ok(true),
+    }
+}
+
 fn print_aside(mut preview: Preview) -> Result<(), Failure> {
     preview.summary = None;
     preview
@@ -123,8 +140,15 @@ pub(super) fn confirm(
     }
     let is_protected = !preview.protected.is_empty() && is_interactive();
     let requests = lacks_approval(&why, preview) && is_interactive();
+    let only_deletes = !preview.changes.is_empty()
+        && preview
+            .changes
+            .iter()
+            .all(|change| change["op"] == "delete");
     let mut question = if requests {
         "Request approval?"
+    } else if only_deletes {
+        "Delete?"
     } else {
         "Save?"
     }

@@ -2,13 +2,14 @@
 
 use clap::{ArgGroup, Args};
 use pennon_client::admin::Response;
-use pennon_client::api::{FlagSelection, Written, ops};
+use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::level::KILL_SWITCHES;
 
 use super::delivery;
-use super::edit::PolicyArgs;
+
 use super::review::Review;
 use super::write::{self, WriteArgs, send};
 use crate::commands::live::LiveArgs;
@@ -21,8 +22,12 @@ use crate::remote::describe;
 
 #[derive(Args, Debug)]
 pub struct EnableCommand {
+    /// Keys of the flags. Each is a change of its own, in this order
+    #[arg(value_name = "FLAG", required = true)]
+    flags: Vec<String>,
+
     #[command(flatten)]
-    policy: PolicyArgs,
+    scope: EnvArgs,
 
     /// Do not ask for confirmation
     #[arg(short, long)]
@@ -68,7 +73,33 @@ pub struct DisableCommand {
 
 impl EnableCommand {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        let PolicyArgs { flag, scope } = &self.policy;
+        if let [flag] = &self.flags[..] {
+            return self.enable(asking, flag).await;
+        }
+        // A mistyped key changes nothing.
+        for flag in &self.flags {
+            asking
+                .get(&ObjectName::new(Kind::Flag.as_str(), None, flag))
+                .await?;
+        }
+        for (at, flag) in self.flags.iter().enumerate() {
+            if let Err(failure) = self.enable(asking, flag).await
+                && !failure.is_finished()
+            {
+                if let rest @ [_, ..] = &self.flags[at + 1..] {
+                    asking.terminal.note(shown(&format!(
+                        "stopped at {flag}, so these stay as they are: {}",
+                        rest.join(", ")
+                    )));
+                }
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    async fn enable(&self, asking: &Asking, flag: &str) -> Result<(), Failure> {
+        let scope = &self.scope;
         let enable = ops::EnableFlag::new(&scope.env, flag);
         let answer = send(
             asking,

@@ -573,7 +573,8 @@ impl WriteArgs {
             Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
             Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
         };
-        self.dry.call(&asking, why.on(operation)).await
+        let response = self.dry.call(&asking, why.on(operation)).await;
+        response.map_err(|failure| failure.with_option("at"))
     }
 
     /// Sends a conditional put, or without a value a delete.

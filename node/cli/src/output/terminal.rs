@@ -490,6 +490,10 @@ pub(crate) fn or_dash(value: Option<impl ToString>) -> String {
 /// Formats the name of an object: `policy dark in production`.
 pub(crate) fn object_name(object: &ObjectName) -> String {
     match &object.environment {
+        Some(environment) if object.kind == "experiment" => format!(
+            "{} in {environment}",
+            pennon_editing::present::words::experiment(&object.key)
+        ),
         Some(environment) => format!("{} {} in {environment}", object.kind, object.key),
         None => format!("{} {}", object.kind, object.key),
     }

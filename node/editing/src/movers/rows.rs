@@ -186,6 +186,7 @@ fn share<'a>(
 ) -> (Option<f64>, String) {
     let shares = comparison.shares(subject, sample_size);
     let in_words = |fraction: f64| match words::rounded(fraction * 100.0) {
+        100.0.. if group.iter().any(|side| side.place == Place::Target) => "all targeted".into(),
         100.0.. => "all".into(),
         percent if !shares.is_sampled && percent > 0.0 => format!("{percent}%"),
         ..1.0 => "under 1%".into(),

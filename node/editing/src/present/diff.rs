@@ -38,12 +38,11 @@ pub fn of(object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
 
 /// The same in the words of the object's flag, so that a boolean serves true or false.
 pub fn in_view(view: &Machine, object: &ObjectId, before: &Value, after: &Value) -> ObjectDiff {
-    with_flag(
-        stored::flag_of(view, object).as_ref(),
-        object,
-        before,
-        after,
-    )
+    let flag = match (object.stored_kind(), after["flag"].as_str()) {
+        (Kind::Experiment, Some(key)) => stored::document(view, &ObjectId::flag(key)),
+        _ => stored::flag_of(view, object),
+    };
+    with_flag(flag.as_ref(), object, before, after)
 }
 
 pub fn with_flag(
@@ -220,7 +219,19 @@ impl Outline {
                 .ok()
                 .map(|policy| words::labelled(flag, policy).into()),
             Kind::Segment => Segment::from_json(value).ok().map(Self::from),
-            Kind::Experiment => ExperimentConfig::deserialize(value).ok().map(Self::from),
+            Kind::Experiment => ExperimentConfig::deserialize(value).ok().map(|mut config| {
+                let phases = config
+                    .phases
+                    .iter_mut()
+                    .flat_map(|phase| &mut phase.variants);
+                for variant in phases
+                    .chain(&mut config.shipped)
+                    .chain([&mut config.control])
+                {
+                    *variant = words::label(flag, variant).into();
+                }
+                config.into()
+            }),
             Kind::Webhook => {
                 let mut webhook = value.clone();
                 crate::secrets::redact(kind, &mut webhook);

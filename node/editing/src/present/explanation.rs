@@ -158,7 +158,7 @@ impl Tree {
         let mut text = rule_name(rule);
         let clauses = list(&rule["clauses"]);
         if clauses.is_empty() {
-            text.push_str(", without clauses");
+            text.push_str(", without conditions");
         }
         if rule["holds"] == true {
             text += &format!(": serves {}", name(serves));
@@ -202,7 +202,10 @@ impl Tree {
             };
             return format!("attribute missing{either}");
         }
-        let shown = json(found, FOUND_CHARS_MAX);
+        let shown = match (clause.attribute.as_deref(), found.as_u64()) {
+            (Some("$now"), Some(now_ms)) => crate::time::in_words(now_ms),
+            _ => json(found, FOUND_CHARS_MAX),
+        };
         if step["outcome"] != "wrong_type" {
             return format!("it is {shown}");
         }
@@ -261,7 +264,7 @@ impl Tree {
         for rule in list(&segment["rules"]) {
             let (clauses, share) = (list(&rule["clauses"]), &rule["rollout"]);
             let everybody = match clauses.is_empty() {
-                true => ", without clauses",
+                true => ", without conditions",
                 false => "",
             };
             let text = format!("{}{everybody}", rule_name(rule));

@@ -71,11 +71,14 @@ pub fn describe(
     let shares = RuleShare::stored(view, object, &policy);
     let rules = rules.map(|(at, one)| {
         let mut described = rule(at, one, &owners);
+        described.serves += &words::split_by(&one.serve);
         if let Some(share) = shares.iter().find(|share| share.rule == at) {
             described.condition += &format!(" ({}% of subjects)", words::rounded(share.percent()));
         }
         described
     });
+    let mut default = words::serve(&policy.default);
+    default.extend(detailed.then(|| words::split_by(&policy.default)));
     Some(build!(FlagDescription {
         key: object.key().into(),
         project: flag.project.clone(),
@@ -90,7 +93,7 @@ pub fn describe(
         activity: activity.collect(),
         rules: rules.collect(),
         dependents: detailed.then(|| dependents(view, caller, object)),
-        default: words::serve(&policy.default)
+        default
     }))
 }
 

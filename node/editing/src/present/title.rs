@@ -1,7 +1,9 @@
 //! What a change does, in one line: the title of an entry in a timeline.
 
-use pennon_evaluator::Version;
+use std::collections::BTreeMap;
+
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
+use pennon_evaluator::{Target, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
@@ -10,7 +12,7 @@ use pennon_raft_store::values::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::words::{cut, is_variant_first, label, labelled, serve, shares};
+use super::words::{cut, is_variant_first, label, labelled, name, serve, shares, some_of};
 use super::{diff, sentence};
 use crate::stored::flag_of;
 
@@ -218,13 +220,45 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
     if before.is_none_or(|policy| policy.default != after.default) {
         parts.push(format!("serve {} by default", serve(&after.default)));
     }
-    if before.map_or(&[][..], |policy| &policy.targets) != after.targets {
-        parts.push("change the individual targets".into());
-    }
+    parts.extend(of_targets(
+        before.map_or(&[], |policy| &policy.targets),
+        &after.targets,
+    ));
     if before.map_or(&[][..], |policy| &policy.prerequisites) != after.prerequisites {
         parts.push("change the prerequisites".into());
     }
     parts
+}
+
+fn of_targets<'a>(before: &'a [Target], after: &'a [Target]) -> Vec<String> {
+    const NAMED_MAX: usize = 3;
+    if before == after {
+        return Vec::new();
+    }
+    let [old, new] = [before, after].map(|targets| {
+        BTreeMap::from_iter(
+            targets
+                .iter()
+                .flat_map(|one| one.subjects.iter().map(|key| (key, &one.variant))),
+        )
+    });
+    let mut changed = BTreeMap::<_, Vec<_>>::new();
+    for key in old
+        .keys()
+        .filter(|key| !new.contains_key(*key))
+        .chain(new.keys())
+    {
+        if old.get(key) != new.get(key) {
+            changed
+                .entry(new.get(key))
+                .or_default()
+                .push(name(key).into_owned());
+        }
+    }
+    Vec::from_iter(changed.into_iter().map(|(variant, keys)| match variant {
+        Some(variant) => format!("serve {} to {}", name(variant), some_of(&keys, NAMED_MAX)),
+        None => format!("stop targeting {}", some_of(&keys, NAMED_MAX)),
+    }))
 }
 
 /// The added rules, or else the removed ones. Nothing if the members change too, so that the diff says it all.

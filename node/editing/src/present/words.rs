@@ -198,6 +198,22 @@ pub(crate) fn is_variant_first(rule: &Rule) -> bool {
     Ramp::has_written(rule) && salt.is_none_or(|salt| salt.trim_end_matches("-canary") == own_salt)
 }
 
+/// Names an experiment, or the guarded rollout that measures with it.
+pub fn experiment(key: &str) -> String {
+    match Ramp::is_name(key) {
+        true => format!("guarded {key}"),
+        false => format!("experiment {key}"),
+    }
+}
+
+/// ` by team`, for a split that hashes an attribute.
+pub(crate) fn split_by(serve: &Serve) -> String {
+    match serve.rollout().map(|split| split.bucketing.attribute()) {
+        None | Some(pennon_evaluator::SUBJECT_KEY) => String::new(),
+        Some(attribute) => format!(" by {}", name(attribute)),
+    }
+}
+
 /// A variant, or the percentage of each.
 pub(crate) fn serve(serve: &Serve) -> String {
     if let Some(variant) = serve.variant() {
@@ -206,10 +222,7 @@ pub(crate) fn serve(serve: &Serve) -> String {
     let mut text = shares(serve).join(" / ");
     let experiment = serve.rollout().and_then(|one| one.experiment.as_ref());
     if let Some(experiment) = experiment {
-        text += &match Ramp::is_name(experiment.key.as_str()) {
-            true => format!(" in guarded {}", experiment.key),
-            false => format!(" in experiment {}", experiment.key),
-        };
+        text += &format!(" in {}", self::experiment(experiment.key.as_str()));
         let holdout = experiment.holdout.iter();
         text.extend(holdout.map(|key| format!(", except holdout {key}")));
     }

@@ -115,7 +115,7 @@ pub struct EnvironmentFields {
     /// Ask for confirmation and a reason before an edit
     #[arg(long, value_name = "BOOL")]
     protected: Option<bool>,
-    /// If it is protected, also ask on a terminal before enable, put, delete, change and undo --to
+    /// Protect it, and also ask on a terminal before enable, put, delete, change and undo --to
     #[arg(long, value_name = "BOOL")]
     always_confirm: Option<bool>,
     /// Require another person's approval for changes
@@ -148,8 +148,9 @@ impl EnvironmentFields {
         let bound_ms = self
             .staleness_bound
             .map(|bound| u64::try_from(bound.as_millis()).unwrap_or(u64::MAX));
+        let protected = self.protected.or(self.always_confirm.filter(|asks| *asks));
         let given = json!({
-            "name": self.name, "description": self.description, "protected": self.protected,
+            "name": self.name, "description": self.description, "protected": protected,
             "require_approval": self.require_approval, "hold_disables": self.hold_disables,
             "protect_read_flags": self.protect_read_flags, "staleness_bound_ms": bound_ms,
             "live_review": self.live_review, "always_confirm": self.always_confirm,
@@ -158,5 +159,11 @@ impl EnvironmentFields {
         review
             .save(asking, draft(&object, base, value), "edit")
             .await
+            .map_err(|failure| {
+                match failure.problem()["faults"][0]["pointer"] == "/staleness_bound_ms" {
+                    true => failure.reworded("--staleness-bound: must be from 1s to 10m".into()),
+                    false => failure,
+                }
+            })
     }
 }

@@ -1,5 +1,7 @@
 //! The `pennon flag` commands that edit targeting.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand, ValueEnum};
 use pennon_client::api::{
     DescribeRequest, DuplicateEdit, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
@@ -22,7 +24,7 @@ use crate::remote::describe;
 
 #[derive(Debug, Subcommand)]
 pub enum EditVerb {
-    /// Change the description, tags, variants, schema, project or owner of a flag
+    /// Change the description, tags, variants, schema, project or owner of flags
     Edit {
         #[command(flatten)]
         fields: FlagFields,
@@ -40,7 +42,7 @@ caller's default or has too little, the variants in use do. A disabled flag stay
         #[command(flatten)]
         policy: PolicyArgs,
         /// Percentages, with up to three decimals
-        #[arg(required = true, value_name = "VARIANT=PERCENT")]
+        #[arg(required = true, value_name = "VARIANT=PERCENT", value_delimiter = ',')]
         shares: Vec<String>,
         /// Change this rule, by position or id, instead of the default
         #[arg(long)]
@@ -126,8 +128,10 @@ caller's default or has too little, the variants in use do. A disabled flag stay
 
 For a browser token, a server-only flag looks like one that does not exist.")]
     Visibility {
+        /// Key of the flag
+        flag: String,
         #[command(flatten)]
-        flag: Definition,
+        review: ReviewArgs,
         /// Which tokens can evaluate it
         #[arg(help_heading = None::<&str>)]
         visibility: Visibility,
@@ -136,8 +140,9 @@ For a browser token, a server-only flag looks like one that does not exist.")]
 
 #[derive(Args, Debug)]
 pub struct Definition {
-    /// Key of the flag
-    flag: String,
+    /// Keys of the flags, which change in one version
+    #[arg(value_name = "FLAG", required = true)]
+    flags: Vec<String>,
     #[command(flatten)]
     review: ReviewArgs,
 }
@@ -260,7 +265,15 @@ impl EditVerb {
                 };
                 flag.save(asking, summary, archive).await
             }
-            Self::Visibility { flag, visibility } => {
+            Self::Visibility {
+                flag,
+                review,
+                visibility,
+            } => {
+                let flag = Definition {
+                    flags: vec![flag],
+                    review,
+                };
                 let hide = |one: &mut Flag| {
                     one.server_only = visibility == Visibility::ServerOnly;
                     Ok(())
@@ -276,14 +289,28 @@ impl Definition {
         &self,
         asking: &Asking,
         summary: &str,
-        edit: impl FnOnce(&mut Flag) -> Result<(), Failure>,
+        edit: impl Fn(&mut Flag) -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        let place = ObjectName::new(Kind::Flag.as_str(), None, &self.flag);
-        let base = asking.get(&place).await?.value;
-        let mut flag: Flag = document(&base)?;
-        edit(&mut flag)?;
-        let value = flag.to_json_like(&base);
-        let request = draft(&place, base, value);
+        let mut drafts = Vec::new();
+        for key in BTreeSet::from_iter(&self.flags) {
+            let place = ObjectName::new(Kind::Flag.as_str(), None, key);
+            let base = asking.get(&place).await?.value;
+            let mut flag: Flag = document(&base)?;
+            edit(&mut flag).map_err(|failure| match self.flags.len() {
+                1 => failure,
+                _ => failure.beginning(format!("cannot edit {key}, so nothing was changed")),
+            })?;
+            let value = flag.to_json_like(&base);
+            drafts.extend(draft(&place, base, value).draft);
+        }
+        let request = match drafts.len() {
+            1 => build!(PreviewRequest {
+                draft: drafts.pop()
+            }),
+            _ => build!(PreviewRequest {
+                drafts: Some(drafts)
+            }),
+        };
         self.review.save(asking, request, summary).await
     }
 }

@@ -151,7 +151,7 @@ pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Valu
         "string" => text.into(),
         _ => document::json(text).map_err(|why| {
             Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
-                .hint("For string values, use --type string.")
+                .hint("Plain text needs a flag that was created with --type string.")
         })?,
     };
     Ok((name.to_owned(), value))

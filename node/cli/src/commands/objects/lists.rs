@@ -1,5 +1,6 @@
 //! Lists of objects, whole or as tables, and the words in which a table sums an object up.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use pennon_client::admin::Response;
@@ -7,15 +8,16 @@ use pennon_client::api::{
     Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
 };
 use pennon_editing::edits::list;
-use pennon_editing::present::diff;
+use pennon_editing::present::{diff, words};
 pub(crate) use pennon_editing::time::moment;
 use pennon_evaluator::Setting;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch};
+use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch, Ramp};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
 use crate::commands::change_sets::id_of;
+use crate::commands::edit::document;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::remote::connection::{Asking, decode, objects, unexpected};
@@ -195,8 +197,13 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
     let mut pages = asking.admin.call_pages(objects(kind, env));
     while let Some(page) = pages.next().await? {
         let flags = describe(asking, described_in, &page.items).await?;
-        let rows = page.items.iter();
-        let rows = rows.filter_map(|item| row(&columns, item, flags.get(&item.key)).transpose());
+        let mut items = Cow::from(&page.items);
+        if kind == Kind::Experiment && asking.terminal.is_table() {
+            items = as_shown(asking, &page.items).await?.into();
+        }
+        let rows = items
+            .iter()
+            .filter_map(|item| row(&columns, item, flags.get(&item.key)).transpose());
         listing.add(asking, &page, rows)?;
     }
     // Settings that are not stored are listed too.
@@ -208,6 +215,24 @@ pub(crate) async fn run(asking: &Asking, kind: Kind, env: Option<&str>) -> Resul
         }
     }
     listing.print(asking, columns.iter().map(|column| column.0))
+}
+
+/// Marks the guards of rollouts among experiments, and labels a shipped variant.
+async fn as_shown(asking: &Asking, experiments: &[Object]) -> Result<Vec<Object>, Failure> {
+    let mut shown = experiments.to_vec();
+    for one in &mut shown {
+        let config: ExperimentConfig = decode(&one.value)?;
+        if Ramp::is_name(&one.key) {
+            one.value["description"] = "A guard; see pennon rollout list".into();
+        }
+        let name = ObjectName::new(Kind::Flag.as_str(), None, &config.flag);
+        if let Some(variant) = &config.shipped
+            && let Some(flag) = asking.find(&name).await?
+        {
+            one.value["shipped"] = words::label(Some(&document(&flag.value)?), variant).into();
+        }
+    }
+    Ok(shown)
 }
 
 /// Prints a table.

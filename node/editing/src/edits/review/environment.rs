@@ -53,10 +53,24 @@ impl Editor {
         let target = self.object(Kind::Environment, None, &edit.environment)?;
         let key = EnvironmentKey::try_from(edit.environment.as_str()).map_err(invalid)?;
         self.check_exists(&target)?;
+        let mut obstacles = Vec::new();
         if stored::value(&self.view, &target)["protected"] == true {
-            return Err(invalid(format!(
-                "{key} is protected; turn that setting off first"
-            )));
+            obstacles.push(format!("{key} is protected; turn that setting off first"));
+        }
+        for (id, change) in self.view.unfinished() {
+            let guard = ObjectId::experiment(key.clone(), change.experiment_name(false));
+            if change.state.is_open()
+                && change.rollout.is_some()
+                && self.view.object(&guard).is_some()
+                && self.caller.may_see_pending(&self.view, id)
+            {
+                obstacles.push(format!(
+                    "the guarded rollout {id} is running; cancel it first"
+                ));
+            }
+        }
+        if !obstacles.is_empty() {
+            return Err(invalid(obstacles.join(", and ")));
         }
         let mut edited = Edited::default();
         for kind in [Kind::Experiment, Kind::Policy, Kind::Segment] {
