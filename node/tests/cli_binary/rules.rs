@@ -103,6 +103,17 @@ fn a_split_shows_its_attribute() {
 }
 
 #[test]
+fn a_moved_rule_has_a_title_in_words() {
+    let node = node(&[]);
+    for when in ["a in x", "b in y"] {
+        node.run_with("rule add f -e a --serve on --when", &[when])
+            .exits(0);
+    }
+    node.run("rule move f 2 --to 1 -e a --at +1d").exits(0);
+    node.run("pending list").prints("reorder the rules");
+}
+
+#[test]
 fn the_end_of_a_trial_names_the_customer() {
     let node = node(&[
         "flag target f acme globex -e a --serve on",

@@ -217,6 +217,9 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
         true => "end the rollout".into(),
         false => format!("remove the rule: {}", sentence::of(&rule.when)),
     }));
+    if added.is_empty() && old_rules.len() == after.rules.len() && old_rules != after.rules {
+        parts.push("reorder the rules".into());
+    }
     if before.is_none_or(|policy| policy.default != after.default) {
         parts.push(format!("serve {} by default", serve(&after.default)));
     }
