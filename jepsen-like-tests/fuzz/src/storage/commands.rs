@@ -158,7 +158,7 @@ fn loaded(machine: &Machine) -> Machine {
     loaded.loaded(&head).unwrap()
 }
 
-fn e() -> EnvironmentKey {
+pub(crate) fn e() -> EnvironmentKey {
     "e".parse().unwrap()
 }
 

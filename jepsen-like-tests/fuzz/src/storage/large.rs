@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use pennon_evaluator::{MemberAction, MemberEdit, Patch};
-use pennon_raft_store::changes::Line;
+use pennon_raft_store::changes::{Line, Spared};
 use pennon_raft_store::codec::{self, HEADER_LEN};
 use pennon_raft_store::command::{Batch, Command, CompiledChange, Expected, ObjectId, Verdict};
 use pennon_raft_store::level::LARGE_VALUES;
@@ -106,6 +106,32 @@ pub(crate) fn patched_lines() -> Vec<Vec<u8>> {
     let undo = Patch::between(value.as_bytes(), value.replace("ada", "").as_bytes());
     let lines = [undo, None].map(|undo| codec::encode(FORMAT, &(&change, true, undo)).unwrap());
     lines.map(|line| line[HEADER_LEN..].to_vec()).to_vec()
+}
+
+/// What stays of an object's trimmed history lines.
+pub(crate) fn spared_record(body: &[u8], seen: &mut Seen) {
+    let bytes = wrapped(body);
+    let read = || codec::decode::<Spared>(FORMAT, &bytes);
+    let Ok(spared) = DECODING.bounds_reading(bytes.len(), read) else {
+        return seen.note("unreadable");
+    };
+    seen.note("record");
+    assert_eq!(
+        codec::encode(FORMAT, &spared).unwrap(),
+        bytes,
+        "I4: two forms of one record"
+    );
+}
+
+pub(crate) fn spared_records() -> Vec<Vec<u8>> {
+    let lines = patched_lines()
+        .into_iter()
+        .map(|body| codec::decode(FORMAT, &wrapped(&body)).unwrap());
+    let spared = Spared {
+        lines: lines.collect(),
+        fingerprints: vec![1, 2],
+    };
+    vec![codec::encode(FORMAT, &spared).unwrap()[HEADER_LEN..].to_vec()]
 }
 
 /// An excerpt as it is encoded, to reach its private states.

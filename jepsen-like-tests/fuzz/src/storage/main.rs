@@ -17,6 +17,7 @@ mod commands;
 mod events;
 mod files;
 mod large;
+mod lists;
 mod log;
 mod peers;
 mod relays;
@@ -110,6 +111,22 @@ const TARGETS: &[Target] = &[
         form: Form::Bytes(0),
         run: large::patched_state,
         seeds: large::patched_states,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "spared_record",
+        form: Form::Bytes(0),
+        run: large::spared_record,
+        seeds: large::spared_records,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
+        name: "updated_list",
+        form: Form::Bytes(0),
+        run: lists::updated_list,
+        seeds: lists::updated_lists,
         answers: &[],
         cases: 0,
     },

@@ -44,6 +44,7 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
     let seeds = [
         r#"{"firings":[{"name":"errors","fingerprint":"a1","started_ms":5}],"forgotten_ms":1}"#,
         r#"{"requested_ms":5}"#,
+        r#"{"complete_until":"2030-01-01T00:00:00Z"}"#,
         r#"{"flag":"f","control":"off","metrics":["m"],"auto_end":true,"stop_early":true,"target_effect":0.05}"#,
         r#"{"by":"ada","at_ms":5,"reason":"errors","version":7,"hold":true}"#,
         r#"{"pauses":[{"since_ms":1,"until_ms":2,"cause":"off"},{"since_ms":3,"cause":"off"}]}"#,
