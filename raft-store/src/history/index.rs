@@ -8,7 +8,7 @@ use super::{Keep, spared};
 #[derive(Debug, Default)]
 pub(super) struct Index {
     lines: BTreeMap<Vec<u8>, Records>,
-    /// The objects with a [spared](super::spared) record.
+    /// The objects with a [spared] record.
     spared: BTreeSet<Vec<u8>>,
 }
 
