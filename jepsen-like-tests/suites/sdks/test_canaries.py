@@ -135,7 +135,7 @@ def test_a_crashing_variant_hits_two_of_twenty_hosts(
 
         until(lambda: len(change()["canary"]["services"]), 5)
         cluster.cli("rollout resume risky -e production")
-        until(lambda: len(times("withdrawn")), 2)
+        until(lambda: len(times("withdrawn")), 2, minutes=5)
         until(lambda: change()["state"], "rolled_back")
         until(lambda: Counter(one.is_up for one in fleet), {True: 20})
 

@@ -388,7 +388,9 @@ impl Situation<'_> {
             self.canaries(hosts)
                 .any(|(name, host)| self.obstacle(name, host, recycles).is_some())
         });
-        let may_return = self.ago((2 * self.fleet.calm_ms).max(RESTART_MIN_MS)) < withdrawn_ms;
+        // A restarted host qualifies only with its next report. Until then, a retry would crash further hosts.
+        let return_ms = RESTART_MIN_MS + choice::STARTUP_MS + REPORT_DELAY_MS;
+        let may_return = self.ago((2 * self.fleet.calm_ms).max(return_ms)) < withdrawn_ms;
         let has_wave = self
             .watched()
             .any(|(_, hosts)| self.fleet.wave(hosts.values(), calm_from_ms).is_some());

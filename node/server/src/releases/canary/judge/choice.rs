@@ -10,7 +10,7 @@ use pennon_raft_store::values::CanaryAction;
 use super::{CanaryVerdict, Host, Hosts, Situation, listed, wait};
 
 /// A report within this time of a start may have only the reads of the startup.
-const STARTUP_MS: u64 = 20_000;
+pub(super) const STARTUP_MS: u64 = 20_000;
 const NO_READER: &str = "no host has reported reading the flag since the rollout began. Reads of all flags, \
     reads as a prerequisite, and clients that run on demand or are older than 0.4.0 do not count. \
     Advancing the rollout skips the canary, and nothing has been tested then";
