@@ -129,9 +129,13 @@ impl Core {
         if backend == Some(Backend::ClickHouse) {
             let mut summed = self.clickhouse_sums(&query, deadline).await?;
             // Only a node's own events show a stalled import. ClickHouse must stay usable if they cannot be read.
-            if let Ok(local) = self.local_sums(query).await {
-                summed.arrivals = local.arrivals;
+            match self.local_sums(query).await {
+                Ok(local) => summed.arrivals = local.arrivals,
+                Err(why) => summed.sums.incomplete.push(format!(
+                    "outcomes may have stopped arriving; this node cannot read its events to check: {why}"
+                )),
             }
+
             return Ok((Backend::ClickHouse, summed));
         }
         let mut local = self.local_sums(query.clone()).await?;
