@@ -204,7 +204,6 @@ impl Hub {
             queued: VecDeque::new(),
             ended: false,
             unreported: None,
-            session: None,
             reads: Reads {
                 format: pennon_evaluator::STATE_FORMAT,
                 patch: false,
@@ -351,8 +350,6 @@ pub struct Streaming {
     /// Held for a client that does not report its usage.
     #[doc(hidden)]
     pub unreported: Option<Arc<str>>,
-    #[doc(hidden)]
-    pub session: Option<StreamSession>,
 }
 
 /// What a stream's client may say.
@@ -395,18 +392,22 @@ impl Streaming {
         self.open.seat.set_on_demand();
     }
 
+    /// Keeps the stream in the roster until it ends.
+    #[doc(hidden)]
+    pub fn set_session(&mut self, session: StreamSession) {
+        self.open.seat.session = Some(session);
+    }
+
     /// Where receipts go that come by the stream itself.
     #[doc(hidden)]
     pub fn receiving(&self) -> Receiving {
+        let seat = &self.open.seat;
         Receiving {
             hub: self.open.hub.clone(),
             environment: self.subscription.scope.environment.clone(),
-            client: self.open.seat.client(),
-            stream: self.open.seat.number(),
-            roster: self
-                .session
-                .as_ref()
-                .map(|session| session.sessions.clone()),
+            client: seat.client(),
+            stream: seat.number(),
+            roster: seat.session.as_ref().map(|one| one.sessions.clone()),
         }
     }
 
@@ -453,7 +454,7 @@ impl Streaming {
     /// Ends the stream after what is queued.
     fn end(&mut self) {
         self.ended = true;
-        if let Some(session) = &mut self.session {
+        if let Some(session) = &mut self.open.seat.session {
             session.is_ended_by_node = true;
         }
     }

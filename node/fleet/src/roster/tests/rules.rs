@@ -1,6 +1,10 @@
+use std::pin::pin;
+use std::task::{Context, Wake, Waker};
+
 use super::*;
 use crate::protocol::calls::RosterCall;
 use crate::protocol::sessions::Mark;
+use crate::streams::hub::receipts::{Receipts, Start};
 
 /// A service whose processes on these hosts have run for an hour.
 fn running<const N: usize>(hosts: [&str; N]) -> (World, [Process; N]) {
@@ -370,4 +374,37 @@ fn details_and_marks_reach_another_member() {
     let sent = Some((NODE_RUN, world.table().everything()));
     let bytes = RosterCall::encode_response(sent.clone()).unwrap();
     assert_eq!(RosterCall::decode_response(&bytes), Ok(sent));
+}
+
+#[test]
+fn a_stream_ends_in_the_roster_before_a_receipt_stops_waiting_for_it() {
+    struct RosterReader {
+        sessions: Arc<LocalSessions>,
+        seen: Mutex<Vec<Presence>>,
+    }
+
+    impl Wake for RosterReader {
+        fn wake(self: Arc<Self>) {
+            let sessions = self.sessions.changes_after(0).sessions;
+            let presences = sessions.iter().map(|(_, session)| session.presence);
+            self.seen.lock().unwrap().extend(presences);
+        }
+    }
+
+    let world = World::new();
+    let Process { key, stream, .. } = world.start("shop", "a");
+    let receipts = Arc::new(Receipts::new(Start::default(), None));
+    let (mut seat, _) = receipts.sit(&key.0, Some(&key.1), Box::new(Duration::default));
+    seat.session = Some(stream);
+    let reader = Arc::new(RosterReader {
+        sessions: world.node.clone(),
+        seen: Mutex::default(),
+    });
+    let waker = Waker::from(reader.clone());
+    let mut receipt = pin!(receipts.delivered(&key.0, Version::MAX));
+    let waiting = receipt.as_mut().poll(&mut Context::from_waker(&waker));
+    assert!(waiting.is_pending());
+
+    drop(seat);
+    assert_eq!(*reader.seen.lock().unwrap(), [Presence::Closed]);
 }

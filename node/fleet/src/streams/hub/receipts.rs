@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 
 use crate::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
 pub use crate::protocol::messages::{Count, Known, Present, Roll};
+use crate::roster::StreamSession;
 
 /// How long an evaluator is remembered after it left, at least as long as it could act on what it
 /// had as if that were fresh.
@@ -109,6 +110,8 @@ pub(crate) struct Seat {
     is_on_demand: bool,
     bound: Option<Duration>,
     now: Box<dyn Fn() -> Duration + Send + Sync>,
+    /// The same stream in the roster.
+    pub(crate) session: Option<StreamSession>,
 }
 
 impl Receipts {
@@ -188,6 +191,7 @@ impl Receipts {
             is_on_demand: false,
             bound: None,
             now,
+            session: None,
         };
         (seat, floor)
     }
@@ -535,6 +539,8 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
+        // The roster must learn first. A receipt reads it after the tallies, and trusts them for a stream that it shows as open.
+        drop(self.session.take());
         let mut inner = self.receipts.lock();
         inner.generation += 1;
         let Some(here) = inner.environments.get_mut(&self.environment) else {

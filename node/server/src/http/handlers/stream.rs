@@ -130,7 +130,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         let key = (environment, client);
         let version = since.unwrap_or(Version::ZERO);
         let breakage = call.breakage.clone().unwrap_or_default();
-        streaming.session = Some(plane.sessions.note_stream(
+        streaming.set_session(plane.sessions.note_stream(
             key.clone(),
             version,
             profile,
