@@ -141,6 +141,8 @@ pub struct Arena {
     /// Held by the one fault that has a node lose its directory, or lag behind the others' logs: with two at a
     /// time, those left could decide nothing, not even who is a member.
     losing: tokio::sync::Mutex<()>,
+    /// Held while a node has a new address. Two such nodes can find each other only through a third.
+    moving: tokio::sync::Mutex<()>,
     /// Held by the one fault that moves clocks.
     clocks: tokio::sync::Mutex<()>,
     tally: Mutex<Tally>,
@@ -169,6 +171,7 @@ impl Arena {
             links: links::Links::default(),
             disks,
             losing: tokio::sync::Mutex::default(),
+            moving: tokio::sync::Mutex::default(),
             clocks: tokio::sync::Mutex::default(),
             tally: Mutex::default(),
         })

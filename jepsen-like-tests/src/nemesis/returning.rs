@@ -113,6 +113,9 @@ async fn copied_directory(act: &mut Act) -> Result<()> {
 /// The node moves back afterwards, because the new address has no proxies.
 async fn new_address(act: &mut Act) -> Result<()> {
     let arena = Arc::clone(&act.arena);
+    let Ok(_alone) = arena.moving.try_lock() else {
+        return Err(Failure::new("another node has a new address"));
+    };
     let fleet = &arena.fleet;
     // A former leader has nobody to follow, so it has the hardest way back.
     let wanted = match act.chance(3) {
@@ -133,7 +136,7 @@ async fn new_address(act: &mut Act) -> Result<()> {
         let cluster = view(fleet).await.unwrap_or_default();
         member(&cluster, name).is_some_and(|member| member["peer"] == *address)
     };
-    // Other faults can delay it for any time, but they all end with the run.
+    // Other faults can delay it for any time, but they all end, some only a while after the run.
     let mut end = Instant::now() + REJOINS_MAX;
     loop {
         if is_known().await {
@@ -141,7 +144,7 @@ async fn new_address(act: &mut Act) -> Result<()> {
             act.rest(act.planned.lasts).await;
             break;
         }
-        if arena.tally().now.len() > 1 && !act.is_over() {
+        if arena.tally().now.len() > 1 {
             end = Instant::now() + REJOINS_MAX;
         }
         if Instant::now() >= end {
