@@ -132,10 +132,10 @@ impl Core {
             match self.local_sums(query).await {
                 Ok(local) => summed.arrivals = local.arrivals,
                 Err(why) => summed.sums.incomplete.push(format!(
-                    "outcomes may have stopped arriving; this node cannot read its events to check: {why}"
+                    "outcomes may have stopped arriving; \
+                     this node cannot read its events to check: {why}"
                 )),
             }
-
             return Ok((Backend::ClickHouse, summed));
         }
         let mut local = self.local_sums(query.clone()).await?;
