@@ -13,9 +13,13 @@ use super::fleet::{CALM_MAX_MS, Fleet};
 const REPLACEMENT_MS: u64 = 20_000;
 /// A supervisor gets at least this long to restart a process.
 pub(super) const RESTART_MIN_MS: u64 = 60_000;
-/// A host recycles its workers if it has replaced some on so many occasions within this time.
+/// A host recycles its workers if it has replaced some at the routine age on so many occasions within this time.
 const RECYCLING_OCCASIONS: usize = 3;
 const RECYCLING_HISTORY_MS: u64 = 3 * 3_600_000;
+/// Deploys do not explain so many occasions within that time.
+const FREQUENT_OCCASIONS: usize = 12;
+/// A worker that has run for this share of the usual time was recycled. Without jitter, a host's workers all are at once.
+pub(super) const FULL_LIFE: f64 = 0.8;
 /// Chance explains a silence until the earlier rate would have given so many reads.
 const MISSED_READS_MIN: u64 = 20;
 /// How far back missed reports count.
@@ -189,25 +193,46 @@ impl Host {
         lengths.sum()
     }
 
+    fn replaced_before(&self, at_ms: u64) -> &[Process] {
+        let position = |ms| self.replaced.partition_point(|exit| exit.seen_ms < ms);
+        &self.replaced[position(at_ms.saturating_sub(RECYCLING_HISTORY_MS))..position(at_ms)]
+    }
+
+    /// The age from which the end of a worker could be a routine at that time. Recycling limits a worker's life, while a
+    /// deploy ends it at any age.
+    pub(super) fn routine_age_ms(&self, at_ms: u64) -> u64 {
+        let exits = self.replaced_before(at_ms);
+        if has_occasions(exits.iter(), FREQUENT_OCCASIONS) {
+            return 0;
+        }
+        let lives_ms = exits
+            .iter()
+            .map(|exit| exit.seen_ms.saturating_sub(exit.started_ms));
+        (FULL_LIFE * lives_ms.max().unwrap_or(0) as f64) as u64
+    }
+
     /// Whether it was replacing its workers as a routine at that time. A host that has been quiet for twice as long as its
     /// exits took had an incident, such as an earlier canary.
     pub(super) fn is_recycled_at(&self, at_ms: u64) -> bool {
-        let position = |ms| self.replaced.partition_point(|exit| exit.seen_ms < ms);
-        let exits =
-            &self.replaced[position(at_ms.saturating_sub(RECYCLING_HISTORY_MS))..position(at_ms)];
+        let exits = self.replaced_before(at_ms);
         let (Some(first), Some(last)) = (exits.first(), exits.last()) else {
             return false;
         };
-        // One deploy is one occasion, however many workers the host has.
-        let mut rest = exits[1..].iter();
-        let mut occasions = std::iter::successors(Some(first), |earlier| {
-            rest.find(|exit| {
-                exit.started_ms >= earlier.seen_ms || exit.seen_ms > earlier.seen_ms + CALM_MAX_MS
-            })
-        });
-        occasions.nth(RECYCLING_OCCASIONS - 1).is_some()
+        let age_ms = self.routine_age_ms(at_ms);
+        let routine = exits.iter().filter(|exit| exit.has_lived(age_ms));
+        has_occasions(routine, RECYCLING_OCCASIONS)
             && at_ms <= last.seen_ms + 2 * (last.seen_ms - first.seen_ms)
     }
+}
+
+/// One deploy is one occasion, however many workers the host has.
+fn has_occasions<'a>(mut exits: impl Iterator<Item = &'a Process>, count: usize) -> bool {
+    let mut occasions = std::iter::successors(exits.next(), |earlier| {
+        exits.find(|exit| {
+            exit.started_ms >= earlier.seen_ms || exit.seen_ms > earlier.seen_ms + CALM_MAX_MS
+        })
+    });
+    occasions.nth(count - 1).is_some()
 }
 
 fn replaced(by_start: &[Process], now_ms: u64) -> Vec<Process> {

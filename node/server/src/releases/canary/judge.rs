@@ -14,7 +14,7 @@ use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Hosts};
-use super::host::{Host, RESTART_MIN_MS};
+use super::host::{FULL_LIFE, Host, RESTART_MIN_MS};
 
 const MINUTE_MS: u64 = 60_000;
 /// A long step takes restarts for a routine after this time, because the roster may have lost the earlier ones.

@@ -36,6 +36,8 @@ enum Variant {
 #[derive(Clone, Copy, Debug)]
 enum Disturbance {
     RecentDeploy,
+    /// On average, for hours before the rollout and during it.
+    HourlyDeploys,
     TripledTraffic,
     Outage,
     CrashingDeploy,
@@ -77,6 +79,14 @@ impl Scenario {
             requests_per_minute: 60.0,
             reads_per_request: 1 + rng.random_range(0..3) * 20,
             has_metric: rng.random_bool(0.5),
+        }
+    }
+
+    fn often_deployed(variant: Variant, rng: &mut StdRng) -> Self {
+        Self {
+            disturbance: Some(Disturbance::HourlyDeploys),
+            every_ms: 20 * MINUTE,
+            ..Self::single(variant, rng)
         }
     }
 
@@ -248,6 +258,26 @@ fn a_variant_that_crashes_late_never_passes() {
         )
     };
     assert!(outcomes("crashes, one service", scenario, stops_at_once)(Outcome::RolledBack) >= 80.0);
+}
+
+#[test]
+fn frequent_deploys_rarely_hide_a_late_crash() {
+    let variant = Variant::Crashes {
+        after_ms: 15 * MINUTE,
+    };
+    let scenario = |rng: &mut _| Scenario::often_deployed(variant, rng);
+    let percent = outcomes("crashes, hourly deploys", scenario, anything);
+    // By chance, deploys can be as regular as recycling, and the crash can come at the same age.
+    assert!(percent(Outcome::Passed) <= 2.0);
+}
+
+#[test]
+fn frequent_deploys_rarely_roll_back_a_healthy_variant() {
+    let scenario = |rng: &mut _| Scenario::often_deployed(Variant::Healthy, rng);
+    let percent = outcomes("healthy, hourly deploys", scenario, anything);
+    // Three deploys that overlap look like a crash loop.
+    assert!(percent(Outcome::RolledBack) <= 8.0);
+    assert!(percent(Outcome::Passed) >= 80.0);
 }
 
 #[test]

@@ -583,6 +583,50 @@ fn recycled_workers_fail_a_canary_only_if_they_end_early() {
     contains(judge_with(&canary, true, &rows, served_at(NOW)), "Withdraw");
 }
 
+/// One worker after another, each of which ended so many minutes before the present.
+fn replaced_at(name: &'static str, minutes_ago: &[u64]) -> Vec<Row> {
+    let mut rows = vec![up(name)];
+    for minutes in minutes_ago {
+        let at_ms = NOW - minutes * MINUTE;
+        let (_, began_ms, ..) = rows.pop().unwrap();
+        rows.push((name, began_ms, at_ms, Closed));
+        rows.push((name, at_ms + 1, NOW, Streaming));
+    }
+    rows
+}
+
+#[test]
+fn an_exit_is_a_routine_only_at_the_usual_age_or_if_exits_are_frequent() {
+    let frequent = [170, 165, 150, 140, 130, 100, 90, 85, 70, 50, 45, 25];
+    for (others, expected) in [
+        (&[170, 100, 25][..], "Withdraw"),
+        (&[250, 170, 140, 100, 25], "Withdraw"),
+        (&[205, 165, 125, 85, 45], "Quiet"),
+        (&[225, 185, 145, 105, 65, 25], "Withdraw"),
+        (&frequent, "Quiet"),
+    ] {
+        let own = [others, &[5]].concat();
+        let rows = [replaced_at("shop/a", &own), replaced_at("shop/b", others)].concat();
+        let verdict = judge_with(&confirmed(), true, &rows, served_at(NOW));
+        contains(verdict, expected);
+    }
+}
+
+#[test]
+fn the_crashes_of_one_attempt_do_not_excuse_those_of_the_next() {
+    let hourly = [260, 200, 140, 80];
+    let first = [19, 18, 17, 16, 15, 14, 13, 12, 11];
+    let crashes = [&hourly[..], &first, &[7, 5, 3, 1]].concat();
+    let mut rows = replaced_at("shop/a", &crashes);
+    for name in ["shop/b", "shop/c", "shop/d", "shop/e"] {
+        rows.extend(replaced_at(name, &[&hourly[..], &[20]].concat()));
+    }
+    let mut canary = confirmed();
+    canary.attempts = 2;
+    canary.since_ms = NOW - 8 * MINUTE;
+    contains(judge_with(&canary, true, &rows, served_at(NOW)), "Withdraw");
+}
+
 #[test]
 fn a_service_that_was_just_deployed_is_awaited_and_a_job_is_not() {
     let deployed = [up("admin/c"), ("shop/a", NOW - MINUTE, NOW, Streaming)];

@@ -3,12 +3,10 @@
 use pennon_fleet::exits::{BASELINE_MS, ExitRate, Exits, Process};
 use pennon_fleet::usage::REPORT_DELAY_MS;
 
-use super::{Host, Hosts, Situation};
+use super::{FULL_LIFE, Host, Hosts, RECYCLING_MEMORY_MS, Situation};
 
 /// A canary fails if its processes clearly end more than so many times as often as usual.
 const CANARY_FACTOR: f64 = 3.0;
-/// A worker that has run for this share of the usual time was recycled. Without jitter, a host's workers all are at once.
-const FULL_LIFE: f64 = 0.8;
 
 impl Situation<'_> {
     /// Whether the attempt must end now. That is cheap, so in a steady service any exit is enough.
@@ -17,17 +15,21 @@ impl Situation<'_> {
         if !canary.is_present(now_ms) {
             return true;
         }
-        if self.is_recycling(hosts) {
-            // A restart may have ended a hang, and the new worker's first read would pass for proof.
-            return self.exits_stand_out(hosts, canary, now_ms)
-                || self.exits_on(canary, now_ms).last().is_some_and(|exit| {
-                    let silent_from_ms = exit.seen_ms.saturating_sub(REPORT_DELAY_MS);
-                    exit.started_ms < silent_from_ms
-                        && canary.last_heard_ms(silent_from_ms) < Some(silent_from_ms)
-                        && self.steady_peers(hosts, now_ms).is_some()
-                });
+        let exits = || self.exits_on(canary, now_ms);
+        if !self.is_recycling(hosts) {
+            return exits().next().is_some();
         }
-        self.exits_on(canary, now_ms).next().is_some()
+        let age_ms = canary.routine_age_ms(self.canary.since_ms);
+        // A restart may have ended a hang, and the new worker's first read would pass for proof.
+        let was_silent = |exit: &Process| {
+            let silent_from_ms = exit.seen_ms.saturating_sub(REPORT_DELAY_MS);
+            exit.started_ms < silent_from_ms
+                && canary.last_heard_ms(silent_from_ms) < Some(silent_from_ms)
+                && self.steady_peers(hosts, now_ms).is_some()
+        };
+        exits().any(|exit| !exit.has_lived(age_ms))
+            || self.exits_stand_out(hosts, canary, now_ms)
+            || exits().last().is_some_and(was_silent)
     }
 
     /// Whether the exits before the withdrawal count against the variant, now that the other hosts' exits are known.
@@ -53,6 +55,21 @@ impl Situation<'_> {
         self.exits_on(canary, withdrawn_ms).next().is_some()
     }
 
+    /// Up to when a canary's exits show what is usual. Those of an earlier attempt may have been crashes too.
+    fn past_end_ms(&self, canary: &Host) -> u64 {
+        let since_ms = self.canary.since_ms;
+        let start_ms = self
+            .fleet
+            .tracked_ms
+            .max(since_ms.saturating_sub(RECYCLING_MEMORY_MS));
+        let has_past = canary.recent_uptime_ms(start_ms) > 0;
+        if self.canary.attempts > 1 && has_past {
+            start_ms
+        } else {
+            since_ms
+        }
+    }
+
     fn exits_stand_out(&self, hosts: &Hosts, canary: &Host, until_ms: u64) -> bool {
         let since_ms = self.canary.since_ms;
         let now_ms = self.fleet.now_ms;
@@ -62,7 +79,7 @@ impl Situation<'_> {
             .filter(|(name, _)| !self.canary.exposed.contains(name));
         let peers = self.fleet.lifetimes(peers.map(|(_, host)| host));
         Exits::BOTH.into_iter().any(|kind| {
-            let past = own.rate_before(kind, since_ms);
+            let past = own.rate_before(kind, self.past_end_ms(canary));
             let is_early = |exit: &&Process| {
                 (since_ms..=until_ms).contains(&exit.seen_ms)
                     && kind.include(exit, now_ms)

@@ -194,6 +194,11 @@ impl World {
         };
         match disturbance {
             Disturbance::RecentDeploy => self.plan_deploy(0, START - 2 * MINUTE),
+            Disturbance::HourlyDeploys => {
+                for time_ms in self.times(1.0, 0) {
+                    self.plan_deploy(0, time_ms);
+                }
+            }
             Disturbance::TripledTraffic => self.at(time_ms, Event::TripleTraffic),
             Disturbance::Outage => hosts
                 .iter()
