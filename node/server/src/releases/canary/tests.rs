@@ -615,7 +615,7 @@ fn an_exit_is_a_routine_only_at_the_usual_age_or_if_exits_are_frequent() {
 #[test]
 fn the_crashes_of_one_attempt_do_not_excuse_those_of_the_next() {
     let hourly = [260, 200, 140, 80];
-    let first = [19, 18, 17, 16, 15, 14, 13, 12, 11];
+    let first = [19, 18, 17, 16, 15, 14, 13, 12, 11, 10];
     let crashes = [&hourly[..], &first, &[7, 5, 3, 1]].concat();
     let mut rows = replaced_at("shop/a", &crashes);
     for name in ["shop/b", "shop/c", "shop/d", "shop/e"] {
