@@ -1,6 +1,7 @@
 """A real ClickHouse that is slow or fails, while the node has only the latest events of an experiment."""
 
 import contextlib
+import os
 import time
 from pathlib import Path
 
@@ -72,6 +73,20 @@ def reading(url, expression):
         servers.sql(url, f"{alter} MODIFY COLUMN value Float64 ALIAS 1")
 
 
+@contextlib.contextmanager
+def damaged(subject):
+    """The node's event with this subject cannot be decoded."""
+    files = Path("n1/exposures").iterdir()
+    [path] = [one for one in files if subject in one.read_bytes()]
+    offset = path.read_bytes().index(subject)
+    with path.open("r+b") as file:
+        os.pwrite(file.fileno(), b"\xff" * len(subject), offset)
+        try:
+            yield
+        finally:
+            os.pwrite(file.fileno(), subject, offset)
+
+
 def test_an_abandoned_query_is_cancelled(cluster, url):
     running = "SELECT count() FROM system.processes WHERE query LIKE 'SELECT division%'"
     with reading(url, SLOW):
@@ -93,6 +108,21 @@ def test_a_failed_query_gives_no_winner(cluster, url, expression, error):
     assert found["verdict"]["outcome"] == "not_enough_data"
     assert found["incomplete"]
     assert error in " ".join(found["warnings"])
+
+
+def test_results_say_if_the_node_cannot_check_them_for_a_stall(cluster, url):
+    line = f"{RESULTS} --backend clickhouse"
+    cluster.stop("n1")
+    cluster.start("n1")
+    cluster.wait_until_ready()
+    # After this failure, the node has counted its events, but has not indexed them.
+    with reading(url, FAILING):
+        cluster.run(line, codes=(5,))
+    with damaged(b"b4998"):
+        found = cluster.json(line)
+    assert sum(one["subjects"] for one in found["variants"]) == 10_000
+    assert found["incomplete"]
+    assert "cannot read its events" in " ".join(found["warnings"])
 
 
 def test_the_retained_events_alone_never_become_final(cluster, url):
