@@ -22,11 +22,14 @@ const READING_MAX: Duration = Duration::from_secs(3_600);
 /// The rounds for which a leader's clock is wrong before it hands over. Its stamps are right meanwhile.
 const SKEWED_ROUNDS_MAX: u32 = 3;
 
-/// Of two in the middle, the earlier one, because a time in the future does more harm; unless it is before `earliest`.
-fn median(mut origins: Vec<i64>, earliest: i64) -> Option<i64> {
+/// Of two in the middle, the one nearer to the last change. That change can itself be dated too late, so a clock that is
+/// before it may be right.
+fn median(mut origins: Vec<i64>, last_change: i64) -> Option<i64> {
     origins.sort_unstable();
-    let [low, high] = [origins.len().checked_sub(1)? / 2, origins.len() / 2].map(|at| origins[at]);
-    Some(if low < earliest { high } else { low })
+    let middle = [origins.len().checked_sub(1)? / 2, origins.len() / 2].map(|at| origins[at]);
+    middle
+        .into_iter()
+        .min_by_key(|origin| origin.abs_diff(last_change))
 }
 
 /// By other voter: when its clock was read, and the origin that follows from that.
@@ -48,8 +51,7 @@ impl Readings {
             .map(|(_, origin_ms)| *origin_ms)
             .chain(own)
             .collect();
-        let last_change =
-            here.raft.view().time_ms().saturating_sub(SKEW_MAX_MS) as i64 - clock.monotonic_ms();
+        let last_change = here.raft.view().time_ms() as i64 - clock.monotonic_ms();
         let origin_ms = median(origins, last_change).filter(|_| !self.0.is_empty());
         clock.set_origin(origin_ms);
     }
@@ -151,11 +153,12 @@ pub(super) fn in_words(skew_ms: i64) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn of_two_clocks_the_earlier_counts_unless_it_is_before_the_last_change() {
+    fn of_two_clocks_the_one_nearer_to_the_last_change_counts() {
         for (origins, expected) in [
             (vec![900, 10, 11], Some(11)),
             (vec![10, 900], Some(10)),
-            (vec![0, 10], Some(10)),
+            (vec![-900, 10], Some(10)),
+            (vec![4, 900], Some(4)),
             (vec![], None),
         ] {
             assert_eq!(super::median(origins, 5), expected);
