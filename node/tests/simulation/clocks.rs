@@ -152,6 +152,27 @@ async fn a_node_whose_clock_is_far_from_its_peers_stamps_nothing_with_it_and_doe
 }
 
 #[tokio::test(start_paused = true)]
+async fn of_two_voters_the_one_far_ahead_dates_nothing_although_the_last_change_is_ahead_too() {
+    let (mut cluster, _, core) = Cluster::upgraded().await;
+    cluster.set_clocks(1).await;
+    stamped_hours(&cluster, &core, 1).await;
+    drop(core);
+
+    // A restarted node has no reading of the voter that stays down.
+    for at in 0..3 {
+        cluster.nodes[at].take().unwrap().shutdown().await;
+    }
+    for (at, hours) in [(0, 0), (1, FAR_HOURS)] {
+        cluster.set_clock(at, hours);
+        cluster.start_node(at).await;
+    }
+    pause(10).await;
+    let core = cluster.core(0).await;
+    assert_eq!(stamped_hours(&cluster, &core, 2).await, 0);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_time_of_changes_returns_with_the_clocks() {
     let (cluster, leader, core) = Cluster::upgraded().await;
     cluster.set_clocks(FAR_HOURS).await;
