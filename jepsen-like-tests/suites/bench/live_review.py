@@ -15,7 +15,6 @@ from rig.documents import put, when
 from rig.processes import ROOT, Server, run, until
 from rig.review import Review
 
-TARGET_SECONDS = 2
 # Longer than the lease, so that the previous review has ended.
 PAUSE_SECONDS = 7
 
@@ -84,7 +83,7 @@ def main(settings: argparse.Namespace) -> None:
     for name, index in [("first figures", 0), ("figures of every service", -1)]:
         times = [one[index] for one in rounds]
         print(
-            f"  {name}: median {statistics.median(times):.2f} s, maximum {max(times):.2f} s (target {TARGET_SECONDS} s)"
+            f"  {name}: median {statistics.median(times):.2f} s, maximum {max(times):.2f} s"
         )
 
 
