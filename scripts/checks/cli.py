@@ -95,6 +95,10 @@ def run(steps: list[Step], left_out: list[str], options: argparse.Namespace) -> 
         for line in sorted(set(skipped.read_text().splitlines())) + left_out:
             print("SKIPPED", line)
         if failed := runner.having(State.FAILED):
+            if options.verbose:
+                # The other logs have buried these, and a CI service may show only the end.
+                for job in failed:
+                    print(f"\n== the end of {job.log}\n{job.tail(40)}")
             print("FAILED", *(job.step.name for job in failed))
         return code
 

@@ -192,10 +192,6 @@ class Runner:
             print(job.output(), end="", flush=True)
 
     def summarize(self) -> None:
-        if self.verbose:
-            # The other logs have buried these.
-            for job in self.having(State.FAILED):
-                print(f"\n== the end of {job.log}\n{job.tail(40)}")
         print("\n== summary", *self.jobs, sep="\n")
         wall = time.monotonic() - self.started
         cpu = sum(job.cpu for job in self.jobs)

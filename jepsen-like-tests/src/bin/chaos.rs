@@ -66,6 +66,15 @@ async fn whole(
             .map(|(began, _)| began)
             .sum::<u64>(),
     ));
+    // Again at the end, which is all that some CI services show.
+    for line in &report.lines {
+        if line.judgement == Judgement::Unknown {
+            say(format!(
+                "unknown because of {}: {}",
+                line.checker, line.shows
+            ));
+        }
+    }
     if verdict == Judgement::Valid && settings.out.is_none() {
         std::fs::remove_dir_all(&directory)?;
     } else {

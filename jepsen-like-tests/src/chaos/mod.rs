@@ -14,6 +14,7 @@ mod clients;
 pub mod finish;
 mod relay;
 mod restore;
+mod rounds;
 pub mod run;
 mod screen;
 pub mod settings;

@@ -16,6 +16,7 @@ use super::finish;
 use super::fleet::{Fleet, Layout, keep_binary, names};
 use super::relay::Relay;
 use super::restore::restore;
+use super::rounds;
 use super::screen::Screen;
 use super::settings::{Parameters, Settings};
 use crate::checkers::judge::Demand;
@@ -23,7 +24,7 @@ use crate::failure::{Failure, Result};
 use crate::history::{Header, Phase, Recorder};
 use crate::http1::Call;
 use crate::mounts::SmallDisk;
-use crate::nemesis::{Arena, Family, Kind, Planned, Tally, demanded, schedule_all, tokens};
+use crate::nemesis::{Arena, Family, Kind, Planned, Tally, demanded, tokens};
 use crate::shim::Library;
 use crate::workloads::access::ELSEWHERE;
 use crate::workloads::backups;
@@ -86,7 +87,7 @@ pub async fn run_with(settings: &Settings, directory: &Path, autopilot: bool) ->
     parameters
         .kinds
         .retain(|kind| !autopilot || *kind != Kind::AddRemove);
-    let planned = schedule_all(settings.seed, settings.seconds, &parameters.kinds);
+    let planned = rounds::schedule(settings.seed, settings.seconds, &parameters.kinds);
     let binary = keep_binary(&binary::pennon()?, directory)?;
     let mut header = Header::new(
         settings.seed,
@@ -124,7 +125,7 @@ pub async fn run_with(settings: &Settings, directory: &Path, autopilot: bool) ->
         watchers.spawn(async move { fleet.watch(at).await });
     }
     let arena = Arena::new(Arc::clone(&fleet), settings.seed, disks);
-    let ran = work(settings, &parameters, planned, &arena).await;
+    let ran = work(settings, &parameters, planned, &header.demand, &arena).await;
     watchers.shutdown().await;
     arena.close()?;
     let ran = ran?;
@@ -280,6 +281,7 @@ async fn work(
     settings: &Settings,
     parameters: &Parameters,
     planned: Vec<Planned>,
+    demand: &Demand,
     arena: &Arc<Arena>,
 ) -> Result<Ran> {
     let fleet = arena.fleet();
@@ -288,7 +290,7 @@ async fn work(
     finish::phase(fleet, Phase::Working);
     let mut clients = Clients::start(settings, parameters, fleet, tokens, relay)?;
     let acting = tokio::spawn(Arc::clone(arena).run(planned));
-    show(settings, fleet, arena).await;
+    let extended = await_coverage(settings.seconds, demand, arena).await;
     arena.stop();
     acting.await.map_err(Failure::new)??;
 
@@ -304,7 +306,7 @@ async fn work(
     tokio::time::sleep(CALM).await;
     clients.stop().await?;
     finish::phase(fleet, Phase::Stopped);
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(extended);
     if back.is_some() {
         match finish::agree(fleet).await {
             Ok((version, digest)) => notes.push(format!(
@@ -390,13 +392,32 @@ async fn form(fleet: &Fleet, parameters: &Parameters) -> Result<Tokens> {
     Ok(tokens)
 }
 
-/// Shows how far the run is until its time is over.
-async fn show(settings: &Settings, fleet: &Fleet, arena: &Arena) {
-    let end = Instant::now() + settings.seconds;
-    let mut screen = Screen::new(settings.seconds);
-    while Instant::now() < end {
-        screen.show(fleet.recorder().count(|_| true), &arena.tally());
+/// Shows the progress until the faults may end. Returns a note if that took longer than `length`.
+async fn await_coverage(length: Duration, demand: &Demand, arena: &Arena) -> Option<String> {
+    let recorder = arena.fleet().recorder();
+    let begin = Instant::now();
+    let mut screen = Screen::new(length);
+    let mut awaited = BTreeSet::new();
+    loop {
+        let elapsed = begin.elapsed();
+        let tally = arena.tally();
+        let missing = rounds::missing(demand, recorder, &tally);
+        if rounds::is_over(elapsed, length, &missing) {
+            break;
+        }
+        if elapsed >= length {
+            awaited.extend(missing);
+        }
+        screen.show(recorder.count(|_| true), &tally);
         tokio::time::sleep(SHOW_EVERY).await;
     }
     screen.clear();
+    if awaited.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "the faults lasted {} s, because the run lacked: {}",
+        begin.elapsed().as_secs(),
+        Vec::from_iter(awaited).join(", ")
+    ))
 }

@@ -29,7 +29,7 @@ impl Screen {
     }
 
     pub(super) fn show(&mut self, operations: usize, tally: &Tally) {
-        let at = self.begin.elapsed().min(self.length);
+        let at = self.begin.elapsed();
         let now: Vec<&str> = tally.now.values().copied().collect();
         let acted: u64 = tally.kinds.values().map(|(_, acted)| acted).sum();
         let text = format!(

@@ -161,6 +161,13 @@ pub struct Tally {
     pub complaints: Vec<String>,
 }
 
+impl Tally {
+    /// Whether any fault of this kind has acted.
+    pub(crate) fn has_acted(&self, kind: &str) -> bool {
+        self.kinds.get(kind).is_some_and(|(_, acted)| *acted > 0)
+    }
+}
+
 impl Arena {
     /// Makes one around a fleet, some of whose nodes have small disks.
     pub fn new(fleet: Arc<Fleet>, seed: u64, disks: BTreeMap<usize, SmallDisk>) -> Arc<Arena> {
