@@ -50,6 +50,13 @@ class Checks(unittest.TestCase):
         self.assertEqual(states, [State.FAILED, State.SKIPPED, State.PASSED])
         self.assertIn("the cause", self.printed.getvalue())
 
+    def test_verbose_output_ends_with_the_cause_of_a_failure(self) -> None:
+        os.environ["CARGO_TARGET_DIR"] = str(self.folder)
+        steps = [Step("a", MAIN, "echo the cause; false"), Step("b", MAIN, "echo more")]
+        self.assertEqual(cli.run(steps, ["c"], cli.parse(["--verbose"], steps)), 1)
+        ending = self.printed.getvalue().splitlines()[-2:]
+        self.assertEqual(ending, ["the cause", "FAILED a"])
+
     def test_a_missing_tool_is_named_and_fails_a_strict_run(self) -> None:
         step = Step("a", MAIN, "true", tools="no-such-tool")
         self.assertEqual(self.check(0, step), [State.SKIPPED])
