@@ -3,7 +3,8 @@
 
 use std::time::Duration;
 
-use crate::history::{Demand, Outcome, Recorder};
+use crate::checkers::registers;
+use crate::history::{Demand, Recorder};
 use crate::nemesis::{Kind, Planned, Tally, schedule_all};
 
 /// A run lasts at most this many times its planned length.
@@ -30,19 +31,12 @@ pub(super) fn is_over(elapsed: Duration, length: Duration, missing: &[&str]) -> 
     elapsed >= length * ROUNDS_MAX || (elapsed >= length && missing.is_empty())
 }
 
-/// The operations on registers that are still too few, and the kinds of faults that have not acted.
-/// The other workloads reach their minimums at a lower speed than the registers do.
+/// What the run still lacks: register operations, and the kinds of faults that have not acted.
+/// The other workloads are not counted. In a run that has registers, they reach their minimums first.
 pub(super) fn missing<'a>(demand: &'a Demand, recorder: &Recorder, tally: &Tally) -> Vec<&'a str> {
-    let count = |holds: fn(&Outcome) -> bool| recorder.count(|one| holds(&one.outcome));
     let mut missing = Vec::new();
-    if count(|outcome| matches!(outcome, Outcome::Written { .. })) < demand.writes_min {
-        missing.push("writes");
-    }
-    if count(|outcome| matches!(outcome, Outcome::Read { .. })) < demand.reads_min {
-        missing.push("reads");
-    }
-    if count(|outcome| matches!(outcome, Outcome::Conflict { .. })) < demand.conflicts_min {
-        missing.push("conflicts");
+    if !registers::has_enough(&recorder.operations(), demand.into()) {
+        missing.push("register operations");
     }
     let kinds = demand.faults.iter().map(String::as_str);
     missing.extend(kinds.filter(|kind| !tally.has_acted(kind)));
@@ -54,7 +48,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::history::{Action, Operation};
+    use crate::history::{Action, Operation, Outcome};
 
     const MINUTE: Duration = Duration::from_secs(60);
 
@@ -87,7 +81,7 @@ mod tests {
         let cases: [(u64, &[&str], bool); 6] = [
             (59, &[], false),
             (60, &[], true),
-            (60, &["writes"], false),
+            (60, &["register operations"], false),
             (75, &[], true),
             (179, &["cpu"], false),
             (180, &["cpu"], true),
@@ -102,8 +96,6 @@ mod tests {
     fn only_acknowledged_writes_count() {
         let demand = Demand {
             writes_min: 1,
-            reads_min: 1,
-            conflicts_min: 1,
             ..Demand::default()
         };
         let recorder = Recorder::default();
@@ -121,11 +113,8 @@ mod tests {
             });
             missing(&demand, &recorder, &Tally::default())
         };
-        assert_eq!(write(Outcome::Unknown), ["writes", "reads", "conflicts"]);
-        assert_eq!(
-            write(Outcome::Written { version: 1 }),
-            ["reads", "conflicts"]
-        );
+        assert_eq!(write(Outcome::Unknown), ["register operations"]);
+        assert!(write(Outcome::Written { version: 1 }).is_empty());
     }
 
     #[test]

@@ -401,11 +401,11 @@ async fn await_coverage(length: Duration, demand: &Demand, arena: &Arena) -> Opt
     loop {
         let elapsed = begin.elapsed();
         let tally = arena.tally();
-        let missing = rounds::missing(demand, recorder, &tally);
-        if rounds::is_over(elapsed, length, &missing) {
-            break;
-        }
         if elapsed >= length {
+            let missing = rounds::missing(demand, recorder, &tally);
+            if rounds::is_over(elapsed, length, &missing) {
+                break;
+            }
             awaited.extend(missing);
         }
         screen.show(recorder.count(|_| true), &tally);

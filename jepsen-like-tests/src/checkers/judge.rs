@@ -200,13 +200,8 @@ impl<'a> Parts<'a> {
     }
 
     fn of_registers(&self, demand: &Demand) -> Vec<Line> {
-        let of = registers::Demand {
-            writes_min: demand.writes_min,
-            reads_min: demand.reads_min,
-            conflicts_min: demand.conflicts_min,
-        };
         let (asked, seen) = (demand.writes_min > 0, !self.operations.is_empty());
-        let by_version = registers::check(&self.operations, of);
+        let by_version = registers::check(&self.operations, demand.into());
         let judged_min = (demand.writes_min + demand.reads_min) / 2;
         let by_search = search::check(&self.operations, judged_min);
         let once = exactly_once::Demand {

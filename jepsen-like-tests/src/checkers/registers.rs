@@ -26,7 +26,7 @@ use std::sync::Arc;
 
 use super::quick::QuickMap;
 use super::{Complaints, Verdict};
-use crate::history::{Action, Operation, Outcome, Seen};
+use crate::history::{self, Action, Operation, Outcome, Seen};
 
 /// How the promises can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,21 @@ pub struct Demand {
     pub reads_min: usize,
     /// Refused writes.
     pub conflicts_min: usize,
+}
+
+impl From<&history::Demand> for Demand {
+    fn from(demand: &history::Demand) -> Demand {
+        Demand {
+            writes_min: demand.writes_min,
+            reads_min: demand.reads_min,
+            conflicts_min: demand.conflicts_min,
+        }
+    }
+}
+
+/// Whether there are enough operations for a verdict.
+pub(crate) fn has_enough(operations: &[Operation], demand: Demand) -> bool {
+    enough(operations, demand, 0).is_valid()
 }
 
 /// Judges a history.
