@@ -1,5 +1,6 @@
 //! How long a run lasts. A slow machine completes fewer operations in the planned time, and a fault may find no free node.
-//! Such a run continues under further rounds of faults until it has the coverage that a verdict needs.
+//! Such a run repeats its schedule until it has the coverage that a verdict needs. It ends only after a whole round,
+//! because the schedule leaves its last faults time to finish.
 
 use std::time::Duration;
 
@@ -8,27 +9,21 @@ use crate::history::{Demand, Recorder};
 use crate::nemesis::{Kind, Planned, Tally, schedule_all};
 
 /// A run lasts at most this many times its planned length.
-const ROUNDS_MAX: u32 = 3;
+pub(super) const ROUNDS_MAX: u32 = 3;
 
-/// The faults of every round that the run may need. Each round has every kind.
+/// The faults of every round that the run may need.
 pub(super) fn schedule(seed: u64, length: Duration, kinds: &[Kind]) -> Vec<Planned> {
+    let faults = schedule_all(seed, length, kinds);
     let mut planned = Vec::new();
     for round in 0..ROUNDS_MAX {
         let earlier = planned.len() as u64;
-        let faults = schedule_all(seed.wrapping_add(round.into()), length, kinds);
-        planned.extend(faults.into_iter().map(|fault| Planned {
+        planned.extend(faults.iter().map(|fault| Planned {
             number: fault.number + earlier,
             begins: fault.begins + length * round,
-            ..fault
+            ..*fault
         }));
     }
-    planned.sort_by_key(|fault| fault.begins);
     planned
-}
-
-/// Whether the faults end now. `missing` is what [`missing`] returns.
-pub(super) fn is_over(elapsed: Duration, length: Duration, missing: &[&str]) -> bool {
-    elapsed >= length * ROUNDS_MAX || (elapsed >= length && missing.is_empty())
 }
 
 /// What the run still lacks: register operations, and the kinds of faults that have not acted.
@@ -53,19 +48,15 @@ mod tests {
     const MINUTE: Duration = Duration::from_secs(60);
 
     #[test]
-    fn the_first_round_is_the_schedule_of_the_seed() {
+    fn each_round_repeats_the_schedule_of_the_seed() {
         let first = schedule_all(32, MINUTE, Kind::ALL);
-        assert_eq!(schedule(32, MINUTE, Kind::ALL)[..first.len()], first);
-    }
-
-    #[test]
-    fn each_round_has_every_kind() {
         let planned = schedule(32, MINUTE, Kind::ALL);
-        for round in 0..ROUNDS_MAX {
-            let times = MINUTE * round..MINUTE * (round + 1);
-            let faults = planned.iter().filter(|fault| times.contains(&fault.begins));
-            let kinds = BTreeSet::from_iter(faults.map(|fault| fault.kind));
-            assert_eq!(kinds.len(), Kind::ALL.len(), "round {round}");
+        assert_eq!(planned.len(), 3 * first.len());
+        assert_eq!(planned[..first.len()], first);
+        for (fault, next) in planned.iter().zip(&planned[first.len()..]) {
+            assert_eq!(next.kind, fault.kind);
+            assert_eq!(next.begins, fault.begins + MINUTE);
+            assert_eq!(next.lasts, fault.lasts);
         }
     }
 
@@ -74,22 +65,6 @@ mod tests {
         let planned = schedule(32, MINUTE, Kind::ALL);
         let numbers = BTreeSet::from_iter(planned.iter().map(|fault| fault.number));
         assert_eq!(numbers.len(), planned.len());
-    }
-
-    #[test]
-    fn a_run_continues_only_while_it_lacks_coverage_and_has_rounds_left() {
-        let cases: [(u64, &[&str], bool); 6] = [
-            (59, &[], false),
-            (60, &[], true),
-            (60, &["register operations"], false),
-            (75, &[], true),
-            (179, &["cpu"], false),
-            (180, &["cpu"], true),
-        ];
-        for (seconds, missing, expected) in cases {
-            let elapsed = Duration::from_secs(seconds);
-            assert_eq!(is_over(elapsed, MINUTE, missing), expected, "{seconds} s");
-        }
     }
 
     #[test]

@@ -290,7 +290,7 @@ async fn work(
     finish::phase(fleet, Phase::Working);
     let mut clients = Clients::start(settings, parameters, fleet, tokens, relay)?;
     let acting = tokio::spawn(Arc::clone(arena).run(planned));
-    let extended = await_coverage(settings.seconds, demand, arena).await;
+    let mut notes = await_coverage(settings.seconds, demand, arena).await;
     arena.stop();
     acting.await.map_err(Failure::new)??;
 
@@ -306,7 +306,6 @@ async fn work(
     tokio::time::sleep(CALM).await;
     clients.stop().await?;
     finish::phase(fleet, Phase::Stopped);
-    let mut notes = Vec::from_iter(extended);
     if back.is_some() {
         match finish::agree(fleet).await {
             Ok((version, digest)) => notes.push(format!(
@@ -392,32 +391,27 @@ async fn form(fleet: &Fleet, parameters: &Parameters) -> Result<Tokens> {
     Ok(tokens)
 }
 
-/// Shows the progress until the faults may end. Returns a note if that took longer than `length`.
-async fn await_coverage(length: Duration, demand: &Demand, arena: &Arena) -> Option<String> {
+/// Shows the progress until the faults may end. Returns a note for each round that left the run short of coverage.
+async fn await_coverage(length: Duration, demand: &Demand, arena: &Arena) -> Vec<String> {
     let recorder = arena.fleet().recorder();
     let begin = Instant::now();
     let mut screen = Screen::new(length);
-    let mut awaited = BTreeSet::new();
-    loop {
-        let elapsed = begin.elapsed();
-        let tally = arena.tally();
-        if elapsed >= length {
-            let missing = rounds::missing(demand, recorder, &tally);
-            if rounds::is_over(elapsed, length, &missing) {
-                break;
-            }
-            awaited.extend(missing);
+    let mut notes = Vec::new();
+    for round in 1..=rounds::ROUNDS_MAX {
+        while begin.elapsed() < length * round {
+            screen.show(recorder.count(|_| true), &arena.tally());
+            tokio::time::sleep(SHOW_EVERY).await;
         }
-        screen.show(recorder.count(|_| true), &tally);
-        tokio::time::sleep(SHOW_EVERY).await;
+        let missing = rounds::missing(demand, recorder, &arena.tally());
+        if missing.is_empty() {
+            break;
+        }
+        notes.push(format!(
+            "after round {round} of at most {}, the run lacked: {}",
+            rounds::ROUNDS_MAX,
+            missing.join(", ")
+        ));
     }
     screen.clear();
-    if awaited.is_empty() {
-        return None;
-    }
-    Some(format!(
-        "the faults lasted {} s, because the run lacked: {}",
-        begin.elapsed().as_secs(),
-        Vec::from_iter(awaited).join(", ")
-    ))
+    notes
 }

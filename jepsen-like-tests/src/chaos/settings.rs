@@ -59,7 +59,7 @@ pub const LEFT_OUT: [&str; 3] = [
     after_help = "Exits with 0 when the run is valid, 1 when a promise was broken, 2 when it cannot be said."
 )]
 pub struct Settings {
-    /// How long to inject faults. A run that lacks register operations or a fault continues for up to three times as long
+    /// How long to inject faults. A run that lacks register operations or a fault repeats its schedule, at most twice
     #[arg(long, value_name = "N", default_value = "60", value_parser = seconds(10..=86_400))]
     pub seconds: Duration,
     /// What everything follows from [default: by chance]
