@@ -12,7 +12,8 @@ use super::freshness::{Acknowledged, Judged};
 use super::never_back::Evaluated;
 use super::{
     Place, Verdict, access, atomic, coverage, durable, exactly_once, exposures, faithful,
-    freshness, liveness, never_back, one_variant, receipts, registers, search, streams,
+    freshness, kill_switch, liveness, never_back, one_variant, receipts, registers, search,
+    streams,
 };
 use crate::history::{
     ChangeSet, Event, FinalRead, History, Operation, Outcome, ReadSet, Request, SetOutcome,
@@ -329,8 +330,11 @@ impl<'a> Parts<'a> {
         let faults = self.any(|event| matches!(event, Event::Fault(_)));
         let asked = !demand.faults.is_empty();
         let coverage = coverage::check(self.events, &demand.faults);
+        let lasted = self.any(|event| matches!(event, Event::Lasting(_)));
+        let kill_switch = kill_switch::check(self.events);
         vec![
             Line::new(("liveness", ""), (demand.liveness, seen), liveness),
+            Line::new(("kill-switch", "I16"), (false, lasted), kill_switch),
             Line::new(("coverage", ""), (asked, faults), coverage),
         ]
     }

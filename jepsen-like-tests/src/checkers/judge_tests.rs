@@ -16,7 +16,7 @@ fn a_whole_run_is_valid_in_every_line() {
         assert_eq!(line.judgement, Judgement::Valid, "{report}");
     }
     assert_eq!(report.overall, Judgement::Valid);
-    assert_eq!(report.lines.len(), 15);
+    assert_eq!(report.lines.len(), 16);
 }
 
 #[test]

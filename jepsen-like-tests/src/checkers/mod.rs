@@ -12,6 +12,7 @@ pub mod exposures;
 pub mod faithful;
 pub mod freshness;
 pub mod judge;
+pub mod kill_switch;
 pub mod liveness;
 pub mod never_back;
 pub mod one_variant;

@@ -14,9 +14,9 @@ use super::faithful;
 use super::judge::Demand;
 use crate::history::{
     Action, Attempt, ChangeSet, Evaluation, Event, Fault, FaultStage, FinalRead, GroundAt,
-    GroundObject, Header, History, HistoryLine, NodeEvent, NodeStage, ObjectSeen, Operation,
-    Outcome, Phase, PhaseEvent, ReadSet, ReceiptSeen, Request, Seen, ServedAt, SetOutcome,
-    StateSeen, StreamEvent, StreamItem, SubjectSeen, Write,
+    GroundObject, Header, History, HistoryLine, KillSwitchSent, LastingFault, NodeEvent, NodeStage,
+    ObjectSeen, Operation, Outcome, Phase, PhaseEvent, ReadSet, ReceiptSeen, Request, Seen,
+    ServedAt, SetOutcome, StateSeen, StreamEvent, StreamItem, SubjectSeen, Write,
 };
 
 pub(crate) mod access;
@@ -470,6 +470,15 @@ pub(crate) fn run(seed: u64) -> History {
     events.extend(exposures::exposures_of(seed, 100, None));
     events.extend(access::access_of(seed, 300, None));
     events.extend(faults());
+    events.push(Event::Lasting(LastingFault {
+        what: "a pause".into(),
+        until: 11_000 * MS,
+        kill_switches: vec![KillSwitchSent {
+            sent: 1_000 * MS,
+            acknowledged: Some(1_200 * MS),
+        }],
+        ..LastingFault::default()
+    }));
     events.sort_by_key(when);
     History {
         header,
@@ -494,6 +503,7 @@ fn when(event: &Event) -> u64 {
         Event::ExposuresHeld(held) => held.at,
         Event::Token(token) => token.completed,
         Event::Access(answer) => answer.completed,
+        Event::Lasting(fault) => fault.until,
         _ => u64::MAX,
     }
 }

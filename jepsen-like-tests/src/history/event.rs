@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use super::access::{AccessSeen, TokenSeen};
 use super::exposure::{ExposuresHeld, ExposuresSent};
+use super::lasting::LastingFault;
 use super::register::{Operation, Outcome, Seen};
 
 /// One thing that happened.
@@ -54,6 +55,8 @@ pub enum Event {
     Token(TokenSeen),
     /// What was answered to somebody with a token, or without.
     Access(AccessSeen),
+    /// Kill switches and elections during a fault that lasted.
+    Lasting(LastingFault),
 }
 
 /// An operation on a register and how it was sent.

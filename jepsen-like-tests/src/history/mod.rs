@@ -21,6 +21,7 @@ mod demand;
 mod event;
 mod exposure;
 mod file;
+mod lasting;
 mod recorder;
 mod register;
 
@@ -34,5 +35,6 @@ pub use event::{
 };
 pub use exposure::{ExposureCount, ExposureOutcome, ExposureSeen, ExposuresHeld, ExposuresSent};
 pub use file::{Damaged, FORMAT, Header, History};
+pub use lasting::{KillSwitchSent, LastingFault};
 pub use recorder::Recorder;
 pub use register::{Action, Operation, Outcome, Seen};

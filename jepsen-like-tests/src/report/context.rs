@@ -98,7 +98,7 @@ fn is(event: &Event, place: Place) -> bool {
         Event::ExposuresSent(sent) => sent.client,
         Event::ExposuresHeld(held) => held.node,
         Event::Access(answer) => answer.client,
-        Event::Phase(_) | Event::Fault(_) | Event::Token(_) => 0,
+        Event::Phase(_) | Event::Fault(_) | Event::Token(_) | Event::Lasting(_) => 0,
         Event::Subject(_) | Event::Ground(_) | Event::Final(_) => return false,
     };
     client == place.client && span_of(event) == Some((place.from, place.to))

@@ -76,6 +76,7 @@ pub(super) fn span_of(event: &Event) -> Option<(u64, u64)> {
         Event::ExposuresHeld(held) => (held.at, held.at),
         Event::Token(token) => (token.invoked, token.completed),
         Event::Access(answer) => (answer.invoked, answer.completed),
+        Event::Lasting(fault) => (fault.from, fault.until),
         Event::Subject(_) | Event::Ground(_) | Event::Final(_) => return None,
     })
 }
