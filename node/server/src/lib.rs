@@ -29,6 +29,7 @@ pub mod server;
 pub mod settings;
 mod webhook_queues;
 
+pub use metrics::LOG_LINES_DROPPED;
 pub use pennon_cluster::cluster::{bootstrap as formation, membership, status as overview};
 pub use pennon_cluster::net::tls;
 pub use pennon_cluster::store::verify;

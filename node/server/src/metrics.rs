@@ -6,7 +6,7 @@
 pub(crate) mod fleet;
 
 use std::fmt;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use http::StatusCode;
@@ -41,6 +41,9 @@ const LATEST: f64 = 1_000.0;
 
 /// How recently a leader must have been confirmed to count. A follower that is cut off still remembers one.
 const LEADER_AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The log lines that this process did not write. The nodes of one process share its log.
+pub static LOG_LINES_DROPPED: AtomicU64 = AtomicU64::new(0);
 
 /// Names with their values.
 type Labels<const N: usize> = [(&'static str, String); N];
@@ -256,6 +259,7 @@ impl Metrics {
         if let Some(relay) = &sample.relay {
             page.relay(relay);
         }
+        page.logging();
         page.process();
         let mut text = String::new();
         encode(&mut text, &page.0)?;
@@ -619,6 +623,13 @@ impl Page {
         let count = |kind: Kind| ("kind", kind.as_str(), whole(view.count_of(kind) as u64));
         let kinds = [Kind::Environment, Kind::Flag, Kind::Policy, Kind::Segment];
         self.several("pennon_objects", "Objects in the cluster", kinds.map(count));
+    }
+
+    fn logging(&mut self) {
+        let dropped = Counter::<u64>::default();
+        dropped.inc_by(LOG_LINES_DROPPED.load(Ordering::Relaxed));
+        let help = "Log lines that were dropped because standard error did not accept them";
+        self.0.register("pennon_log_lines_dropped", help, dropped);
     }
 
     /// What every exporter says of its process, under the names that all use; only where `/proc` is.

@@ -7,10 +7,11 @@
 
 mod commands;
 mod help;
-mod log_targets;
+mod logging;
 #[cfg(test)]
 mod reference;
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::sync::LazyLock;
@@ -222,11 +223,19 @@ pub fn main() -> ExitCode {
     };
     let terminal = cli.connection.terminal();
     warn_of_client_options_of_dev(&matches, &cli);
-    match run(cli, &matches) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            terminal.failure(&failure);
-            ExitCode::from(failure.code())
+    match catch_unwind(AssertUnwindSafe(|| run(cli, &matches))) {
+        Ok(Ok(())) => {
+            logging::finish(|| ());
+            ExitCode::SUCCESS
+        }
+        Ok(Err(failure)) => {
+            let code = failure.code();
+            logging::finish(move || terminal.failure(&failure));
+            ExitCode::from(code)
+        }
+        Err(panic) => {
+            logging::finish(|| ());
+            resume_unwind(panic)
         }
     }
 }

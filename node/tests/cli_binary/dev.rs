@@ -158,7 +158,8 @@ fn cors_origin_adds_to_the_vary_header() {
 
 #[test]
 fn log_format_applies() {
-    let dev = Dev::start("--log info --log-format json");
+    let mut dev = Dev::start("--log info --log-format json");
+    dev.process.says("INFO");
     let log = dev.process.err();
     let line = log.lines().find(|line| line.contains("INFO")).unwrap();
     let line: Value = serde_json::from_str(line).expect(line);

@@ -54,5 +54,6 @@ mod retention;
 mod rules;
 mod support;
 mod tokens;
+mod unread_log;
 mod webhooks;
 mod yaml_comments;

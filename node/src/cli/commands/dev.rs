@@ -36,6 +36,7 @@ use tokio::net::TcpListener;
 
 use self::files::ServedFiles;
 use crate::cli::commands::serve::{self, Wires};
+use crate::cli::logging;
 
 /// Nodes of a dev cluster at most.
 const NODES_MAX: u16 = 9;
@@ -198,7 +199,7 @@ impl Made {
 pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), Failure> {
     let made = Made::decide(&command, Made::read(&command.data)?)?;
     let (extensions, log_format) = configure(command.additional.clone(), made.nodes, terminal)?;
-    serve::start_logging(&command.log, log_format)?;
+    logging::start(&command.log, log_format)?;
     serve::take_files();
     let mut signals = Signals::take()?;
     let listeners = listen(&command, made).await?;

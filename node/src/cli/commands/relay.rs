@@ -19,7 +19,8 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::serve::{address, identity, listen, start_logging, take_files, unusable};
+use super::serve::{address, identity, listen, take_files, unusable};
+use crate::cli::logging;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -97,7 +98,7 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
             .into_owned()
     };
     let name = command.name.unwrap_or_else(host);
-    start_logging(&command.log, command.log_format.unwrap_or_default())?;
+    logging::start(&command.log, command.log_format.unwrap_or_default())?;
     take_files();
     let mut signals = Signals::take()?;
     let mut random: StdRng = rand::make_rng();

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use clap::Args;
 use pennon_cli::failure::{Exit, Failure, RENEWAL};
-use pennon_cli::output::terminal::may_colour;
 use pennon_cli::signals::Signals;
 use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::raft::RaftOptions;
@@ -35,9 +34,8 @@ use rand::rngs::StdRng;
 use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tracing_subscriber::EnvFilter;
 
-use crate::cli::log_targets;
+use crate::cli::logging;
 
 /// Between two lines about what is still waited for.
 const STILL_WAITING: Duration = Duration::from_secs(5);
@@ -109,7 +107,7 @@ async fn serve(command: ServeCommand) -> Result<(), Failure> {
         ));
     }
     let broken = broken()?;
-    start_logging(&settings.log, log_format)?;
+    logging::start(&settings.log, log_format)?;
     if let Some(broken) = broken {
         tracing::warn!("{VARIABLE}={broken}: this node runs with an injected bug");
     }
@@ -506,64 +504,6 @@ pub(crate) fn address(listener: &TcpListener) -> String {
     listener
         .local_addr()
         .map_or_else(|_| "?".to_owned(), |address| address.to_string())
-}
-
-/// Sends log lines to stderr. A bare level is about Pennon's own; libraries then only warn.
-pub(crate) fn start_logging(log: &str, format: LogFormat) -> Result<(), Failure> {
-    let levels = ["off", "error", "warn", "info", "debug", "trace"];
-    let directive = |given: &str| {
-        let level = given.trim().to_ascii_lowercase();
-        let level = match level.as_str() {
-            "warning" => "warn",
-            "" => "info",
-            level => level,
-        };
-        if levels.contains(&level) {
-            return Ok(level.to_owned());
-        }
-        // A filter takes any other bare word for a module name, and logs nothing else.
-        let modules = ["pennon", "openraft", "hyper", "rustls", "sled"];
-        let is_filter = level.contains(['=', ':', '['])
-            || level.parse::<u8>().is_ok_and(|n| n <= 5)
-            || modules.iter().any(|module| level.starts_with(module));
-        match is_filter {
-            true => Ok(log_targets::resolve(given.trim()).replace("=warning", "=warn")),
-            false => Err(Failure::usage(format!(
-                "unknown --log level {given:?}; use one of {}, or MODULE=LEVEL",
-                levels.join(", ")
-            ))),
-        }
-    };
-    let directives: Result<Vec<_>, _> = log
-        .trim_end_matches(',')
-        .split(',')
-        .map(directive)
-        .collect();
-    let filter = match directives?.join(",") {
-        level if levels.contains(&level.as_str()) => format!("error,pennon={level}"),
-        filter => filter,
-    };
-    let filter = EnvFilter::builder().parse(&filter).map_err(|why| {
-        Failure::usage(format!(
-            "--log {log:?} is neither one of {} nor a filter: {why}",
-            levels.join(", ")
-        ))
-    })?;
-    let colour = io::IsTerminal::is_terminal(&io::stderr()) && may_colour();
-    let logging = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        // Reporting a failed write would go to the same closed pipe, and panic.
-        .log_internal_errors(false)
-        .with_writer(io::stderr);
-    let set = match format {
-        LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
-        LogFormat::Json => logging
-            .with_writer(|| log_targets::ReleasedTargets(io::stderr()))
-            .json()
-            .flatten_event(true)
-            .try_init(),
-    };
-    set.map_err(|why| Failure::other(format!("cannot initialize logging: {why}")))
 }
 
 pub(super) fn unusable(error: SettingsError) -> Failure {
