@@ -22,7 +22,7 @@ use tempfile::TempDir;
 
 /// Room for two segments, the reserve, a snapshot and the history, and the mark.
 const DISK_MIB: u64 = 96;
-const MIN_FREE: &str = "24MiB";
+const MIN_FREE_MIB: u32 = 24;
 
 /// A cluster with a small disk under each node, and what it acknowledged.
 struct World {
@@ -47,7 +47,7 @@ impl World {
             disks.push(SmallDisk::mount(path, DISK_MIB).unwrap()?);
         }
         let options = Options {
-            arguments: vec!["--min-free".into(), MIN_FREE.into()],
+            arguments: vec!["--min-free".into(), format!("{MIN_FREE_MIB}MiB")],
             data: Some(directory.path().to_owned()),
             ..Options::default()
         };
@@ -121,9 +121,24 @@ impl World {
         assert_eq!(ready.status.as_u16(), 200, "{}", ready.shown());
     }
 
-    /// The disk of a node fills up to its last byte.
-    fn fill(&self, at: usize) -> PathBuf {
-        self.disks[at].fill("filler", 0).unwrap()
+    /// Fills a node's disk to its last byte, and waits until the node has measured that.
+    async fn fill(&self, at: usize) -> PathBuf {
+        let filler = self.disks[at].fill("filler", 0).unwrap();
+        until("the node reports a full disk", DEADLINE, async || {
+            let metrics = self.ask(at, Call::get("/metrics")).await.body;
+            let free = String::from_utf8_lossy(&metrics).lines().find_map(|line| {
+                line.strip_prefix("pennon_disk_free_bytes ")?
+                    .parse::<f64>()
+                    .ok()
+            });
+            match free {
+                Some(free) if free < f64::from(MIN_FREE_MIB << 20) => Ok(()),
+                _ => Err(format!("{free:?} bytes are free")),
+            }
+        })
+        .await
+        .unwrap();
+        filler
     }
 
     fn ids(&mut self) -> Vec<u32> {
@@ -157,7 +172,7 @@ async fn a_single_node_meets_a_full_disk_unhurt() {
         return;
     };
     let ids = world.ids();
-    let filler = world.fill(0);
+    let filler = world.fill(0).await;
     world.refused(0).await;
     world.serves(0).await;
     let history = world.ask(0, Call::get("/v1/flags/f1/history")).await;
@@ -184,7 +199,7 @@ async fn a_single_node_meets_a_full_disk_unhurt() {
     assert_eq!(world.ids(), ids, "nothing was restarted");
 
     // A power cut, or a crash, on a full disk: the node starts, and serves.
-    let filler = world.fill(0);
+    let filler = world.fill(0).await;
     world.cluster.kill(0).unwrap();
     world.cluster.restart(0).await.unwrap();
     world.refused(0).await;
@@ -206,7 +221,7 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
     let term = world.cluster.said().await.unwrap()[leader].term;
 
     // A follower: the others go on, under the same leader.
-    let mut fillers = BTreeMap::from([(one, world.fill(one))]);
+    let mut fillers = BTreeMap::from([(one, world.fill(one).await)]);
     for at in [leader, one, other, leader, one, other] {
         world.write(at).await;
     }
@@ -245,7 +260,7 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
     })
     .await
     .unwrap();
-    fillers.insert(leader, world.fill(leader));
+    fillers.insert(leader, world.fill(leader).await);
     // What it heard of the other may be a second old.
     world.writes_again(leader).await;
     for at in [leader, one, other, leader] {
@@ -256,7 +271,7 @@ async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
 
     // All of them: refused everywhere, and everything else goes on.
     for at in (0..3).filter(|at| *at != leader) {
-        fillers.insert(at, world.fill(at));
+        fillers.insert(at, world.fill(at).await);
     }
     for at in 0..3 {
         world.refused(at).await;

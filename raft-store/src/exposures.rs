@@ -352,8 +352,7 @@ impl Exposures {
         let ran_ms = self.ran_ms(now);
         let (mut changes, mut chunks, mut said) = (Vec::new(), BTreeMap::new(), Vec::new());
         let mut book = lock(&self.book);
-        let is_isolated = book.is_isolated;
-        if !is_isolated
+        if !book.is_isolated
             && inputs
                 .iter()
                 .flat_map(|input| &input.events)
@@ -385,7 +384,8 @@ impl Exposures {
                 stored
             };
             said.push(input.events.iter_mut().map(enter).collect());
-            self.redate(&mut book, &mut chunks)
+            book = self
+                .redate(book, &mut chunks)
                 .inspect_err(|why| writing.fail(why))?;
             // A batch forms the same chunks on every node, which therefore need not copy them from each other.
             for chunk in book.take_chunks(ran_ms) {
@@ -394,7 +394,7 @@ impl Exposures {
             }
         }
         for chunk in chunks.into_values() {
-            changes.push(chunk.record(is_isolated)?);
+            changes.push(chunk.record(book.is_isolated)?);
         }
         self.finish(&mut writing, book, changes, now)?;
         Ok(said)
@@ -455,7 +455,11 @@ impl Exposures {
     }
 
     /// Writes events anew that belong to an older period than the one they were written in: seldom any, and late ones.
-    fn redate(&self, book: &mut Book, unwritten: &mut BTreeMap<u64, Chunk>) -> io::Result<()> {
+    fn redate<'a>(
+        &'a self,
+        mut book: MutexGuard<'a, Book>,
+        unwritten: &mut BTreeMap<u64, Chunk>,
+    ) -> io::Result<MutexGuard<'a, Book>> {
         for ((environment, written_in), mut ids) in book.take_redated() {
             for first in book.chunks_of(&environment, written_in) {
                 if ids.is_empty() {
@@ -463,7 +467,14 @@ impl Exposures {
                 }
                 let chunk = match unwritten.get(&first) {
                     Some(chunk) => Some(chunk.clone()),
-                    None => records::chunk(&self.shelf, first)?,
+                    None => {
+                        // Async workers lock the book, so it is released for the read. The caller still excludes other
+                        // writers, and readers stop at the last durable event.
+                        drop(book);
+                        let chunk = records::chunk(&self.shelf, first)?;
+                        book = lock(&self.book);
+                        chunk
+                    }
                 };
                 let pieces = chunk
                     .into_iter()
@@ -471,7 +482,7 @@ impl Exposures {
                 unwritten.extend(pieces.map(|piece| (piece.first, piece)));
             }
         }
-        Ok(())
+        Ok(book)
     }
 
     /// Takes over the counts of what another store has forgotten before it was read here ([`Page::has_forgotten`],

@@ -256,7 +256,8 @@ pub fn explained(why: &dyn Error) -> String {
 }
 
 fn read_text(path: &Path) -> Result<String, OutboundError> {
-    Ok(pennon_client::read_text(path)
+    // Secrets are read while serving requests, possibly from a network volume.
+    Ok(crate::offload::in_place(|| pennon_client::read_text(path))
         .map_err(|why| format!("cannot read {}: {why}", path.display()))?)
 }
 

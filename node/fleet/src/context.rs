@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pennon_cluster::clock::Clock;
 use pennon_cluster::net::BoxFuture;
+use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::PeerClient;
 use pennon_cluster::peer::calls::Call;
 use pennon_cluster::store::read_index::Confirm;
@@ -57,7 +58,10 @@ impl NodeContext {
         work: impl FnOnce(&Exposures) -> Option<T> + Send + 'static,
     ) -> Option<T> {
         let store = self.store.get()?;
-        self.blocking.run(move || work(&store)).await.ok()?
+        EVENT_THREADS
+            .run(self.blocking, move || work(&store))
+            .await
+            .ok()?
     }
 
     /// Calls a member. `None` if it does not respond or has no data; the caller reports it as missing.

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use pennon_cluster::offload::in_place;
 use pennon_cluster::peer::PeerError;
 use pennon_events::exposures::sharing::Sharing;
 use pennon_raft_store::command::Kind;
@@ -110,7 +111,7 @@ impl QueueId {
 
 impl WebhookQueues {
     pub(crate) fn open(sharing: Arc<Sharing>, disk: Arc<dyn Disk>) -> Self {
-        let loaded = file::load(&*disk).unwrap_or_else(|why| {
+        let loaded = in_place(|| file::load(&*disk)).unwrap_or_else(|why| {
             tracing::warn!(%why, "cannot list the webhook queues");
             Vec::new()
         });

@@ -10,11 +10,12 @@ use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::{oneshot, watch};
 
+use crate::consensus::state_machine::Blocking;
 use crate::consensus::types::{
     RaftEntry, RaftLogId, RaftVote, TypeConfig, from_log, log_id, raft_log_id, to_log,
 };
 use crate::storage::disk::is_out_of_files;
-use crate::storage::log::{Done, FILES_PAUSE, LogStore};
+use crate::storage::log::{Done, FILES_PAUSE, LogEntry, LogStore};
 use crate::storage::vote::Vote;
 
 /// Most bytes handed to openraft in one read, so that a follower far behind is fed in pieces.
@@ -27,13 +28,18 @@ pub(crate) type Settled = watch::Receiver<Option<RaftLogId>>;
 #[derive(Clone)]
 pub(crate) struct LogAdapter {
     store: Arc<dyn LogStore>,
+    blocking: Blocking,
     settled: watch::Sender<Option<RaftLogId>>,
 }
 
 impl LogAdapter {
-    pub(crate) fn new(store: Arc<dyn LogStore>) -> Self {
+    pub(crate) fn new(store: Arc<dyn LogStore>, blocking: Blocking) -> Self {
         let settled = watch::Sender::new(None);
-        Self { store, settled }
+        Self {
+            store,
+            blocking,
+            settled,
+        }
     }
 
     pub(crate) fn settled(&self) -> Settled {
@@ -53,18 +59,28 @@ impl LogAdapter {
             .unwrap_or_else(|_| Err(io::Error::other("the log has stopped")))
     }
 
-    /// Reads entries. Old ones are in files that may have to be opened: while none can be, that is waited for.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<RaftEntry>> {
-        let entries = loop {
-            match self.store.read(from, to, bytes_max) {
-                Err(why) if is_out_of_files(&why) => tokio::time::sleep(FILES_PAUSE).await,
-                read => break read?,
-            }
+        // Every write reads its own entry back, so cached entries must not cost a thread switch.
+        let entries = match self.store.read_cached(from, to, bytes_max) {
+            Some(entries) => entries,
+            None => self.read_files(from, to, bytes_max).await?,
         };
         entries
             .into_iter()
             .map(|entry| from_log(entry).map_err(io::Error::other))
             .collect()
+    }
+
+    /// Reads on a blocking thread, and retries while the process is out of file descriptors.
+    async fn read_files(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
+        loop {
+            let store = self.store.clone();
+            let read = self.blocking.run(move || store.read(from, to, bytes_max));
+            match read.await? {
+                Err(why) if is_out_of_files(&why) => tokio::time::sleep(FILES_PAUSE).await,
+                read => return read,
+            }
+        }
     }
 }
 
@@ -165,6 +181,11 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             // Nobody waits for that.
             false
         });
+        // Only the Raft core appends, so the queue cannot fill up again between this wait and the call below.
+        if self.store.is_queue_full() {
+            let store = self.store.clone();
+            self.blocking.run(move || store.wait_for_queue()).await?;
+        }
         // I9: openraft counts this node towards the quorum only after the callback says Ok.
         self.store.append(
             entries.map_err(io::Error::other)?,
@@ -194,7 +215,7 @@ mod tests {
     use tempfile::TempDir;
 
     use super::*;
-    use crate::consensus::state_machine::{Blocking, StateMachine};
+    use crate::consensus::state_machine::StateMachine;
     use crate::history::{HistoryOptions, MemoryHistory};
     use crate::model::command::ClusterId;
     use crate::storage::disk::{Disk, MemoryDisk, RealDisk};
@@ -228,7 +249,7 @@ mod tests {
             crate::model::level::Features::THIS,
         )
         .unwrap();
-        (LogAdapter::new(Arc::new(log)), machine)
+        (LogAdapter::new(Arc::new(log), Blocking::Inline), machine)
     }
 
     struct OnDisk;

@@ -8,6 +8,7 @@
 //! Left out: who is a member, and changes of that (`raft/members.rs`).
 
 mod members;
+mod receiving;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -24,20 +25,17 @@ use openraft::errors::{
 };
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::storage::RaftLogStorage;
-use openraft::{Config, EntryPayload, ReadPolicy, Snapshot, SnapshotPolicy};
+use openraft::{Config, EntryPayload, ReadPolicy, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
+use self::receiving::Receiving;
 use crate::changes::Changes;
 use crate::consensus::adapter::LogAdapter;
 use crate::consensus::reversion::{Acknowledged, replaced_entry, second_leader};
-use crate::consensus::rpc::{
-    Envelope, Network, SnapshotChunk, SnapshotReply, decode, encode, wire,
-};
-use crate::consensus::state_machine::{
-    Shared, SnapshotFile, StateMachine, header_of, read_meta, write_records_with,
-};
+use crate::consensus::rpc::{Envelope, Network, decode, encode, wire};
+use crate::consensus::state_machine::{Shared, StateMachine, header_of, write_records_with};
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
 use crate::machine::{Answer, View};
@@ -46,9 +44,7 @@ use crate::model::level::Features;
 use crate::model::line::Line;
 use crate::storage::disk::Space;
 use crate::storage::log::{LogId, LogStore};
-use crate::storage::snapshot_file::{
-    SnapshotEncoder, SnapshotInfo, SnapshotReceiver, SnapshotStore,
-};
+use crate::storage::snapshot_file::{SnapshotEncoder, SnapshotInfo, SnapshotStore};
 use pennon_evaluator::Version;
 
 pub use self::members::{Change, MemberChange, MemberStatus, Standing, Turn, Vote};
@@ -183,6 +179,7 @@ pub struct Raft {
     inner: Arc<openraft::Raft<TypeConfig, StateMachine>>,
     cluster: ClusterId,
     log: Arc<dyn LogStore>,
+    /// Never blocks, unlike the one in `shared`.
     space: Space,
     shared: Arc<Shared>,
     views: watch::Receiver<View>,
@@ -195,14 +192,6 @@ pub struct Raft {
     acknowledged: Arc<Acknowledged>,
     /// Why this node cannot follow its leader.
     contradicted: watch::Sender<Option<String>>,
-}
-
-/// A snapshot on its way in.
-struct Receiving {
-    from: u64,
-    version: u64,
-    offset: u64,
-    file: SnapshotReceiver,
 }
 
 impl Raft {
@@ -248,9 +237,13 @@ impl Raft {
                 .await?
         };
         let (machine, views) = opening?;
+        let space = match blocking {
+            Blocking::Threads => blocking.run(move || space.sampled()).await??,
+            Blocking::Inline => space,
+        };
         let shared = machine.shared();
         let mut snapshot_due = machine.snapshot_due.subscribe();
-        let mut adapter = LogAdapter::new(log.clone());
+        let mut adapter = LogAdapter::new(log.clone(), blocking);
         // A recovered directory has a snapshot and no vote. Its first leader needs a later term than the snapshot's.
         let applied = views.borrow().applied();
         if let (None, Some(applied)) = (log.state().vote, applied) {
@@ -639,9 +632,8 @@ impl Raft {
         len: u64,
     ) -> Result<(), String> {
         let changes = |entry: &RaftEntry| matches!(entry.payload, EntryPayload::Normal(_));
-        let refused = request.entries.iter().any(changes)
-            && !self.has_room(len) // Before the disk is asked, which takes longer.
-            && self.is_short_of_space();
+        let refused =
+            request.entries.iter().any(changes) && !self.has_room(len) && self.is_short_of_space();
         match refused {
             true => Err("the disk of this node is full; writes are rejected".into()),
             false => Ok(()),
@@ -660,69 +652,6 @@ impl Raft {
             ));
         }
         Ok((envelope.from, request))
-    }
-
-    async fn receive(&self, from: u64, chunk: SnapshotChunk) -> Result<SnapshotReply, String> {
-        let mut slot = self.receiving.lock().await;
-        if chunk.offset == 0 {
-            let file = self
-                .shared
-                .snapshots
-                .receive()
-                .map_err(|why| why.to_string())?;
-            *slot = Some(Receiving {
-                from,
-                version: chunk.version,
-                offset: 0,
-                file,
-            });
-        }
-        // A leader that lost the link asks where to go on, or sends what has arrived already.
-        let here = slot
-            .as_mut()
-            .filter(|here| (here.from, here.version) == (from, chunk.version));
-        let here = match here {
-            Some(here) if here.offset == chunk.offset => here,
-            Some(here) => return Ok(SnapshotReply::At(here.offset)),
-            None => return Ok(SnapshotReply::At(0)),
-        };
-        here.file
-            .push(&chunk.bytes)
-            .map_err(|why| why.to_string())?;
-        here.offset += chunk.bytes.len() as u64;
-        if !chunk.last {
-            return Ok(SnapshotReply::More);
-        }
-        let Some(whole) = slot.take() else {
-            return Err("no snapshot transfer is in progress".into());
-        };
-        let shared = self.shared.clone();
-        let cluster = self.cluster;
-        let stored = shared.blocking.run({
-            let shared = shared.clone();
-            move || {
-                let info = whole.file.finish().map_err(|why| why.to_string())?;
-                let reader = shared
-                    .snapshots
-                    .open_version(info.version)
-                    .map_err(|why| why.to_string())?;
-                let meta = read_meta(cluster, &reader).map_err(|why| why.to_string())?;
-                let snapshot = SnapshotFile {
-                    store: shared.snapshots.clone(),
-                    version: info.version,
-                };
-                Ok::<_, String>((meta, snapshot))
-            }
-        });
-        let (meta, snapshot) = stored.await.map_err(|why| why.to_string())??;
-        self.check_agrees(&chunk.vote, meta.last_log_id.into_iter())?;
-        let installed = self
-            .inner
-            .install_full_snapshot(chunk.vote, Snapshot { meta, snapshot })
-            .await;
-        installed
-            .map(|response| SnapshotReply::Done(response.vote))
-            .map_err(|why| why.to_string())
     }
 
     /// Stops consensus alone; the history can still be read.

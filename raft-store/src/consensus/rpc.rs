@@ -317,7 +317,7 @@ impl Peer {
         // Opening reads the whole file once, to be sure of it.
         let opening = file.clone();
         let opened = self.network.blocking.run(move || opening.open()).await;
-        let reader = opened.and_then(|opened| opened).map_err(refused)?;
+        let reader = Arc::new(opened.flatten().map_err(refused)?);
         let length = reader.len_bytes();
         let (version, to) = (file.version, &self.member.name);
         let mut told = Told::default();
@@ -327,7 +327,11 @@ impl Peer {
         loop {
             let chunk = match offset {
                 None => SnapshotChunk::question(vote, version),
-                Some(offset) => piece(&reader, vote, version, offset)?,
+                Some(offset) => {
+                    let reader = reader.clone();
+                    let read = move || piece(&reader, vote, version, offset);
+                    self.network.blocking.run(read).await.map_err(refused)??
+                }
             };
             let deadline = match chunk.last {
                 // A second per mebibyte: a receiver that has lost power never answers, and gets nothing meanwhile.

@@ -519,11 +519,12 @@ impl Shared {
 
     /// Waits until nothing is short, or the end, or a failure, after which nothing is written.
     fn wait_for_space(&self) {
-        let mut queue = lock(&self.queue);
-        while !queue.closed
-            && queue.failed.is_none()
-            && let Some(shortage) = self.shortage()
-        {
+        // The disk is asked without the lock, which async workers take for every entry and health check.
+        while let Some(shortage) = self.shortage() {
+            let mut queue = lock(&self.queue);
+            if queue.closed || queue.failed.is_some() {
+                break;
+            }
             if queue.shortage.replace(shortage) != Some(shortage) {
                 match shortage {
                     Shortage::Space => tracing::warn!("history: waiting until the disk has space"),
@@ -531,10 +532,9 @@ impl Shared {
                 }
                 self.moved.notify_all();
             }
-            let waited = self.work.wait_timeout(queue, SPACE_PAUSE);
-            queue = waited.unwrap_or_else(PoisonError::into_inner).0;
+            drop(self.work.wait_timeout(queue, SPACE_PAUSE));
         }
-        queue.shortage = None;
+        lock(&self.queue).shortage = None;
     }
 
     /// The lines that are queued before the call and cannot be written for want of space, as far as they

@@ -54,7 +54,8 @@ impl Upstream {
         let Some(file) = &self.token_file else {
             return Ok(());
         };
-        let text = pennon_client::read_text(file).map_err(|why| why.to_string())?;
+        let text = crate::offload::in_place(|| pennon_client::read_text(file))
+            .map_err(|why| why.to_string())?;
         let token = text.split_whitespace().next().ok_or("it is empty")?;
         *self
             .authorization

@@ -15,6 +15,7 @@ use pennon_cluster::clock::Clock;
 use pennon_cluster::clock::agreed::AgreedClock;
 use pennon_cluster::cluster::health::EventHealth;
 use pennon_cluster::net::BoxFuture;
+use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::PeerClient;
 use pennon_cluster::peer::calls::Call;
 use pennon_cluster::peer::messages::{EventCopy, Vitals};
@@ -118,9 +119,9 @@ impl Sharing {
         if environments.is_empty() {
             return Ok(());
         }
-        let begun = self
-            .blocking
-            .run(move || retention::begin_epochs(&store, &view, environments, now));
+        let begun = EVENT_THREADS.run(self.blocking, move || {
+            retention::begin_epochs(&store, &view, environments, now)
+        });
         begun
             .await
             .flatten()
@@ -140,7 +141,10 @@ impl Sharing {
         work: impl FnOnce(&Exposures) -> Option<T> + Send + 'static,
     ) -> Option<T> {
         let store = self.store().ok()?;
-        self.blocking.run(move || work(&store)).await.ok()?
+        EVENT_THREADS
+            .run(self.blocking, move || work(&store))
+            .await
+            .ok()?
     }
 
     /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
@@ -339,7 +343,7 @@ impl Sharing {
     /// What this node took after a place; none while it cannot tell.
     pub async fn exposures_after(&self, from: Place) -> Option<Missed> {
         let store = self.exposures.store().ok()?;
-        let read = self.blocking.run(move || {
+        let read = EVENT_THREADS.run(self.blocking, move || {
             let page = store.page(from, None, PAGE_LEN).ok()?;
             let events = page.events.into_iter().map(|(_, dated)| dated);
             // This message cannot carry outcomes. The caller is about to reach the new feature level too.

@@ -10,6 +10,7 @@ use pennon_cluster::cluster::failover::Failover;
 use pennon_cluster::cluster::health::Probe;
 use pennon_cluster::cluster::membership::{Membership, MembershipError};
 use pennon_cluster::cluster::status::{ClusterView, cluster_view};
+use pennon_cluster::offload::HISTORY_THREADS;
 use pennon_cluster::peer::{PeerClient, Transfers};
 pub use pennon_cluster::store::read_index::ReadError;
 use pennon_cluster::store::replica::{self, Replica};
@@ -249,7 +250,7 @@ impl Core {
         read: impl FnOnce(&Changes) -> std::io::Result<T> + Send + 'static,
     ) -> std::io::Result<T> {
         let changes = self.raft.changes();
-        let read = self.blocking.run(move || read(&changes));
+        let read = HISTORY_THREADS.run(self.blocking, move || read(&changes));
         read.await.flatten()
     }
 

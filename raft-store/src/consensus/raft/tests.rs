@@ -1,6 +1,7 @@
 //! A follower, with the test as its leader.
 
 use super::*;
+use crate::consensus::rpc::{SnapshotChunk, SnapshotReply};
 use crate::consensus::state_machine::apply_to;
 use crate::consensus::state_machine::write_records;
 use crate::consensus::types::{StoredMembership, raft_log_id};

@@ -7,14 +7,21 @@
 //! to the log, whose space is taken beforehand (`log/prepare.rs`).
 //! Space that returns is seen at the next look; nothing has to be started again.
 //!
-//! Left out: who asks when (the writer for each batch, the raft facade for each message).
+//! Asking the disk can block for as long as its volume is frozen, so async code uses [`Space::sampled`].
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use super::Disk;
+
+/// A disk that fills up within this time still takes the log's writes, because their space is preallocated.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The free bytes at the latest measurement.
+type Sample = Mutex<Option<u64>>;
 
 /// Watches the free bytes of one disk. Clones share what was seen last.
 ///
@@ -34,6 +41,8 @@ use super::Disk;
 #[derive(Clone)]
 pub struct Space {
     inner: Arc<Inner>,
+    /// If set, this is read instead of the disk.
+    sample: Option<Arc<Sample>>,
 }
 
 struct Inner {
@@ -78,7 +87,36 @@ impl Space {
         };
         Space {
             inner: Arc::new(inner),
+            sample: None,
         }
+    }
+
+    /// Returns a clone whose methods never block: they read what a thread measures in the background. The thread ends
+    /// when the last such clone is dropped. This call itself blocks for the first measurement.
+    pub(crate) fn sampled(&self) -> io::Result<Space> {
+        if self.inner.disk.is_none() {
+            return Ok(self.clone());
+        }
+        let sample = Arc::new(Sample::new(self.free_bytes()));
+        let weak_sample = Arc::downgrade(&sample);
+        let direct = self.clone();
+        let measure = move || {
+            loop {
+                std::thread::sleep(SAMPLE_INTERVAL);
+                let Some(sample) = weak_sample.upgrade() else {
+                    return;
+                };
+                // Measured before locking, so that readers never wait for the disk.
+                let free = direct.free_bytes();
+                *sample.lock().unwrap_or_else(PoisonError::into_inner) = free;
+            }
+        };
+        let thread = std::thread::Builder::new().name("pennon-space".to_owned());
+        thread.spawn(measure)?;
+        Ok(Space {
+            inner: self.inner.clone(),
+            sample: Some(sample),
+        })
     }
 
     /// Returns the mark below which the disk is low, in bytes.
@@ -88,6 +126,9 @@ impl Space {
 
     /// Returns the bytes that are free now; `None` when nobody knows a bound.
     pub fn free_bytes(&self) -> Option<u64> {
+        if let Some(sample) = &self.sample {
+            return *sample.lock().unwrap_or_else(PoisonError::into_inner);
+        }
         // A disk that cannot even tell fails the next write, which says more than this could.
         self.inner.disk.as_ref()?.free_bytes().ok().flatten()
     }

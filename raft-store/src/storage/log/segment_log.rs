@@ -292,6 +292,29 @@ impl LogStore for SegmentLog {
         ))
     }
 
+    fn read_cached(&self, from: u64, to: u64, bytes_max: usize) -> Option<Vec<LogEntry>> {
+        let core = self.shared.lock();
+        if core.refusal().is_some() {
+            // `read` reports why.
+            return None;
+        }
+        let pieces = core.index.pieces(from, to, bytes_max);
+        drop(core);
+        let entry = |Piece { id, source }| match source {
+            Source::Memory(payload) => Some(LogEntry { id, payload }),
+            Source::Disk(_) => None,
+        };
+        pieces.into_iter().map(entry).collect()
+    }
+
+    fn is_queue_full(&self) -> bool {
+        self.shared.lock().waiting_bytes() > self.shared.options.queue_bytes_max
+    }
+
+    fn wait_for_queue(&self) {
+        drop(self.shared.lock_with_room());
+    }
+
     fn room_bytes(&self) -> u64 {
         let waiting = self.shared.lock().waiting_bytes() as u64;
         let active = self.room.load(Ordering::Relaxed);

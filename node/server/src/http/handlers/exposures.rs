@@ -7,6 +7,7 @@ use http::StatusCode;
 use pennon_analysis::erased::Erased;
 use pennon_analysis::sums::describe;
 use pennon_client::api;
+use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
 use pennon_raft_store::exposures::{Counted, Cursor, Event, EventPage, Exposures, Select};
@@ -76,17 +77,15 @@ pub(super) async fn page<T: Serialize + 'static>(
     let losses = Vec::from_iter(store.losses(read.key.as_str(), None).iter().map(describe));
     let is_incomplete = is_behind || !losses.is_empty();
     let erased = Erased::of(&core.view());
-    let rendered = core.compute(move || {
+    let rendered = EVENT_THREADS.run(core.blocking, move || {
         let is_resumed = after.is_some();
-        let mut page = store
-            .events(
-                read.key.as_str(),
-                select,
-                &after.unwrap_or_default(),
-                limit,
-                &voters,
-            )
-            .map_err(|why| why.to_string())?;
+        let mut page = store.events(
+            read.key.as_str(),
+            select,
+            &after.unwrap_or_default(),
+            limit,
+            &voters,
+        )?;
         page.gap &= is_resumed;
         page.events
             .retain(|(_, event)| !erased.hides(&event.subject_key, event.time_ms));
@@ -100,7 +99,7 @@ pub(super) async fn page<T: Serialize + 'static>(
     let (text, next, gap) = rendered
         .await
         .flatten()
-        .map_err(|why| Problem::internal(&why))?;
+        .map_err(|why| Problem::internal(&why.to_string()))?;
     Ok(match lines {
         true => Answer::new(StatusCode::OK, MEDIA_TYPE_LINES, Body::from(text))
             .decided(read.decided)
