@@ -109,7 +109,7 @@ class TestBeforeInstallation:
             f"helm template {'a' * 40} {CHART} --set {REQUIRED},{values} | tee all.yaml"
         )
         apply = "kubectl apply --dry-run=server --validate=strict --warnings-as-errors -o name -f all.yaml"
-        assert len(lab.sh(apply).split()) == 11
+        assert len(lab.sh(apply).split()) == 12
         assert "--listen=[::]:7400" in rendered and "runAsUser" not in rendered
 
     def test_only_secrets_that_are_not_named_are_made(self, lab):

@@ -53,8 +53,8 @@ service:
 # More objects for the release, such as an Ingress or a ServiceMonitor. They are not treated as templates.
 extraObjects: []
 
-# The default keeps nodes in the Service while quorum is lost, so that they serve their last state.
-# /readyz removes a node that is stale or has no leader.
+# The default removes a stale node from the Service while another one is fresh. While quorum is lost, all stay and serve
+# their last state. /readyz removes every node that is stale or has no leader.
 readinessPath: /readyz?for=ofrep
 clusterDomain: cluster.local
 # IPv6 for a cluster whose pods have no IPv4 address.

@@ -31,6 +31,7 @@ use self::follower::Follower;
 use self::journal::Journal;
 use self::outbox::Outbox;
 use self::reporter::Reporter;
+use crate::http::health::fresh_nodes;
 use crate::http::report_queue::ReportQueue;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::plane::DataPlane;
@@ -94,7 +95,7 @@ impl Relay {
             extensions,
         } = options;
         let upstream = Arc::new(
-            Upstream::new(nodes, token.as_deref(), extensions.relay_token_file)
+            Upstream::new(nodes.clone(), token.as_deref(), extensions.relay_token_file)
                 .map_err(NodeError)?,
         );
         let store = Store::open(storage).await?;
@@ -165,7 +166,8 @@ impl Relay {
                 follower.confirm(),
                 tasks.0.run(),
                 tasks.1.run(),
-                tasks.2.run()
+                tasks.2.run(),
+                fresh_nodes::watch_upstream(&follower.app, nodes)
             )
         });
         // Among its streams, a busy relay would report so late that the cluster takes it for lost.

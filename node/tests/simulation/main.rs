@@ -28,6 +28,7 @@ mod links;
 mod live_reviews;
 mod members;
 mod metrics;
+mod readiness;
 mod receipts;
 mod recover;
 mod relays;

@@ -9,6 +9,8 @@
 //!
 //! Left out: making certificates (`cli/commands/tls.rs`), how clients trust a node (`client/src/net/tls.rs`).
 
+mod members;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::Display;
 use std::io;
@@ -31,6 +33,8 @@ use tokio::sync::oneshot;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+#[doc(hidden)]
+pub use self::members::MemberApiConnect;
 use crate::net::{BoxFuture, BoxedIo, Connect, Listen};
 
 /// How often the files are looked at.

@@ -17,6 +17,18 @@ spec:
   ports:
     - {name: api, port: 7400, targetPort: api, appProtocol: https}
 ---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{ toJson $labels }}
+spec:
+  maxUnavailable: 1
+  # A relay that is not ready gets no traffic, so it need not block a drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  selector:
+    matchLabels: {{ toJson $labels }}
+---
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -61,7 +73,7 @@ spec:
           ports:
             - {name: api, containerPort: 7400}
           readinessProbe:
-            httpGet: {scheme: HTTPS, port: api, path: /readyz}
+            httpGet: {scheme: HTTPS, port: api, path: "/readyz?for=ofrep"}
             periodSeconds: 5
             timeoutSeconds: 3
           livenessProbe:

@@ -42,6 +42,7 @@ pub struct App {
     pub(crate) connections_max: Option<usize>,
     pub(crate) places: OnceLock<Arc<Places>>,
     waiting: Mutex<String>,
+    fresh_node: health::fresh_nodes::FreshNode,
     draining: CancellationToken,
     /// Cancelled when the node is about to drain.
     pub(crate) leaving: CancellationToken,
@@ -68,6 +69,7 @@ impl App {
             connections_max: None,
             places: OnceLock::new(),
             waiting: Mutex::new("this node is starting".into()),
+            fresh_node: Default::default(),
             draining: CancellationToken::new(),
             leaving: CancellationToken::new(),
             body_budgets: Default::default(),

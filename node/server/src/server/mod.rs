@@ -49,6 +49,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::core::Core;
+use crate::http::health::fresh_nodes;
 use crate::http::{AllowedHosts, App, CorsOrigins};
 use crate::plane::DataPlane;
 use crate::releases::{finalizer, scheduler, webhooks};
@@ -158,6 +159,7 @@ impl Node {
             connections_max,
             feature_level_max,
             relay_token_file: _,
+            connect_api,
         } = extensions;
         if let Some(level) = feature_level_max {
             options.features = options.features.with_level_max(level);
@@ -211,6 +213,7 @@ impl Node {
             member,
             store,
             clock,
+            connect_api: connect_api.unwrap_or_else(|| connect.clone()),
             connect,
             seed,
             stop: stop.clone(),
@@ -345,6 +348,7 @@ struct Shared {
     core_ready: watch::Sender<bool>,
     clock: Arc<dyn Clock>,
     connect: Arc<dyn Connect>,
+    connect_api: Arc<dyn Connect>,
     seed: u64,
     drain: Duration,
     shutdown_delay: Duration,
@@ -586,6 +590,11 @@ impl Shared {
         self.spawn(scheduler::run(core.clone(), integrations.clone()));
         self.spawn(webhooks::run(core.clone(), integrations.clone()));
         self.spawn(finalizer::run(core.clone()));
+        self.spawn(fresh_nodes::watch_members(
+            self.app.clone(),
+            core.clone(),
+            self.connect_api.clone(),
+        ));
         self.app.set_core(core);
         self.core_ready.send_replace(true);
         Ok(())

@@ -120,6 +120,9 @@ pub struct Extensions {
     /// The file of a relay's token, which is read again when a node rejects it.
     #[doc(hidden)]
     pub relay_token_file: Option<PathBuf>,
+    /// Opens connections to the API of other members, if [`Surroundings::connect`] is only for their peer ports.
+    #[doc(hidden)]
+    pub connect_api: Option<Arc<dyn Connect>>,
 }
 
 /// Where a node keeps its data.

@@ -20,7 +20,7 @@ use pennon_raft_store::raft::RaftOptions;
 use pennon_server::auth::AdminTokens;
 use pennon_server::broken::{Broken, VARIABLE};
 use pennon_server::clock::SystemClock;
-use pennon_server::net::tls::{self, Identity, TlsConnect, TlsListener};
+use pennon_server::net::tls::{self, Identity, MemberApiConnect, TlsConnect, TlsListener};
 use pennon_server::net::{self, Connect, Listen, TcpConnect};
 use pennon_server::oidc::Provider;
 use pennon_server::outbound;
@@ -328,6 +328,20 @@ pub(crate) struct Wires {
     pub(crate) identities: Vec<(&'static str, Arc<Identity>)>,
 }
 
+impl Wires {
+    /// Connects to the API of other members, which uses TLS if this node's does.
+    fn connect_api(&self) -> Arc<dyn Connect> {
+        let identity = |purpose: &str| {
+            let found = self.identities.iter().find(|(own, _)| *own == purpose);
+            found.map(|(_, identity)| Arc::clone(identity))
+        };
+        match identity("api") {
+            Some(api) => Arc::new(MemberApiConnect::new(api, identity("peers"))),
+            None => Arc::new(TcpConnect::default()),
+        }
+    }
+}
+
 /// Encrypts what the settings say.
 fn wires(settings: &Settings, api: TcpListener, peer: TcpListener) -> Result<Wires, Failure> {
     let connect = TcpConnect::via(settings.peer_via.clone());
@@ -396,8 +410,9 @@ pub(crate) async fn start(
     options: NodeOptions,
     data: PathBuf,
     wires: Wires,
-    extensions: Extensions,
+    mut extensions: Extensions,
 ) -> Result<Node, Failure> {
+    extensions.connect_api = Some(wires.connect_api());
     outbound::log_proxies();
     if let Some(provider) = &extensions.oidc {
         provider.log_warnings();

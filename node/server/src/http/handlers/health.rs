@@ -2,13 +2,16 @@
 //!
 //! Live means that the process answers. Ready means that a load balancer may send what it asks
 //! about: writes need a leader, and disk space; evaluations and streams need a proof of freshness, and go on
-//! without either until that proof is older than the staleness bound and a grace (I5).
+//! without either until that proof is older than the staleness bound and a grace (I5). OFREP goes on at
+//! any age, unless another node is fresh.
+
+pub(crate) mod fresh_nodes;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::api;
-use pennon_cluster::cluster::health::{Probe, Shortfall};
+use pennon_cluster::cluster::health::Shortfall;
 use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::wire::HEADER_CLUSTER;
 use pennon_evaluator::{Code, Environment, Freshness, judge};
@@ -77,7 +80,7 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     let fresh_at = core.fresh_at();
     let view = core.view();
     let purpose = match purpose {
-        "startup" if is_in_outage(&core) => "ofrep",
+        "startup" if is_in_outage(app, &core) => "ofrep",
         "startup" => "everything",
         other => other,
     };
@@ -96,16 +99,28 @@ pub(crate) fn look(app: &App, purpose: &str) -> Looked {
     if purpose == "write" {
         reasons.extend(core.shortage().map(|shortage| shortage.to_string()));
     }
-    // OFREP serves a state of any age.
-    if purpose != "ofrep" || view.environments().next().is_none() {
-        reasons.extend(stale(&core.plane, fresh_at, &view));
+    if let Some(stale) = stale(&core.plane, fresh_at, &view) {
+        if purpose != "ofrep" || view.environments().next().is_none() {
+            reasons.push(stale);
+        } else if let Some(name) = fresh_member(app, &core) {
+            // An old state is better than none, but not better than the current one from another node.
+            reasons.extend([stale, format!("{name} is fresh")]);
+        }
     }
     let on = Some((core, view, fresh_at));
     Looked { reasons, on }
 }
 
+/// Another member that is fresh, going by its peer port or its API.
+fn fresh_member(app: &App, core: &Core) -> Option<String> {
+    let probes = core.probes.borrow();
+    let peer = probes.iter().find(|probe| probe.is_fresh());
+    peer.map(|probe| probe.member.member.name.clone())
+        .or_else(|| app.fresh_node.name())
+}
+
 /// A node that hears a leader and is still catching up is in no outage, and neither is one whose peers have a quorum.
-fn is_in_outage(core: &Core) -> bool {
+fn is_in_outage(app: &App, core: &Core) -> bool {
     let unproved = core
         .now()
         .saturating_sub(core.fresh_at().unwrap_or(core.plane.started));
@@ -113,8 +128,7 @@ fn is_in_outage(core: &Core) -> bool {
         .raft
         .heard()
         .is_none_or(|at| at.elapsed() >= OUTAGE_MIN);
-    let has_fresh_peer = core.probes.borrow().iter().any(Probe::is_fresh);
-    unproved >= OUTAGE_MIN && is_unheard && !has_fresh_peer
+    unproved >= OUTAGE_MIN && is_unheard && fresh_member(app, core).is_none()
 }
 
 /// Says whether the node should get traffic, and why not.

@@ -155,6 +155,13 @@ pub(crate) fn obstacles(app: &App, purpose: &str) -> Vec<String> {
                 reasons.extend([stale, app.waits_for()]);
             }
         }
+        "ofrep" => {
+            if let Some(stale) = health::stale(plane, plane.fresh_at(), &plane.view())
+                && let Some(name) = app.fresh_node.name()
+            {
+                reasons.extend([stale, format!("{name} is fresh"), app.waits_for()]);
+            }
+        }
         _ => {}
     }
     reasons
