@@ -103,6 +103,7 @@ mod history;
 mod objects;
 mod pages;
 mod receipts;
+mod settlement;
 mod snapshot;
 mod tokens;
 
@@ -183,6 +184,7 @@ pub struct Admin {
     token: Option<HeaderValue>,
     limits: Limits,
     ack: Option<Ack>,
+    awaits_settlement: bool,
     stale: bool,
     actor: Option<HeaderValue>,
     retries_rate_limits: bool,
@@ -286,6 +288,7 @@ impl Admin {
             token,
             limits,
             ack: None,
+            awaits_settlement: false,
             stale: false,
             actor: None,
             retries_rate_limits: false,
@@ -359,6 +362,7 @@ impl Admin {
     #[must_use]
     pub fn with_ack(mut self, ack: Ack) -> Admin {
         self.ack = Some(ack);
+        self.awaits_settlement = false;
         self
     }
 
@@ -472,6 +476,13 @@ impl Admin {
         let deadline = Instant::now() + self.limits.timeout;
         let result = match self.pool.send(&outgoing, repeat, self.limits).await {
             Ok(raw) if repeat == Repeat::Keyed => Ok(self.wait_on(&outgoing, raw, deadline).await),
+            result => result,
+        };
+        let result = match result {
+            Ok(raw) if self.awaits_settlement && effect == Effect::Write => {
+                // Boxed, so that the future of every other request stays small.
+                Ok(Box::pin(self.settle(&outgoing, raw)).await)
+            }
             result => result,
         };
         let result = result.and_then(|raw| self.accepted(raw)).and_then(|raw| {

@@ -23,7 +23,8 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 pub enum Ack {
     /// Every node that answers has applied it.
     Applied,
-    /// Every evaluator that is connected has said that it has applied it.
+    /// Every connected client has sent a receipt. One that is reconnecting may still serve the old value as `FRESH`;
+    /// [`Admin::with_ack_settled`] also waits for that.
     Delivered,
 }
 
@@ -92,7 +93,8 @@ pub(super) fn with_later_delivery(first: &[u8], later: &[u8]) -> Option<String> 
 #[serde(from = "api::WriteDelivery")]
 pub struct Delivery {
     /// Whether every node has applied it and everybody who is connected has said so. Of a write that
-    /// waited for [`Ack::Applied`]: whether every node has applied it.
+    /// waited for [`Ack::Applied`]: whether every node has applied it. After [`Admin::with_ack_settled`]: whether it
+    /// is settled.
     pub complete: bool,
     /// How many evaluators with a name are connected.
     pub connected: u64,

@@ -104,10 +104,12 @@ api_types! {
         delivery: Delivery,
         /// What the write waited for.
         #[serde(default)]
-        r#for: String [extend("enum" = ["applied", "delivered"])],
+        r#for: String [extend("enum" = ["applied", "delivered", "settled"])],
         /// Whether the wait succeeded.
         #[serde(default)]
         complete: bool,
+        /// Why no node could do the wait. Only the CLI and the admin client set it.
+        unconfirmed?: String,
     }
 
     /// Which clients have a version.
@@ -119,7 +121,10 @@ api_types! {
         environment: String as "schema::Key",
         /// The requested version.
         version: Version as "schema::Version",
-        /// Whether every node applied it and every connected client acknowledged it.
+        /// The request's `ack`, if it had one.
+        r#for?: String,
+        /// Whether every node applied it and every connected client acknowledged it. With `ack=settled`: whether every
+        /// streaming client has it, has said goodbye or can no longer be FRESH.
         #[serde(default)]
         complete: bool,
     }

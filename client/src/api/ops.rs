@@ -125,7 +125,10 @@ operations! {
 
     /// Counts the clients that acknowledged a version, and lists those that have not.
     GetReceipts "getReceipts": Read Get "/v1/environments/{environment}/receipts"
-        new(environment: &str) -> Receipts { wait: Duration, version: Version };
+        new(environment: &str) -> Receipts { wait: Duration, version: Version, ack: &'a str };
+    /// The same for all environments that the token may read.
+    GetAllReceipts "getAllReceipts": Read Get "/v1/receipts"
+        new() -> WriteDelivery { wait: Duration, version: Version, ack: &'a str };
     /// Gets the version and delivery status of an environment.
     GetStatus "getStatus": Read Get "/v1/environments/{environment}/status"
         new(environment: &str) -> EnvironmentStatus;

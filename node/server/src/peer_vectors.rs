@@ -314,6 +314,7 @@ fn counts_and_rosters_are_frozen() {
         forgotten_ms: Some(5),
         is_on_demand: true,
         is_foreign: false,
+        only_polls: false,
     };
     let services = [Mark::Reported, Mark::Unreported, Mark::Forgotten]
         .map(|mark| mark(environment.clone(), "shop".into()));
@@ -477,6 +478,7 @@ fn questions_are_frozen() {
     };
     let count = Report {
         on_demand_ms: None,
+        stream_doubt_ms: None,
         evaluators: vec![known],
         unnamed: 2,
         doubt_ms: Some(3),
@@ -707,6 +709,7 @@ fn typed_clients_keep_the_bytes_of_0_2_0() {
     };
     let report = Report {
         on_demand_ms: None,
+        stream_doubt_ms: None,
         evaluators,
         unnamed: 2,
         doubt_ms: None,
@@ -723,6 +726,7 @@ fn an_unreadable_version_travels_as_a_second_entry() {
     };
     let report = Report {
         on_demand_ms: None,
+        stream_doubt_ms: None,
         evaluators: vec![blocked],
         ..Report::default()
     };

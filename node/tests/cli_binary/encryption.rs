@@ -5,8 +5,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::Path;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use pennon_client::TcpConnector;
+use pennon_client::admin::Admin;
+use pennon_client::api::ops;
 use tempfile::TempDir;
 
 use crate::support::{Process, Said, Single, eventually, free_ports, run};
@@ -45,12 +49,13 @@ fn options(dir: &TempDir) -> Vec<String> {
 struct Cluster {
     nodes: Vec<Process>,
     urls: String,
-    _data: TempDir,
+    first_port: u16,
+    data: TempDir,
 }
 
 impl Cluster {
     fn start(certificates: [&TempDir; 3]) -> Cluster {
-        let (data, first_port) = (TempDir::new().unwrap(), free_ports(6));
+        let (data, first_port) = (TempDir::new().unwrap(), free_ports(7));
         let address = |n: u16| format!("127.0.0.1:{}", first_port + n);
         let join = (3..6).map(address).collect::<Vec<_>>().join(",");
         let nodes = (0..3).zip(certificates).map(|(n, dir)| {
@@ -75,9 +80,49 @@ impl Cluster {
         Cluster {
             nodes,
             urls,
-            _data: data,
+            first_port,
+            data,
         }
     }
+}
+
+#[test]
+fn a_node_without_peer_connections_finds_a_fresh_member_over_tls() {
+    let dir = certificates();
+    let mut cluster = Cluster::start([&dir, &dir, &dir]);
+    for node in &mut cluster.nodes {
+        node.says("is ready");
+    }
+    let address = |n: u16| format!("127.0.0.1:{}", cluster.first_port + n);
+    let (url, ca) = (format!("https://{}", address(2)), file(&dir, "ca.pem"));
+    let variables = [("PENNON_URL", url.as_str()), ("PENNON_CA_FILE", &ca)];
+    run(&["env", "create", "prod", "--ack", "applied"], &variables).exits(0);
+    cluster.nodes[2].signal(rustix::process::Signal::TERM);
+    cluster.nodes[2].ended();
+
+    // Nothing listens at its former peer port. Its peers call it there, and its own calls go there too.
+    let (api, closed, unknown) = (address(2), address(5), address(6));
+    let via = format!("{}={closed},{}={closed}", address(3), address(4));
+    let data = file(&cluster.data, "n2");
+    let tls = options(&dir);
+    let mut args = vec!["serve", "--name", "n2", "--data", &data, "--listen", &api];
+    args.extend(["--peer-listen", &unknown, "--peer-advertise", &closed]);
+    args.extend(["--peer-via", &via]);
+    args.extend(tls.iter().map(String::as_str));
+    let _cut_off = Process::start(&args, &[]);
+
+    let admin = Admin::new([&url], None, Arc::new(TcpConnector)).unwrap();
+    let admin = admin.with_root_certificate(std::fs::read(&ca).unwrap().as_slice());
+    let admin = admin.unwrap().with_attempts_max(1);
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build();
+    let runtime = runtime.unwrap();
+    eventually("the probe to name a fresh member", || {
+        let probe = runtime.block_on(admin.call(ops::CheckReady::new().r#for("ofrep")));
+        let reasons = probe.err()?.problem()?.detail().to_owned();
+        reasons.contains(" is fresh").then_some(())
+    });
 }
 
 #[test]
@@ -100,6 +145,9 @@ fn a_cluster_that_encrypts_everything_serves_whoever_trusts_it() {
     watching.says("connected: prod");
     by("flag disable new --env prod --ack delivered").exits(0);
     watching.says("new disabled");
+    by("flag disable new --env prod --ack settled --timeout 60s")
+        .exits(0)
+        .prints("settled: every streaming client");
 
     // Whichever it is: also the leader.
     cluster.nodes.remove(0);

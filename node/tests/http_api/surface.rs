@@ -52,6 +52,8 @@ async fn every_route_answers_as_documented() {
         "/v1/environments/prod/states/a",
         "/v1/environments/prod/snapshot",
         "/v1/environments/prod/receipts",
+        "/v1/environments/prod/receipts?ack=settled",
+        "/v1/receipts",
         "/v1/environments/prod/status",
         "/v1/environments/prod/status/a",
         "/v1/cluster",

@@ -37,6 +37,7 @@ mod repeats;
 mod returning;
 mod roster;
 mod schedules;
+mod settled;
 mod slow_disk;
 mod slow_relay;
 mod stalled;

@@ -98,9 +98,21 @@ fn seen(exposures: Option<&[ExposureCount]>) -> Option<String> {
 /// Prints the result of `--ack`, if the write waited for more than the commit.
 pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Failure> {
     let Some(waited) = waited else { return Ok(()) };
+    if let Some(why) = &waited.unconfirmed {
+        let text = format!("the change is saved, but --ack could not confirm it: {why}");
+        return Err(Failure::new(Exit::CheckFailed, text)
+            .hint("To see which clients have it, run pennon status."));
+    }
     if asking.terminal.is_table() {
         match waited.r#for.as_str() {
             "applied" => asking.terminal.line(nodes(&waited.delivery))?,
+            "settled" => {
+                people(asking, &waited.delivery)?;
+                asking.terminal.line(match waited.complete {
+                    true => "settled: every streaming client has the change, has said goodbye or reports STALE",
+                    false => "not settled within --timeout: a streaming client may still be FRESH without the change",
+                })?;
+            }
             _ => people(asking, &waited.delivery)?,
         }
     }

@@ -234,6 +234,7 @@ async fn take_shortcut(
     operation: impl WriteOperation<Response = PendingWritten> + Clone,
     why: &WriteArgs,
 ) -> Result<(), Failure> {
+    why.refuse_settled()?;
     let written = why.send(asking, operation).await?;
     report(asking, &written.json(), &written).await?;
     if !asking.terminal.is_table() {

@@ -101,8 +101,9 @@ pub struct WriteArgs {
     #[arg(long, value_name = "TEXT")]
     pub(super) reason: Option<String>,
 
-    /// Wait until the write is committed, applied (on every node) or delivered (to every connected
-    /// client). Exits with 7 if it is not applied or delivered within --timeout
+    /// Wait until the write is committed, applied (on every node), delivered (to every connected
+    /// client; one that is reconnecting may still serve the old value as FRESH) or settled (every
+    /// streaming client has it, has said goodbye or is STALE). Exits with 7 after --timeout
     #[arg(
         long,
         value_enum,
@@ -176,6 +177,7 @@ enum Ack {
     Committed,
     Applied,
     Delivered,
+    Settled,
 }
 
 #[derive(Args, Debug)]
@@ -487,6 +489,16 @@ impl WriteArgs {
         }
     }
 
+    /// For a write that always becomes a pending change. The node refuses the other waits, but never sees this one.
+    pub(crate) fn refuse_settled(&self) -> Result<(), Failure> {
+        match self.ack {
+            Ack::Settled => Err(Failure::usage(
+                "--ack cannot wait for a change that is applied later",
+            )),
+            _ => Ok(()),
+        }
+    }
+
     /// The same, for a write that needs no approval.
     pub(crate) fn unapproved(&self) -> Self {
         Self {
@@ -572,6 +584,7 @@ impl WriteArgs {
             Ack::Committed => asking.admin,
             Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
             Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),
+            Ack::Settled => asking.admin.with_ack_settled(),
         };
         let response = self.dry.call(&asking, why.on(operation)).await;
         response.map_err(|failure| failure.with_option("at"))

@@ -109,6 +109,9 @@ pub struct Report {
     /// How long ago a client that runs on demand was last served. It travels in the tail of a tally.
     #[serde(skip)]
     pub on_demand_ms: Option<u64>,
+    /// As `doubt_ms`, without the polls of unnamed clients. It travels in the tail of a tally.
+    #[serde(skip)]
+    pub stream_doubt_ms: Option<u64>,
 }
 
 impl Report {

@@ -77,6 +77,10 @@ pub struct Summary {
     pub connected: Vec<(Version, u64)>,
     /// For each version that a client left with, the least time since one did.
     pub gone_ms: Vec<(Version, u64)>,
+    /// As `gone_ms`, without the clients that only poll or have said goodbye. Ended streams without a name count as
+    /// version 0. A relay before 0.7.0 does not say.
+    #[serde(default)]
+    pub streams_gone_ms: Option<Vec<(Version, u64)>>,
     /// Those that lag most.
     pub named: Vec<Named>,
     pub unnamed: u64,
@@ -131,5 +135,8 @@ pub struct RelayPart {
     pub laggards: Vec<Named>,
     /// The least time since a client that may lack the version left it.
     pub doubt_ms: Option<u64>,
+    /// The same for the clients in [`Summary::streams_gone_ms`], or `u64::MAX` if there are none.
+    #[serde(default)]
+    pub stream_doubt_ms: Option<u64>,
     pub bound_ms: u64,
 }

@@ -97,6 +97,9 @@ pub struct Details {
     /// Whether it came with a version of another cluster that is not below this one's. It refuses to go back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_foreign: bool,
+    /// Whether every known session of it was a poll. A node or relay before 0.7.0 does not say.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub only_polls: bool,
 }
 
 impl Details {
@@ -110,6 +113,7 @@ impl Details {
             is_on_demand: self.is_on_demand || other.is_on_demand,
             takes_proposals: self.takes_proposals.max(other.takes_proposals),
             is_foreign: self.is_foreign || other.is_foreign,
+            only_polls: self.only_polls && other.only_polls,
         }
     }
 }

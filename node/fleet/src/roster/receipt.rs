@@ -6,6 +6,7 @@ use pennon_client::api::AbsentClients;
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::census::{Census, Client, ClientState};
+use crate::protocol::compat::ClientKey;
 use crate::protocol::sessions::Mark;
 
 pub struct Absences<'a> {
@@ -75,6 +76,19 @@ impl Census {
             counts,
             clients,
         }
+    }
+
+    /// The clients that have said goodbye, or have never had a stream.
+    pub(crate) fn left_or_only_polling(&self) -> BTreeSet<(&EnvironmentKey, &ClientKey)> {
+        // A goodbye is final, but a missing member may know of a stream.
+        let knows_all_streams = self.missing.is_empty();
+        let exempt = self.clients().filter(|client| {
+            client.state == ClientState::Left
+                || knows_all_streams && client.session.details.only_polls
+        });
+        exempt
+            .map(|client| (client.environment(), client.client_key()))
+            .collect()
     }
 
     /// Of these ids, the ones whose processes have all said goodbye or are connected.

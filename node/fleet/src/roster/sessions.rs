@@ -98,6 +98,13 @@ impl LocalSessions {
             })
     }
 
+    /// Whether a client has said goodbye here, or has never had a stream here.
+    pub fn has_left_or_only_polls(&self, key: &Key) -> bool {
+        let table = self.table();
+        let session = table.get(key);
+        session.is_some_and(|known| known.presence == Presence::Left || known.details.only_polls)
+    }
+
     fn session(&self, presence: Presence, version: Version, profile: Profile) -> Session {
         Session::new(self.run, self.time_ms(), presence, version, profile)
     }
@@ -133,7 +140,9 @@ impl LocalSessions {
     }
 
     pub fn note_poll(&self, key: Key, version: Version, profile: Profile) {
-        self.refresh(key, self.session(Presence::Polling, version, profile));
+        let mut session = self.session(Presence::Polling, version, profile);
+        session.details.only_polls = true;
+        self.refresh(key, session);
     }
 
     /// Notes that the client of the stream or poll that was just noted will refuse this cluster.

@@ -25,11 +25,12 @@ use tokio::time::Instant;
 
 use self::evaluators::{Known, evaluators};
 use self::inquiry::Inquiry;
+use self::settlement::Unsettled;
 use crate::protocol::calls;
 use crate::protocol::compat::{ClientKey, ClientList};
 use crate::protocol::messages::{Said, Tally, TallyQuery};
 use crate::protocol::relays::{RELAY_PARTS, RelayPart};
-use crate::roster::{Absences, Census, LocalSessions, Tallied};
+use crate::roster::{Absences, Census, LocalSessions, Roster, Tallied};
 use crate::streams::hub::Hub;
 
 mod evaluators;
@@ -37,6 +38,7 @@ mod inquiry;
 mod pages;
 mod relays;
 mod rolls;
+mod settlement;
 mod tally;
 #[cfg(test)]
 mod tests;
@@ -49,6 +51,8 @@ pub use self::rolls::{Rolls, call_rolls};
 /// In a tally: the member's run, and the revision of its roster.
 const ROSTER_POSITION: Field<(u64, u64)> = Field::new("roster");
 const ON_DEMAND_MS: Field<u64> = Field::new("on_demand_ms");
+/// Present only if it differs from the report's `doubt_ms`.
+const STREAM_DOUBT_MS: Field<Option<u64>> = Field::new("stream_doubt_ms");
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
@@ -174,9 +178,19 @@ pub struct Findings {
     pub tallied: Tallied,
     /// Whether a relay lacks receipts.
     awaits_relays: bool,
+    unsettled: Unsettled,
 }
 
 impl Findings {
+    /// The time until every streaming client has the version, has said goodbye or can no longer be `FRESH`.
+    pub async fn settled_in(&self, roster: &Roster) -> Duration {
+        let census = match self.unsettled.needs_roster() {
+            true => Some(roster.read_after(&self.tallied).await),
+            false => None,
+        };
+        Duration::from_millis(self.unsettled.remaining_ms(census.as_ref()))
+    }
+
     pub fn is_complete(&self) -> bool {
         self.delivery.is_delivered() && self.delivery.is_applied()
     }
@@ -482,6 +496,7 @@ impl Tracker {
         if !knows {
             let (_, longest) = Environment::STALENESS_BOUND_MS_RANGE;
             found.delivery.settled_ms = found.delivery.settled_ms.max(left_of(longest, 0));
+            found.unsettled.extend_to(left_of(longest, 0));
         }
         found
     }
@@ -501,6 +516,7 @@ impl Tracker {
         for found in join_all(found).await {
             all.delivery.add(found.delivery);
             all.tallied.merge(found.tallied);
+            all.unsettled.add(found.unsettled);
         }
         if environments.is_empty() {
             all.delivery.nodes = self.applied_everywhere(version, within).await;
@@ -578,6 +594,9 @@ impl Tracker {
             tail.set(&ROSTER_POSITION, &position);
             if let Some(passed_ms) = said.count.on_demand_ms {
                 tail.set(&ON_DEMAND_MS, &passed_ms);
+            }
+            if said.count.stream_doubt_ms != said.count.doubt_ms {
+                tail.set(&STREAM_DOUBT_MS, &said.count.stream_doubt_ms);
             }
         }
         let parts = self.relays.parts(environment, version, self.replica.now());

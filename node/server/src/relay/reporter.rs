@@ -124,10 +124,12 @@ impl Reporter {
         let summaries = view.environments().map(|environment| {
             // Whoever connects from now on gets at least the version that is reported. (I5)
             receipts.say(environment, view.version());
-            (
-                environment.clone(),
-                summarize(receipts.report(environment, self.plane.now())),
-            )
+            let report = receipts.report(environment, self.plane.now());
+            let summary = summarize(report, |client| {
+                let key = (environment.clone(), client.clone());
+                self.plane.sessions.has_left_or_only_polls(&key)
+            });
+            (environment.clone(), summary)
         });
         // Before the sessions, so that a client that is missing here has ended its session there.
         let summaries = summaries.collect();

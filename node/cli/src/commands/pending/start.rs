@@ -237,6 +237,7 @@ impl StartArgs {
         if let Some(text) = &self.variant {
             ramp.variant = variant_name(asking, flag, text).await;
         }
+        self.why.refuse_settled()?;
         let start = ops::StartRollout::new(&scope.env, flag, &json!(ramp));
         let started = self
             .why

@@ -8,9 +8,10 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use pennon_raft_store::raft::MemberStatus;
 use tokio::time::Instant;
 
+use super::settlement::{Target, Unsettled};
 use super::{
-    Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, Tallied, Tracker,
-    add_substituted, left_of, merge, pages, relays, tally,
+    Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, STREAM_DOUBT_MS, Tallied,
+    Tracker, add_substituted, left_of, merge, pages, relays, tally,
 };
 use crate::protocol::calls;
 use crate::protocol::compat::ClientList;
@@ -97,7 +98,8 @@ impl<'a> Inquiry<'a> {
             .map(|one| (one.name.clone(), one.roster_position))
             .collect();
         let mut from = pages::first();
-        let (relayed, times) = loop {
+        let mut unsettled = Unsettled::default();
+        let (relayed, target) = loop {
             let next = pages::align(&mut heard, &from);
             let relayed = relays::latest(heard.iter_mut().flat_map(|one| one.relays.drain(..)));
             let bound = self.bound_ms(&heard, &relayed);
@@ -106,6 +108,14 @@ impl<'a> Inquiry<'a> {
                 .now()
                 .saturating_sub(tracker.hub.reached(version));
             let left = left_of(bound, u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+            let target = Target {
+                environment,
+                version,
+                is_withheld,
+                bound_ms: bound,
+                left_ms: left,
+            };
+            unsettled.add_members(&heard, target);
             let mut page = merge(environment, version, &heard, bound, left);
             if is_withheld {
                 add_substituted(&mut page, environment, version, &heard, bound);
@@ -114,7 +124,7 @@ impl<'a> Inquiry<'a> {
             page.unnamed = page.unnamed.saturating_sub(delivery.unnamed);
             delivery.add(page);
             let Some(next) = next else {
-                break (relayed, [bound, left]);
+                break (relayed, target);
             };
             from = next;
             self.query.tail.set(&pages::FROM, &from);
@@ -126,13 +136,16 @@ impl<'a> Inquiry<'a> {
         let awaits_relays = relayed.iter().any(|part| relays::is_awaited(part, version));
         let attached = relayed.iter().filter(|part| relays::is_attached(part));
         let relays = attached.map(|part| (part.run, part.sequence)).collect();
+        let times = [target.bound_ms, target.left_ms];
         for part in relayed {
+            unsettled.add_relay(&part, target);
             relays::add(&mut delivery, part, environment, version, times);
         }
         Findings {
             delivery,
             tallied: Tallied { members, relays },
             awaits_relays,
+            unsettled,
         }
     }
 
@@ -218,6 +231,8 @@ impl<'a> Inquiry<'a> {
         let (mut remembered, mut lost) = (BTreeMap::new(), BTreeMap::new());
         for tally in tallies.iter_mut().filter_map(|(tally, _)| tally.as_mut()) {
             tally.said.count.on_demand_ms = tally.tail.get(&ON_DEMAND_MS);
+            let stream_doubt_ms = tally.tail.get(&STREAM_DOUBT_MS);
+            tally.said.count.stream_doubt_ms = stream_doubt_ms.unwrap_or(tally.said.count.doubt_ms);
             remembered.extend(tally.remembered.drain(..));
             lost.extend(tally.lost.drain(..).map(|(node, present, noticed_ms)| {
                 (

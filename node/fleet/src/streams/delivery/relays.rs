@@ -7,7 +7,7 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use tokio::sync::watch;
 
 use super::{Delivery, Lag, Laggard, left_of};
-use crate::protocol::compat::Report as Receipts;
+use crate::protocol::compat::{ClientKey, Report as Receipts};
 use crate::protocol::relays::{Named, RelayPart, Report, Summary, Wanted};
 use crate::roster::relay_label;
 
@@ -18,19 +18,27 @@ const NAMED_MAX: usize = 20;
 const VERSIONS_MAX: usize = 32;
 
 /// Sums the receipts of one environment on a relay.
-pub fn summarize(receipts: Receipts) -> Summary {
+pub fn summarize(
+    receipts: Receipts,
+    has_left_or_only_polls: impl Fn(&ClientKey) -> bool,
+) -> Summary {
     let mut clients = receipts.evaluators;
     clients.retain(|one| one.connected || one.seen_ms <= receipts.bound_ms);
     let (mut connected, mut gone_ms) = (BTreeMap::new(), BTreeMap::new());
+    let unnamed_gone_ms = receipts.stream_doubt_ms.map(|ms| (Version::ZERO, ms));
+    let mut streams_gone_ms = BTreeMap::from_iter(unnamed_gone_ms);
     for one in &clients {
-        match one.connected {
-            true => *connected.entry(one.version).or_default() += 1,
-            false => drop(
-                gone_ms
-                    .entry(one.version)
-                    .and_modify(|ms: &mut u64| *ms = one.seen_ms.min(*ms))
-                    .or_insert(one.seen_ms),
-            ),
+        if one.connected {
+            *connected.entry(one.version).or_default() += 1;
+            continue;
+        }
+        let keep_least = |by_version: &mut BTreeMap<Version, u64>| {
+            let least_ms = by_version.entry(one.version).or_insert(one.seen_ms);
+            *least_ms = one.seen_ms.min(*least_ms);
+        };
+        keep_least(&mut gone_ms);
+        if !has_left_or_only_polls(&one.key) {
+            keep_least(&mut streams_gone_ms);
         }
     }
     if clients.len() > NAMED_MAX {
@@ -46,6 +54,7 @@ pub fn summarize(receipts: Receipts) -> Summary {
     Summary {
         connected: bounded(connected, u64::saturating_add),
         gone_ms: bounded(gone_ms, u64::min),
+        streams_gone_ms: Some(bounded(streams_gone_ms, u64::min)),
         named: named.collect(),
         unnamed: receipts.unnamed,
         doubt_ms: receipts
@@ -179,11 +188,12 @@ impl Relays {
                     .map(|(_, count)| count)
                     .sum()
             };
-            let gone_ms = summary
-                .gone_ms
-                .iter()
-                .filter(|(has, _)| *has < version)
-                .map(|(_, ms)| *ms);
+            let least_ms = |gone_ms: &[(Version, u64)]| {
+                let lacking = gone_ms.iter().filter(|(has, _)| *has < version);
+                lacking.map(|(_, ms)| *ms).min()
+            };
+            let gone_ms = least_ms(&summary.gone_ms);
+            let streams_gone_ms = summary.streams_gone_ms.as_deref();
             Some(RelayPart {
                 name: one.name.clone(),
                 run: *run,
@@ -201,7 +211,8 @@ impl Relays {
                     .filter(|one| one.version < version)
                     .cloned()
                     .collect(),
-                doubt_ms: gone_ms.chain(summary.doubt_ms).min(),
+                doubt_ms: gone_ms.into_iter().chain(summary.doubt_ms).min(),
+                stream_doubt_ms: streams_gone_ms.map(|all| least_ms(all).unwrap_or(u64::MAX)),
                 bound_ms: summary.bound_ms,
             })
         });
@@ -294,7 +305,7 @@ pub(super) fn add(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::compat::{ClientKey, ClientReport};
+    use crate::protocol::compat::ClientReport;
 
     const BOUND: u64 = 10_000;
 
@@ -324,7 +335,7 @@ mod tests {
             sequence: 1,
             version: v(7),
             has_stopped: false,
-            receipts: [("e".parse().unwrap(), summarize(receipts))].into(),
+            receipts: [("e".parse().unwrap(), summarize(receipts, |_| false))].into(),
             sessions: Vec::new(),
             sessions_tail: Default::default(),
             has_more_sessions: false,

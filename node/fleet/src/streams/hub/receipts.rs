@@ -57,7 +57,9 @@ struct Evaluators {
     on_demand_streams: usize,
     /// When a client that runs on demand last polled, or ended a stream.
     on_demand_served: Option<Duration>,
-    /// When somebody who is not known by name was given something last, unless it still has a stream.
+    /// When a client without a name last polled.
+    unnamed_polled: Option<Duration>,
+    /// When any other client that is not known by name was last served, unless it still has a stream.
     doubt: Option<Duration>,
     /// The newest version that was said of. Who comes is given no less.
     floor: Version,
@@ -252,7 +254,7 @@ impl Receipts {
         let here = inner.environments.entry(environment.clone()).or_default();
         here.note_poll_bound(bound, now);
         match id {
-            None => here.doubt = Some(now),
+            None => here.unnamed_polled = Some(now),
             Some(id) => {
                 if let Some(known) = here.by_id.get_mut(id).filter(|_| !id.has_instance()) {
                     known.acknowledged = Version::ZERO;
@@ -326,6 +328,7 @@ impl Receipts {
         let Some(here) = inner.environments.get(environment) else {
             return Report {
                 doubt_ms: inner.doubt.map(since),
+                stream_doubt_ms: inner.doubt.map(since),
                 ..Report::default()
             };
         };
@@ -340,6 +343,7 @@ impl Receipts {
                 has_ended: !connected && !evaluator.is_detached && !key.has_instance(),
             }
         });
+        let stream_doubt = inner.doubt.max(here.doubt);
         Report {
             evaluators: known.collect(),
             unnamed: here.unnamed as u64,
@@ -348,7 +352,8 @@ impl Receipts {
             } else {
                 here.on_demand_served.map(since)
             },
-            doubt_ms: inner.doubt.max(here.doubt).map(since),
+            doubt_ms: stream_doubt.max(here.unnamed_polled).map(since),
+            stream_doubt_ms: stream_doubt.map(since),
             bound_ms: here.bound_ms(now),
         }
     }

@@ -249,7 +249,7 @@ async fn switch_off(
     report.version = Some(decided.version);
     if plan.writes.is_empty() {
         let objects = Vec::from_iter(versions.into_keys());
-        let (ack, timeout) = (receipts::ack(call), write::timeout(call)?);
+        let (ack, timeout) = (receipts::ack(call), write::ack_timeout(call)?);
         report.delivery =
             receipts::waited(call.core()?, ack, &objects, decided.version, timeout).await;
     }

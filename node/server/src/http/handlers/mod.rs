@@ -34,6 +34,7 @@ pub(super) mod relayed;
 pub(super) mod relays;
 pub(super) mod roster;
 pub(super) mod settings;
+mod settlement;
 mod shape;
 pub(crate) mod sign_in;
 pub(super) mod snapshots;

@@ -15,11 +15,13 @@ use pennon_fleet::roster::ClientState;
 use pennon_fleet::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
 use pennon_fleet::streams::hub::receipts::Known;
 use pennon_raft_store::command::{Change, ObjectId};
+use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::Value;
+use tokio::time::Instant;
 
 use super::objects::time;
 use super::stream::{self, CLIENT_LEN_MAX};
-use super::{clients, exposures, roster};
+use super::{clients, exposures, roster, settlement};
 use crate::core::Core;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
@@ -47,16 +49,19 @@ pub(crate) enum Ack {
     Applied,
     /// Every evaluator that is connected has acknowledged it.
     Delivered,
+    /// Every streaming client has it, has said goodbye or can no longer be `FRESH`.
+    Settled,
 }
 
 /// The words for it.
-pub(crate) const ACKS: [&str; 3] = ["committed", "applied", "delivered"];
+pub(crate) const ACKS: [&str; 4] = ["committed", "applied", "delivered", "settled"];
 
 /// What the caller wants to wait for.
 pub(crate) fn ack(call: &Call) -> Ack {
     match call.param("ack") {
         Some("applied") => Ack::Applied,
         Some("delivered") => Ack::Delivered,
+        Some("settled") => Ack::Settled,
         _ => Ack::Committed,
     }
 }
@@ -82,15 +87,40 @@ pub(crate) async fn waited(
                 })
             }))
         }
-        Ack::Delivered => {
-            let found = core.tracker.delivery_of(written, version, within).await;
+        Ack::Delivered | Ack::Settled => {
+            let collect = |within| core.tracker.delivery_of(written, version, within);
+            let (found, complete) = collected(core, ack, within, collect).await;
             let environments = environments_of(&core.view(), written);
             Some(build!(api::WriteDelivery {
-                r#for: "delivered".into(),
-                complete: found.is_complete(),
+                r#for: waited_for(ack).into(),
+                complete,
                 delivery: shown(core, &environments, found, version).await
             }))
         }
+    }
+}
+
+/// Waits for clients. Returns their receipts, and whether the wait succeeded.
+async fn collected<F: Future<Output = Findings>>(
+    core: &Core,
+    ack: Ack,
+    within: Duration,
+    collect: impl Fn(Duration) -> F,
+) -> (Findings, bool) {
+    if ack == Ack::Settled {
+        // Boxed, so that the future of an ordinary write is small.
+        return Box::pin(settlement::wait(core, within, collect)).await;
+    }
+    let found = collect(within).await;
+    let complete = found.is_complete();
+    (found, complete)
+}
+
+/// What [`collected`] waits for.
+fn waited_for(ack: Ack) -> &'static str {
+    match ack {
+        Ack::Settled => "settled",
+        _ => "delivered",
     }
 }
 
@@ -159,22 +189,94 @@ fn receipt(body: &Value) -> Result<(String, Version), Vec<Fault>> {
     }
 }
 
+/// What a request for receipts asks.
+struct ReceiptsQuery {
+    ack: Ack,
+    version: Option<Version>,
+    deadline: Instant,
+}
+
+impl ReceiptsQuery {
+    fn of(call: &Call) -> Result<Self, Problem> {
+        let ack = ack(call);
+        let default = match ack {
+            Ack::Settled => WAIT_MAX,
+            _ => LOOK_TIME,
+        };
+        Ok(Self {
+            ack,
+            version: call.version("version")?,
+            deadline: Instant::now() + call.time_limit("wait", default, WAIT_MAX)?,
+        })
+    }
+
+    /// A node that lags would take an earlier change for the last one, and find that settled.
+    fn consistency(&self) -> Consistency {
+        match (self.ack, self.version) {
+            (Ack::Settled, None) => Consistency::Linearizable,
+            _ => Consistency::Stale,
+        }
+    }
+
+    /// Waits for the clients of some environments. Also returns whether the wait succeeded.
+    async fn wait(
+        &self,
+        core: &Core,
+        scope: &[EnvironmentKey],
+        version: Version,
+    ) -> (api::Delivery, bool) {
+        let within = self.deadline.saturating_duration_since(Instant::now());
+        let collect = |within| core.tracker.delivery(scope, version, within);
+        let (found, complete) = collected(core, self.ack, within, collect).await;
+        (shown(core, scope, found, version).await, complete)
+    }
+}
+
 /// Says who has a version.
 pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
-    let wait = call.time_limit("wait", LOOK_TIME, WAIT_MAX)?;
-    let asked = call.version("version")?;
-    let read = read::environment(&call, Consistency::Stale, None).await?;
+    let query = ReceiptsQuery::of(&call)?;
+    // The environment may be as new as the write.
+    let since = query.version.filter(|_| query.ack == Ack::Settled);
+    let read = read::environment(&call, query.consistency(), since).await?;
     let compiled = read.view.compiled(&read.key);
     let newest = compiled.map_or(Version::ZERO, |compiled| compiled.changed_at());
-    let version = asked.unwrap_or(newest);
-    let core = call.core()?;
+    let version = query.version.unwrap_or(newest);
     let scope = std::slice::from_ref(&read.key);
-    let found = core.tracker.delivery(scope, version, wait).await;
+    let (delivery, complete) = query.wait(call.core()?, scope, version).await;
     let body = build!(api::Receipts {
         environment: read.key.to_string(),
         version,
-        complete: found.is_complete(),
-        delivery: shown(core, scope, found, version).await
+        r#for: call.param("ack").map(Into::into),
+        complete,
+        delivery
+    });
+    Ok(Answer::json(read.decided, json::text(&body)))
+}
+
+/// Says who has a version, in all environments that the caller may see.
+pub(crate) async fn get_all(call: Call) -> Result<Answer, Problem> {
+    let query = ReceiptsQuery::of(&call)?;
+    let read = read::global_at(&call, query.consistency(), query.version).await?;
+    let version = query.version.unwrap_or(read.view.version());
+    let core = call.core()?;
+    // The clients of an environment that this version deleted keep their state.
+    let before = version.checked_add(1);
+    let lines = core.consult(move |changes| changes.lines(None, before, WRITES_MAX));
+    let lines = lines.await.map_err(|why| Problem::unread(&why))?;
+    let changes = lines.into_iter().map(|line| line.change);
+    let written = changes.filter(|change| change.version == version);
+    let written = Vec::from_iter(written.map(|change| change.object));
+    let mut scope = BTreeSet::from_iter(environments_of(&read.view, &written));
+    scope.extend(read.view.environments().cloned());
+    scope.retain(|key| {
+        call.caller
+            .may_see(&ObjectId::environment_object(key.shared()))
+    });
+    let (delivery, complete) = query.wait(core, &Vec::from_iter(scope), version).await;
+    let body = build!(api::WriteDelivery {
+        r#for: waited_for(query.ack).into(),
+        complete,
+        delivery
     });
     Ok(Answer::json(read.decided, json::text(&body)))
 }

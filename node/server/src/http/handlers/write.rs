@@ -179,7 +179,7 @@ pub(super) async fn submit_now(
     in_list: bool,
     notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
-    let (core, deadline) = (call.core()?, Instant::now() + timeout(call)?);
+    let (core, deadline) = (call.core()?, Instant::now() + ack_timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
     let deletions = writes
         .iter()
@@ -323,6 +323,16 @@ pub(super) fn timeout(call: &Call) -> Result<Duration, Problem> {
     Some(timeout)
         .filter(|timeout| !timeout.is_zero())
         .ok_or_else(|| Problem::parameter("timeout", "must be greater than 0"))
+}
+
+/// The time for the commit and `ack` together.
+pub(super) fn ack_timeout(call: &Call) -> Result<Duration, Problem> {
+    let for_commit = timeout(call)?;
+    match receipts::ack(call) {
+        // It can take a whole staleness bound, and ends by itself after that.
+        receipts::Ack::Settled => call.time_limit("timeout", TIMEOUT_MAX, TIMEOUT_MAX),
+        _ => Ok(for_commit),
+    }
 }
 
 /// Says why a kill switch has no outcome, and what to do next.

@@ -206,6 +206,15 @@ static OTHER_ROUTES: &[Route] = &[
         )
     },
     Route {
+        query: &[RECEIPTS],
+        min_version: false,
+        ..derived(
+            ops::GetAllReceipts::SPEC,
+            "Count the clients that acknowledged a version, in all environments that the token may read.",
+            |call| Box::pin(receipts::get_all(call)),
+        )
+    },
+    Route {
         query: &[],
         min_version: false,
         ..derived(

@@ -206,7 +206,7 @@ pub(super) const HISTORY_ERRORS: &[Slug] = &[
 const WRITE_TIMEOUT: Param = param(
     "timeout",
     TIMEOUT_KIND,
-    "How long to wait for the commit and for `ack`. Default 10s, maximum 60s.",
+    "How long to wait for the commit and for `ack`. Default 10s, and 60s for `ack=settled`; maximum 60s.",
 );
 const REASON: Param = param(
     "reason",
@@ -273,8 +273,9 @@ pub(super) const WRITE: &[Param] = &[
     param(
         "ack",
         ParamKind::Word(&receipts::ACKS),
-        "After the commit, wait until every node has the write (applied) or every connected client \
-         acknowledged it (delivered). `delivery` reports the result; a timeout does not undo the write.",
+        "After the commit, wait until every node has the write (applied), every connected client \
+         acknowledged it (delivered), or every streaming client has it, has said goodbye or can no longer be \
+         FRESH (settled). `delivery` reports the result; a timeout does not undo the write.",
     ),
     REASON,
     param(
@@ -344,12 +345,17 @@ pub(super) const RECEIPTS: &[Param] = &[
     param(
         "version",
         ParamKind::Version,
-        "The version to check. Defaults to the environment's last change.",
+        "The version to check. Defaults to the last change.",
     ),
     param(
         "wait",
         WAIT_KIND,
-        "How long to wait for receipts from all clients. Default 500ms, maximum 60s.",
+        "How long to wait for receipts from all clients. Default 500ms, and 60s for `ack=settled`; maximum 60s.",
+    ),
+    param(
+        "ack",
+        ParamKind::Word(&["delivered", "settled"]),
+        "What to wait for, as in a write. Default delivered.",
     ),
 ];
 

@@ -1,0 +1,299 @@
+//! `ack=settled` ends when every streaming client has the change, has said goodbye or can no longer be `FRESH`.
+
+use pennon_client::admin::{Ack, Admin};
+use pennon_client::api::{Expected as Precondition, ObjectName, Operation, WriteDelivery, ops};
+use pennon_client::{Client, ClientBuilder, Polling, Subject};
+use pennon_node::net::Listen;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::time::Instant;
+
+use super::*;
+
+const NODES: [&str; 3] = ["n0", "n1", "n2"];
+const PRODUCTION: &str = "/v1/environments/production";
+/// Far below the staleness bound.
+const PROMPT: Duration = Duration::from_secs(3);
+
+fn admin(cluster: &Cluster, hosts: &[&str]) -> Admin {
+    let urls = hosts.iter().map(|host| format!("http://{host}:7400"));
+    let network = Arc::new(ClientNetwork(cluster.network.at("operator")));
+    Admin::new(urls, None, network).unwrap()
+}
+
+fn builder(cluster: &Cluster, id: &str, server: &str) -> ClientBuilder {
+    Client::builder([format!("http://{server}:7400")])
+        .environment("production")
+        .client_id(id)
+        .connector(ClientNetwork(cluster.network.at(id)))
+        .clock(ClientClock(TokioClock::start()))
+        .seed(1)
+}
+
+/// A streaming client that all members know of.
+async fn client(cluster: &Cluster, server: &str) -> Client {
+    let client = builder(cluster, "web", server).connect().await.unwrap();
+    pause(3).await;
+    client
+}
+
+fn is_fresh_and_on(client: &Client) -> bool {
+    client.status().is_fresh() && client.is_enabled("checkout", &Subject::new("ada"))
+}
+
+async fn disable(admin: Admin) -> WriteDelivery {
+    let written = admin.call(ops::DisableFlag::new("production", "checkout"));
+    written.await.unwrap().into_inner().delivery.unwrap()
+}
+
+/// Disables the flag with the default timeout and all URLs. Returns how long that took to settle.
+async fn settle(cluster: &Cluster) -> Duration {
+    let began = Instant::now();
+    let receipt = disable(admin(cluster, &NODES).with_ack_settled()).await;
+    assert!(receipt.complete, "{receipt:?}");
+    began.elapsed()
+}
+
+async fn assert_awaited(cluster: &Cluster, client: &Client) {
+    assert!(is_fresh_and_on(client));
+    settle(cluster).await;
+    assert!(!is_fresh_and_on(client));
+}
+
+fn silence(cluster: &Cluster, host: &str, others: &[&str]) {
+    for other in others {
+        cluster.network.hole(host, other, true);
+        cluster.network.hole(other, host, true);
+    }
+}
+
+/// Passes requests to n0, but refuses the word as a node of 0.6.0 does.
+fn start_older_node(cluster: &Cluster) {
+    let mut listener = cluster.network.listen("older:7400");
+    let network = cluster.network.at("older");
+    tokio::spawn(async move {
+        while let Ok((io, _)) = listener.accept().await {
+            let mut node = network.connect(&api(0)).await.unwrap();
+            tokio::spawn(async move {
+                let mut io = BufReader::new(io);
+                let mut line = String::new();
+                io.read_line(&mut line).await?;
+                let line = line.replace("ack=settled", "ack=unknown");
+                node.write_all(line.as_bytes()).await?;
+                tokio::io::copy_bidirectional(&mut io, &mut node).await
+            });
+        }
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn delivered_does_not_wait_for_a_reconnecting_client() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    let receipt = disable(admin(&cluster, &NODES).with_ack(Ack::Delivered)).await;
+    assert!(receipt.complete && is_fresh_and_on(&web));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_ends_once_connected_clients_have_the_change() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    assert!(settle(&cluster).await < PROMPT);
+    assert!(!is_fresh_and_on(&web));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_until_a_reconnecting_client_is_stale() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_ends_when_a_reconnecting_client_returns() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    let heal = async {
+        pause(1).await;
+        cluster.network.cut("web", false);
+    };
+    let (took, ()) = tokio::join!(settle(&cluster), heal);
+    assert!(took < 2 * PROMPT, "{took:?}");
+    assert!(web.status().is_fresh() && !is_fresh_and_on(&web));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_until_a_frozen_client_is_stale() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    silence(&cluster, "web", &NODES);
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_the_clients_of_an_unreachable_node() {
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let lost = NODES[if leader == 2 { 1 } else { 2 }];
+    let web = client(&cluster, lost).await;
+    let others = Vec::from_iter(NODES.into_iter().filter(|node| *node != lost));
+    silence(&cluster, lost, &others);
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_the_clients_that_restarted_nodes_have_forgotten() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    roster::restart_all(&mut cluster).await;
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_the_clients_of_a_silent_relay() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let _relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+    let web = client(&cluster, "relay").await;
+    silence(&cluster, "relay", &NODES);
+    pause(4).await;
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_a_client_that_is_reconnecting_to_a_relay() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let _relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+    let web = client(&cluster, "relay").await;
+    cluster.network.cut("web", true);
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_the_clients_of_a_relay_that_has_stopped() {
+    let (mut cluster, ..) = Cluster::upgraded().await;
+    let relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+    let web = client(&cluster, "relay").await;
+    relay.shutdown().await;
+    assert_awaited(&cluster, &web).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_does_not_wait_for_clients_that_said_goodbye_or_only_poll() {
+    for server in ["n1", "relay"] {
+        let (mut cluster, ..) = Cluster::upgraded().await;
+        let _relay = relays::start_relay(&mut cluster, &MemoryDisk::new(), None).await;
+        client(&cluster, server).await.close().await;
+        let poller = builder(&cluster, "job", server).polling(Polling::Only);
+        let poller = poller.connect().await.unwrap();
+        cluster.network.cut("job", true);
+        let unnamed_poll = format!("{PRODUCTION}/snapshot");
+        let unnamed = admin(&cluster, &[server]);
+        let polled = unnamed.request(Method::GET, &unnamed_poll, http::HeaderMap::new(), None);
+        polled.await.unwrap();
+        assert!(settle(&cluster).await < PROMPT, "{server}");
+        assert!(is_fresh_and_on(&poller));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_does_not_exempt_a_client_that_had_a_stream() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let read = async |at, route: &str| {
+        let request = http::Request::get(format!("{PRODUCTION}/{route}?client=web"));
+        let request = request.header("pennon-client-instance", "1");
+        let response = ask(&cluster.network, at, request.body(Full::default()).unwrap()).await;
+        assert!(response.status().is_success(), "{response:?}");
+    };
+    read(0, "stream").await;
+    pause(3).await;
+    read(1, "snapshot").await;
+    assert!(settle(&cluster).await > 3 * PROMPT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timeout_leaves_the_write_committed_and_the_wait_incomplete() {
+    let (cluster, _, core) = Cluster::upgraded().await;
+    let (_web, before) = (client(&cluster, "n1").await, core.view().version());
+    cluster.network.cut("web", true);
+    let receipt = disable(
+        admin(&cluster, &NODES)
+            .with_ack_settled()
+            .with_timeout(PROMPT),
+    )
+    .await;
+    assert!(!receipt.complete && core.view().version() > before);
+    assert_eq!(receipt.delivery.laggards.unwrap()[0].id, "web");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_moves_on_when_its_node_hangs() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    let hang = async {
+        pause(1).await;
+        silence(&cluster, "operator", &["n0"]);
+    };
+    tokio::join!(assert_awaited(&cluster, &web), hang);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_takes_the_write_and_a_newer_one_waits() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    start_older_node(&cluster);
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    let receipt = disable(admin(&cluster, &["older", "n2"]).with_ack_settled()).await;
+    assert!(receipt.complete && !is_fresh_and_on(&web), "{receipt:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_node_alone_takes_the_write_and_confirms_nothing() {
+    let (cluster, _, core) = Cluster::upgraded().await;
+    start_older_node(&cluster);
+    let before = core.view().version();
+    let receipt = disable(admin(&cluster, &["older"]).with_ack_settled()).await;
+    assert!(!receipt.complete && core.view().version() > before);
+    assert!(receipt.unconfirmed.unwrap().contains("0.7.0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn it_waits_for_the_clients_of_a_deleted_environment() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let web = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    let policy = ObjectName::policy("production", "checkout");
+    let delete = |object| ops::DeleteObject::new(object).expecting(Precondition::Exists);
+    admin(&cluster, &NODES).call(delete(&policy)).await.unwrap();
+    let environment = ObjectName::new("environment", None, "production");
+    let waiting = admin(&cluster, &NODES).with_ack_settled();
+    let written = waiting.call(delete(&environment)).await.unwrap();
+    assert!(written.into_inner().delivery.unwrap().complete);
+    assert!(!web.status().is_fresh());
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_route_waits_long_enough_by_default() {
+    for (method, path, pointer) in [
+        (
+            Method::POST,
+            format!("{PRODUCTION}/flags/checkout:disable"),
+            "/delivery/complete",
+        ),
+        (Method::GET, format!("{PRODUCTION}/receipts"), "/complete"),
+        (Method::GET, "/v1/receipts".into(), "/complete"),
+    ] {
+        let (cluster, _, core) = Cluster::upgraded().await;
+        let web = client(&cluster, "n1").await;
+        silence(&cluster, "web", &NODES);
+        if method == Method::GET {
+            version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+        }
+        let target = format!("{path}?ack=settled");
+        let response = cluster.call(0, method, &target, None).await;
+        assert_eq!(response.pointer(pointer), Some(&json!(true)), "{response}");
+        assert!(!is_fresh_and_on(&web), "{path}");
+    }
+}
