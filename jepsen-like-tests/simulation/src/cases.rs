@@ -65,6 +65,7 @@ fn calm() -> Parameters {
         gap_ms: (0, 0),
         lasts_ms: (0, 0),
         written: Some(Vec::new()),
+        episodes: Vec::new(),
         control: None,
         autopilot: false,
         releases: false,

@@ -20,7 +20,7 @@ use pennon_server::server::{Extensions, Node, NodeOptions, Storage, Surroundings
 use tokio_util::sync::CancellationToken;
 
 use super::control::Control;
-use super::disk::SimDisk;
+use super::disk::{SimDisk, Speed};
 use super::host::{BEGIN_UNIX_MS, Clocks, Host};
 use super::network::Wires;
 use super::operator::{Operator, Step};
@@ -60,6 +60,7 @@ pub(crate) struct Member {
     /// What the next life finds.
     memory: MemoryDisk,
     pub(crate) disk: Option<SimDisk>,
+    pub(crate) speed: Speed,
     handle: Handle,
     stop: CancellationToken,
     /// When it is started again; none while a fault keeps it down.
@@ -83,6 +84,7 @@ impl Member {
             host,
             memory,
             disk: None,
+            speed: Speed::default(),
             handle: Handle::default(),
             stop: CancellationToken::new(),
             start_at_ms: Some(start_at_ms),
@@ -118,7 +120,7 @@ impl Member {
             universe.clone(),
             self.host.roll(),
         );
-        let disk = disk.that_takes(parameters.sync_ms);
+        let disk = disk.that_takes(parameters.sync_ms, self.speed.clone());
         let disk = match parameters.control {
             Some(Control::Fsync) => disk.that_lies(),
             _ => disk,
@@ -164,6 +166,8 @@ impl Member {
 pub(crate) struct Seen {
     cluster: Option<ClusterId>,
     leaders: BTreeMap<u64, usize>,
+    /// When each of them was first seen, in milliseconds.
+    pub(crate) elections_ms: Vec<u64>,
     states: BTreeMap<u64, (Digest, usize)>,
     /// The nodes whose time of day has ever jumped.
     pub(crate) wrong_clocks: BTreeSet<usize>,
@@ -446,6 +450,7 @@ impl Cluster {
                 match self.seen.leaders.get(&status.term) {
                     None => {
                         self.seen.leaders.insert(status.term, at);
+                        self.seen.elections_ms.push(now_ms);
                         let mut state = self.universe.lock();
                         state.note(format_args!("n{at} leads term {}", status.term));
                         state.count("leaders", 1);

@@ -1,7 +1,7 @@
 //! The disk of a simulated node: memory, with power that can be cut in the middle of anything.
 //!
-//! Operations are done at once. What takes time is a round of the log ([`Disk::sync_time`]): until it is
-//! over nothing of it is on the disk, and whoever waits for it waits. Snapshots and the identity take
+//! Operations are done at once. What takes time is each sync of the log and the vote ([`Disk::sync_time`]): until a
+//! round is over nothing of it is on the disk, and whoever waits for it waits. Snapshots and the identity take
 //! none. So between two steps of the world everything that was written is synced, and the cut that hurts
 //! is counted in operations: before the n-th from now the disk is taken as a power cut leaves it, every
 //! later operation fails, and the machine is doomed.
@@ -30,9 +30,29 @@ pub(crate) struct SimDisk {
     lies: bool,
     /// Milliseconds that a sync of the log takes, at least and at most.
     sync_ms: (u64, u64),
+    speed: Speed,
+}
+
+/// What faults do to the speed of a node's disk, in all its lives. Clones share it.
+#[derive(Clone, Default)]
+pub(crate) struct Speed(Arc<Mutex<Slowness>>);
+
+#[derive(Default)]
+pub(crate) struct Slowness {
+    /// The time of a sync under each fault. The longest counts.
+    pub(crate) slow_ms: Vec<u64>,
+    pub(crate) is_frozen: bool,
+}
+
+impl Speed {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Slowness> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 struct Plug {
+    /// Syncs of the log that were made, less those that it has waited for. `None` until it first waits.
+    unpaid_syncs: Option<i64>,
     random: StdRng,
     /// Operations until the power goes.
     left: Option<u64>,
@@ -45,6 +65,7 @@ struct Plug {
 impl SimDisk {
     pub(crate) fn new(memory: MemoryDisk, machine: Machine, universe: Universe, seed: u64) -> Self {
         let plug = Plug {
+            unpaid_syncs: None,
             random: StdRng::seed_from_u64(seed),
             left: None,
             image: None,
@@ -57,12 +78,17 @@ impl SimDisk {
             plug: Arc::new(Mutex::new(plug)),
             lies: false,
             sync_ms: (0, 0),
+            speed: Speed::default(),
         }
     }
 
     /// The same disk, whose syncs of the log take so many milliseconds.
-    pub(crate) fn that_takes(self, sync_ms: (u64, u64)) -> Self {
-        SimDisk { sync_ms, ..self }
+    pub(crate) fn that_takes(self, sync_ms: (u64, u64), speed: Speed) -> Self {
+        SimDisk {
+            sync_ms,
+            speed,
+            ..self
+        }
     }
 
     /// The same disk, which does not sync the log when told to; a power cut takes what was not.
@@ -145,6 +171,13 @@ impl SimDisk {
         Ok(())
     }
 
+    fn count_sync(&self, path: &str) {
+        let is_of_log = path.starts_with("log") || path.starts_with("hard");
+        if is_of_log && let Some(unpaid) = &mut self.plug().unpaid_syncs {
+            *unpaid += 1;
+        }
+    }
+
     fn note(&self, what: &str, path: &str) {
         let machine = self.machine;
         self.universe
@@ -203,14 +236,27 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &str) -> io::Result<()> {
         self.gate()?;
         self.write_back()?;
+        self.count_sync(dir);
         self.memory.sync_dir(dir)
     }
 
     fn sync_time(&self) -> Duration {
-        match self.sync_ms {
-            (0, 0) => Duration::ZERO,
-            (least, most) => Duration::from_millis(self.plug().random.random_range(least..=most)),
-        }
+        let mut plug = self.plug();
+        // The log waits before the syncs that it can foresee. Others, as for a new segment, delay its next round.
+        let late = plug.unpaid_syncs.unwrap_or(0);
+        // A round foresees three at most: two for a vote, and one for its entries.
+        plug.unpaid_syncs = Some((late.min(0) - 1).max(-3));
+        let slow_ms = self.speed.lock().slow_ms.iter().copied().max();
+        let ms = match (slow_ms, self.sync_ms) {
+            (Some(ms), _) => plug.random.random_range(ms * 9 / 10..=ms),
+            (None, (0, 0)) => 0,
+            (None, (least, most)) => plug.random.random_range(least..=most),
+        };
+        Duration::from_millis(ms * (1 + late.max(0).unsigned_abs()))
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.speed.lock().is_frozen
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {
@@ -261,12 +307,14 @@ impl DiskFile for SimFile {
             return Ok(());
         }
         self.disk.write_back()?;
+        self.disk.count_sync(&self.path);
         self.file.sync_data()
     }
 
     fn sync_all(&self) -> io::Result<()> {
         self.disk.gate()?;
         self.disk.write_back()?;
+        self.disk.count_sync(&self.path);
         self.file.sync_all()
     }
 }

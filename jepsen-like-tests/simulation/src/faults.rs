@@ -91,7 +91,7 @@ impl Faults {
             cluster.write_segment(ids);
         }
         acted += begin_links(cluster, &planned.fault, &links);
-        let kind = planned.fault.kind().as_str();
+        let kind = planned.fault.name();
         cluster.universe.count(&format!("fault {kind}"), acted);
         self.going.push(Going {
             end_ms: now_ms + planned.for_ms,
@@ -140,6 +140,10 @@ fn hit(cluster: &Cluster, target: &Target) -> Vec<usize> {
     let nodes = cluster.members.len();
     match target {
         Target::Leader => cluster.leader().into_iter().collect(),
+        Target::Follower(number) => {
+            let leader = cluster.leader().unwrap_or(0);
+            vec![(leader + 1 + number % (nodes - 1)) % nodes]
+        }
         Target::Node(at) => vec![at % nodes],
         Target::Some {
             count,
@@ -347,6 +351,19 @@ fn begin_at(cluster: &mut Cluster, now_ms: u64, fault: &Fault, at: usize) -> boo
         }
         Fault::Address => cluster.move_node(at, now_ms),
         Fault::Events => cluster.delete_events(at, now_ms),
+        Fault::Filter(filter) => {
+            cluster.universe.lock().net.filters.push((at, *filter));
+            up
+        }
+        Fault::SlowSync { sync_ms } => {
+            cluster.members[at].speed.lock().slow_ms.push(*sync_ms);
+            up
+        }
+        Fault::FrozenVolume => {
+            cluster.members[at].speed.lock().is_frozen = true;
+            up
+        }
+        Fault::Transfer => cluster.transfer_leader(at),
     }
 }
 
@@ -375,7 +392,14 @@ fn end_at(cluster: &mut Cluster, now_ms: u64, fault: &Fault, at: usize) {
         Fault::Full { .. } | Fault::Disk { .. } => cluster.members[at].heal_disk(),
         Fault::Volume => cluster.restore_volume(at, now_ms),
         Fault::Copy => cluster.end_copy(),
-        Fault::Address
+        Fault::Filter(filter) => {
+            let filters = &mut cluster.universe.lock().net.filters;
+            filters.retain(|one| *one != (at, *filter));
+        }
+        Fault::SlowSync { .. } => drop(cluster.members[at].speed.lock().slow_ms.pop()),
+        Fault::FrozenVolume => cluster.members[at].speed.lock().is_frozen = false,
+        Fault::Transfer
+        | Fault::Address
         | Fault::Events
         | Fault::Partition(_)
         | Fault::Clients

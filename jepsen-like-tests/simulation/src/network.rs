@@ -21,6 +21,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use super::cluster::API;
 use super::trace::hash;
 use super::universe::{Machine, Power, State, Universe};
 
@@ -47,7 +48,62 @@ pub(crate) struct Link {
     pub(crate) queued_bytes: u64,
 }
 
+/// The longest packet that passes [`Filter::LargePackets`].
+const PACKET_LEN_MAX: usize = 1_400;
+
+/// Which ports of a node a filter applies to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ports {
+    Api,
+    Peer,
+    All,
+}
+
+/// The packets of one machine that are lost. What follows them on their connection waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Filter {
+    /// Those of connections that others opened.
+    Inbound(Ports),
+    /// Those of connections that it opened.
+    Outbound,
+    /// Those above [`PACKET_LEN_MAX`], in either direction.
+    LargePackets,
+    /// The requests on connections that it accepts.
+    Unanswered(Ports),
+}
+
+impl Filter {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Filter::Inbound(_) => "inbound",
+            Filter::Outbound => "outbound",
+            Filter::LargePackets => "large-packets",
+            Filter::Unanswered(_) => "unanswered",
+        }
+    }
+
+    fn drops(self, machine: Machine, connection: &Connection, what: &What) -> bool {
+        let is_caller = connection.ends[0].machine == machine;
+        let is_called = connection.ends[1].machine == machine;
+        let is_called_at = |ports| match ports {
+            Ports::Api => is_called && connection.is_api,
+            Ports::Peer => is_called && !connection.is_api,
+            Ports::All => is_called,
+        };
+        match (self, what) {
+            (Filter::Inbound(ports), _) => is_called_at(ports),
+            (Filter::Outbound, _) => is_caller,
+            (Filter::LargePackets, What::Data(bytes)) => {
+                (is_caller || is_called) && bytes.len() > PACKET_LEN_MAX
+            }
+            (Filter::Unanswered(ports), What::Data(_)) => is_called_at(ports),
+            (Filter::LargePackets | Filter::Unanswered(_), _) => false,
+        }
+    }
+}
+
 pub(crate) struct Net {
+    pub(crate) filters: Vec<(Machine, Filter)>,
     random: StdRng,
     connections: BTreeMap<u64, Connection>,
     next: u64,
@@ -68,6 +124,8 @@ struct Listening {
 struct Connection {
     ends: [End; 2],
     ways: [Way; 2],
+    /// Whether it was opened to an API port.
+    is_api: bool,
 }
 
 #[derive(Default)]
@@ -117,6 +175,7 @@ impl End {
 impl Net {
     pub(crate) fn new(seed: u64) -> Net {
         Net {
+            filters: Vec::new(),
             random: StdRng::seed_from_u64(seed ^ 0x6e65_7477_6f72_6b00),
             connections: BTreeMap::new(),
             next: 1,
@@ -304,6 +363,19 @@ impl State {
             return None;
         }
         if self.machines[to].power == Power::Off {
+            return None;
+        }
+        let next = &connection.ways[side].flight.front()?.what;
+        let mut filters = self.net.filters.iter();
+        if filters.any(|(machine, filter)| filter.drops(*machine, connection, next)) {
+            // TCP sends it again later. A sender that has given up sends it no more.
+            if !connection.ends[0].open && matches!(next, What::Knock(_)) {
+                self.net.connections.remove(&id);
+                return None;
+            }
+            let again_ms = self.now_ms + AGAIN_MS.0;
+            let flight = &mut self.net.connections.get_mut(&id)?.ways[side].flight;
+            flight.front_mut()?.at_ms = again_ms;
             return None;
         }
         let now_ms = self.now_ms;
@@ -524,6 +596,7 @@ impl Wires {
             Connection {
                 ends: [here, there],
                 ways: Default::default(),
+                is_api: address.ends_with(&format!(":{API}")),
             },
         );
         state.send(id, 0, What::Knock(address.to_owned()));

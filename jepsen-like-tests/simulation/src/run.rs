@@ -14,12 +14,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use jepsen_like_tests::Result;
 use jepsen_like_tests::checkers::judge::{self, Demand};
+use jepsen_like_tests::checkers::kill_switch::longest_wait;
 use jepsen_like_tests::history::{Event, Header, History, Outcome, Recorder};
 use jepsen_like_tests::workloads::quiet;
 
 use super::clients::Clients;
 use super::cluster::{Cluster, addresses};
 use super::faults::Faults;
+use super::kill_switches::KillSwitches;
 use super::relays::SimRelay;
 use super::swarm::{Kind, Parameters, Planned};
 use super::trace::Trace;
@@ -85,6 +87,8 @@ struct World {
     clients: Clients,
     relays: Vec<SimRelay>,
     faults: Faults,
+    /// Only in a run with episodes.
+    kill_switches: Option<KillSwitches>,
     recorder: Recorder,
 }
 
@@ -158,6 +162,8 @@ impl World {
             clients: Clients::new(&universe, parameters, &recorder),
             relays: SimRelay::all(&universe, parameters),
             faults: Faults::new(Vec::new(), Vec::new()),
+            kill_switches: (!parameters.episodes.is_empty())
+                .then(|| KillSwitches::new(&universe, parameters.seed)),
             recorder,
             universe,
         };
@@ -184,6 +190,9 @@ impl World {
             relay.tick(now_ms)?;
         }
         self.clients.tick();
+        if let Some(kill_switches) = &mut self.kill_switches {
+            kill_switches.host.tick();
+        }
         Ok(now_ms)
     }
 
@@ -218,6 +227,28 @@ impl World {
         settled <= last
     }
 
+    /// Stops the kill switches, and adds what they met to the history.
+    fn record_episodes(&mut self, parameters: &Parameters, wrong: &mut Vec<String>) {
+        let Some(kill_switches) = &mut self.kill_switches else {
+            return;
+        };
+        kill_switches.stop();
+        for episode in &parameters.episodes {
+            let seen = kill_switches.seen_during(episode, &self.cluster.seen.elections_ms);
+            if episode.keeps_leader && !seen.elections.is_empty() {
+                wrong.push(format!("a sound leader was replaced during {}", seen.what));
+            }
+            let waited_ms = longest_wait(&seen).map_or(0, |(_, waited)| waited / 1_000_000);
+            let elections = seen.elections.len();
+            tracing::info!(waited_ms, elections, "{}", seen.what);
+            self.universe.count("episodes", 1);
+            let is_slow = episode.sync_ms == 0 && waited_ms > 5_000;
+            self.universe
+                .count("episodes above 5 s with ordinary disks", is_slow.into());
+            self.recorder.add_event(Event::Lasting(seen));
+        }
+    }
+
     /// All phases; what was wrong with liveness.
     fn play(&mut self, parameters: &Parameters) -> Result<Vec<String>> {
         let mut wrong = Vec::new();
@@ -225,7 +256,11 @@ impl World {
             wrong.push("no cluster formed within 5 s".to_owned());
         }
         self.clients.start(parameters)?;
+        if let Some(kill_switches) = &mut self.kill_switches {
+            kill_switches.start(parameters)?;
+        }
         self.step_until(parameters.seconds * 1000, |_| false)?;
+        self.record_episodes(parameters, &mut wrong);
         let healed_ms = self.universe.lock().now_ms;
         self.universe.note(format_args!("healed"));
         self.faults

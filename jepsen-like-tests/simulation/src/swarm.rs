@@ -16,6 +16,8 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
 use super::control::Control;
+use super::episodes::Episode;
+use super::network::Filter;
 
 /// Two clients send so many in half a minute, and in more than one. With few a period is soon over; with more
 /// all members may be replaced within one.
@@ -143,6 +145,8 @@ impl Kind {
 #[derive(Clone, Debug)]
 pub(crate) enum Target {
     Leader,
+    /// A node that does not lead, by this number modulo their count.
+    Follower(usize),
     /// Any node, by this number modulo their count.
     Node(usize),
     /// So many nodes, the leader first if the flag says so.
@@ -217,6 +221,16 @@ pub(crate) enum Fault {
         bytes_per_second: usize,
         ids: usize,
     },
+    /// Some of a node's packets do not arrive.
+    Filter(Filter),
+    /// Each sync takes this long.
+    SlowSync {
+        sync_ms: u64,
+    },
+    /// No write of the log or the history ends.
+    FrozenVolume,
+    /// An operator moves the leadership to the next node.
+    Transfer,
 }
 
 impl Fault {
@@ -225,8 +239,13 @@ impl Fault {
         matches!(self, Fault::Volume | Fault::Copy)
     }
 
-    pub(crate) fn kind(&self) -> Kind {
-        match self {
+    /// The name under which it is counted.
+    pub(crate) fn name(&self) -> &'static str {
+        let kind = match self {
+            Fault::Filter(filter) => return filter.name(),
+            Fault::SlowSync { .. } => return "slow-sync",
+            Fault::FrozenVolume => return "frozen-volume",
+            Fault::Transfer => return "transfer",
             Fault::Kill => Kind::Kill,
             Fault::Power { .. } => Kind::Power,
             Fault::Stop => Kind::Stop,
@@ -248,7 +267,8 @@ impl Fault {
             Fault::Address => Kind::Address,
             Fault::Events => Kind::Events,
             Fault::Narrow { .. } => Kind::Narrow,
-        }
+        };
+        kind.as_str()
     }
 }
 
@@ -317,6 +337,8 @@ pub struct Parameters {
     pub lasts_ms: (u64, u64),
     /// Faults written down, instead of those that the seed plans; in order of time.
     pub(crate) written: Option<Vec<Planned>>,
+    /// The times during which written faults last beside a sound majority.
+    pub(crate) episodes: Vec<Episode>,
     /// What is broken on purpose; no seed decides that.
     pub(crate) control: Option<Control>,
     /// Whether autopilot changes the members instead of an operator.
@@ -441,6 +463,7 @@ impl Parameters {
             lasts_ms: (lasts / 10, lasts),
             sync_ms: pick(random, &[(0, 0), (0, 0), (1, 3), (1, 20), (0, 60)], (0, 0)),
             written: None,
+            episodes: Vec::new(),
             control: None,
             autopilot: false,
             releases: false,

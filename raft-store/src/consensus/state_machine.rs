@@ -297,6 +297,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 let history = self.shared.history.clone();
                 let blocking = self.shared.blocking;
                 blocking.run(move || history.wait_for_room()).await?;
+                // A simulation has no thread that could wait.
+                while matches!(blocking, Blocking::Inline) && self.shared.history.is_full() {
+                    tokio::time::sleep(crate::storage::disk::FROZEN_PAUSE).await;
+                }
             }
             let (response, cost) = self.apply_entry(entry).await?;
             self.replay += cost;

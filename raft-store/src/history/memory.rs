@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Mutex, MutexGuard};
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
@@ -11,6 +12,7 @@ use super::index::Index;
 use super::sled::lock;
 use super::store::Id;
 use super::{Extent, History, HistoryOptions, HistoryRecord, Keep, READ_LIMIT_MAX, Refill, spared};
+use crate::storage::disk::Disk;
 
 /// History in memory, with the same limits and answers; gone with the value. For the simulation,
 /// where a restarted node finds it empty and refills it.
@@ -18,12 +20,27 @@ use super::{Extent, History, HistoryOptions, HistoryRecord, Keep, READ_LIMIT_MAX
 pub struct MemoryHistory {
     options: HistoryOptions,
     state: Mutex<Memory>,
+    volume: Option<Volume>,
+}
+
+/// The entries that a history queues while its disk is frozen. Fewer than a real one's, because a simulation writes less.
+const QUEUE_LEN_MAX: usize = 20;
+
+/// The simulated disk that a history pretends to write to.
+struct Volume(AssertUnwindSafe<Arc<dyn Disk>>);
+
+impl std::fmt::Debug for Volume {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Volume")
+    }
 }
 
 #[derive(Debug, Default)]
 struct Memory {
     applied: u64,
     closed: bool,
+    /// Entries that were recorded since the disk froze.
+    queued: usize,
     /// What was said last; until then what the options say.
     keep: Option<Keep>,
     records: BTreeMap<Id, Bytes>,
@@ -94,7 +111,19 @@ impl MemoryHistory {
         Self {
             options,
             state: Mutex::default(),
+            volume: None,
         }
+    }
+
+    /// The same, with a queue that fills while this disk is frozen.
+    #[doc(hidden)]
+    pub fn on(self, disk: Arc<dyn Disk>) -> Self {
+        let volume = Some(Volume(AssertUnwindSafe(disk)));
+        Self { volume, ..self }
+    }
+
+    fn is_frozen(&self) -> bool {
+        self.volume.as_ref().is_some_and(|disk| disk.0.is_frozen())
     }
 
     fn open_state(&self) -> io::Result<MutexGuard<'_, Memory>> {
@@ -115,9 +144,17 @@ impl History for MemoryHistory {
         }
     }
 
+    fn is_full(&self) -> bool {
+        self.is_frozen() && lock(&self.state).queued >= QUEUE_LEN_MAX
+    }
+
     fn record(&self, applied: u64, records: Vec<HistoryRecord>) {
         let Ok(mut state) = self.open_state() else {
             return;
+        };
+        state.queued = match self.is_frozen() {
+            true => state.queued + 1,
+            false => 0,
         };
         if applied > state.applied {
             let keep = state.keep.unwrap_or(self.options.keep);

@@ -82,11 +82,17 @@ pub trait Disk: Send + Sync + 'static {
     /// The names may or may not be durable; do not retry.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
 
-    /// How long the log lets its next round wait, [`Flushing::Inline`](crate::log::Flushing): a disk on which
+    /// How long the log waits for each sync of its next round, [`Flushing::Inline`](crate::log::Flushing): a disk on which
     /// everything is done at once, because time stands still meanwhile, can say what syncing would have
     /// taken. Nothing on a disk that takes its time itself.
     fn sync_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Whether a simulated disk completes no write at present. See [`Disk::sync_time`].
+    #[doc(hidden)]
+    fn is_frozen(&self) -> bool {
+        false
     }
 
     /// Returns how many bytes this process can still write; `None` where the disk has no bound that
@@ -98,6 +104,9 @@ pub trait Disk: Send + Sync + 'static {
         Ok(None)
     }
 }
+
+/// The time between two looks at a simulated disk that is frozen.
+pub(crate) const FROZEN_PAUSE: Duration = Duration::from_millis(50);
 
 /// Says whether an error means that there is no space left, or no more of it for this user.
 pub fn is_full(error: &io::Error) -> bool {

@@ -8,6 +8,7 @@ use jepsen_like_tests::workloads::worst_day::{
     BYTES_PER_SECOND, ENVIRONMENT, FLAG, SENT_MAX, Target,
 };
 use jepsen_like_tests::{Failure, Result};
+use pennon_client::admin::Admin;
 use pennon_raft_store::backup::{Amendments, FirstNode, Remains, Source};
 use pennon_raft_store::command::{ClusterId, ObjectId};
 use pennon_raft_store::disk::{Disk, MemoryDisk};
@@ -43,6 +44,29 @@ impl Cluster {
         if let Err(why) = self.visitor.start(write) {
             self.seen.wrong.push(why.to_string());
         }
+    }
+
+    /// Asks the leader to hand over to the next node, and does not wait for that.
+    pub(crate) fn transfer_leader(&mut self, leader: usize) -> bool {
+        let wires = Arc::new(Wires {
+            universe: self.universe.clone(),
+            machine: self.visitor.machine,
+        });
+        let next = format!("n{}", (leader + 1) % self.members.len());
+        self.visitor.end(Power::NoProcess);
+        let transfer = |_| async move {
+            let urls = [format!("http://n{leader}:{API}")];
+            if let Ok(admin) = Admin::new(urls, None, wires) {
+                drop(
+                    admin
+                        .with_seed(0)
+                        .with_attempts_max(1)
+                        .transfer_leader(Some(&next))
+                        .await,
+                );
+            }
+        };
+        self.visitor.start(transfer).is_ok()
     }
 
     /// A millisecond without a supervisor.

@@ -131,7 +131,7 @@ fn open_history(
     unusable: watch::Sender<Option<String>>,
 ) -> Result<Arc<dyn History>, String> {
     let Some(directory) = directory else {
-        return Ok(Arc::new(MemoryHistory::new(options)));
+        return Ok(Arc::new(MemoryHistory::new(options).on(disk)));
     };
     let tell = move |why| drop(unusable.send_replace(Some(why)));
     let late = LateHistory::of_directory(disk, directory.join("state"), options, tell);

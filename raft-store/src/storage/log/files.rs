@@ -63,6 +63,11 @@ impl Files {
         }
     }
 
+    /// See [`Disk::is_frozen`].
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.disk.is_frozen()
+    }
+
     /// See [`Disk::sync_time`].
     pub(crate) fn sync_time(&self) -> Duration {
         self.disk.sync_time()

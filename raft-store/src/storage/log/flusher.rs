@@ -14,7 +14,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::ThreadId;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use tokio::runtime::Handle;
 
@@ -22,6 +22,7 @@ use super::files::Files;
 use super::index::Index;
 use super::writer::Writer;
 use super::{Done, LogEntry, LogId, LogOptions, Vote};
+use crate::storage::disk::FROZEN_PAUSE;
 
 /// What a call asks of the disk.
 pub(crate) enum Work {
@@ -91,6 +92,14 @@ impl Core {
 
     pub(crate) fn unfinished_write(&self) -> Option<u64> {
         (self.round_marks % 2 == 1 || !self.queue.is_empty()).then_some(self.round_marks)
+    }
+
+    /// A vote syncs each of its two slots, and all other calls share one sync.
+    fn syncs_queued(&self) -> usize {
+        let is_vote = |call: &Call| matches!(call.work, Work::Vote(_));
+        let has_vote = self.queue.iter().any(is_vote);
+        let has_other = !self.queue.iter().all(is_vote);
+        2 * usize::from(has_vote) + usize::from(has_other)
     }
 
     pub(crate) fn waiting_bytes(&self) -> usize {
@@ -231,7 +240,9 @@ impl Shared {
         }
         let time = self.files.sync_time();
         let runtime = Handle::try_current().ok();
-        let Some(runtime) = runtime.filter(|_| !full && !time.is_zero()) else {
+        let Some(runtime) =
+            runtime.filter(|_| !full && (!time.is_zero() || self.files.is_frozen()))
+        else {
             drop(core);
             return self.drive(writer);
         };
@@ -240,7 +251,7 @@ impl Shared {
         runtime.spawn(async move {
             let mut time = time;
             loop {
-                tokio::time::sleep(time).await;
+                shared.wait_for_syncs(time).await;
                 shared.turn(&writer);
                 let mut core = shared.lock();
                 if core.queue.is_empty() {
@@ -250,6 +261,19 @@ impl Shared {
                 time = shared.files.sync_time();
             }
         });
+    }
+
+    /// Waits as long as the next round would take on a simulated disk. `first` is the time of its first sync.
+    async fn wait_for_syncs(&self, first: Duration) {
+        tokio::time::sleep(first).await;
+        let mut waited = 1;
+        while waited < self.lock().syncs_queued() {
+            tokio::time::sleep(self.files.sync_time()).await;
+            waited += 1;
+        }
+        while self.files.is_frozen() {
+            tokio::time::sleep(FROZEN_PAUSE).await;
+        }
     }
 
     /// The thread: rounds until the log is closed or poisoned.

@@ -34,6 +34,9 @@ pub(crate) struct Settings {
     /// Runs autopilot on every node, while volumes are lost and the voter target changes
     #[arg(long, conflicts_with = "control")]
     autopilot: bool,
+    /// Plans faults that last beside a sound majority, and judges kill switches meanwhile
+    #[arg(long, conflicts_with_all = ["autopilot", "kinds"])]
+    lasting: bool,
     /// Also requests, approves and stops pending changes
     #[arg(long)]
     releases: bool,
@@ -84,6 +87,9 @@ impl Settings {
             None if self.autopilot => {
                 Parameters::new(seed, self.seconds, &self.kinds).with_autopilot()
             }
+            None if self.lasting => {
+                Parameters::new(seed, self.seconds, &self.kinds).with_lasting_faults()
+            }
             None => Parameters::new(seed, self.seconds, &self.kinds),
         };
         parameters.releases |= self.releases;
@@ -108,6 +114,9 @@ impl Settings {
         }
         if self.autopilot {
             arguments.push("--autopilot".to_owned());
+        }
+        if self.lasting {
+            arguments.push("--lasting".to_owned());
         }
         if self.releases {
             arguments.push("--releases".to_owned());
@@ -200,6 +209,7 @@ mod tests {
             "--seed 3 --seconds 60",
             "--seed 3 --seconds 100 --faults kill,power --without 2,5",
             "--seed 3 --seconds 100 --faults none",
+            "--seed 3 --seconds 100 --lasting",
         ] {
             let given = read(line).unwrap();
             let again = given.arguments(given.one(), &given.without).join(" ");
