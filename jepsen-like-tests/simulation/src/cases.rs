@@ -12,6 +12,8 @@ use pennon_raft_store::raft::RaftOptions;
 use pennon_server::exposures::HELD_DEFAULT;
 
 use super::control::Control;
+use super::episodes::Scenario;
+use super::network::{Filter, Ports};
 use super::swarm::{Fault, Parameters, Planned, Shape, Target};
 
 /// The number that decides what a case does not.
@@ -25,6 +27,14 @@ impl Control {
             Control::RequestWindow => answers_are_lost(),
             Control::LocalReads | Control::NewerOnly => one_lags_and_all_roam(),
             Control::FreshOnReceipt => one_is_cut_off(),
+            Control::UselessLeader => leader_fails(
+                0,
+                [
+                    Fault::Filter(Filter::Inbound(Ports::All)),
+                    Fault::FrozenVolume,
+                ],
+            ),
+            Control::HastyElections => leader_fails(600, [Fault::Kill]),
             Control::Pending(_) => Parameters {
                 seconds: 25,
                 pause: Duration::from_millis(400),
@@ -70,6 +80,20 @@ fn calm() -> Parameters {
         autopilot: false,
         releases: false,
     }
+}
+
+/// One leader after another has a lasting fault, while each sync takes so long.
+fn leader_fails(sync_ms: u64, faults: impl IntoIterator<Item = Fault>) -> Parameters {
+    let mut parameters = calm().without_episodes();
+    for fault in faults {
+        let scenario = Scenario {
+            sync_ms,
+            leader: Some(fault),
+            followers: Vec::new(),
+        };
+        parameters.add_episode(scenario, 0);
+    }
+    parameters
 }
 
 /// Numbers the faults of a case.

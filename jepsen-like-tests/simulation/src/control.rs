@@ -18,18 +18,24 @@ pub enum Control {
     NewerOnly,
     /// Applications take a state for as new as the moment in which a node spoke of it (I5).
     FreshOnReceipt,
+    /// Voters keep a leader that sends heartbeats and does no work (I16).
+    UselessLeader,
+    /// Candidates do not wait for slow disks (I16).
+    HastyElections,
     /// The leader mishandles pending changes (I13).
     Pending(Planted),
 }
 
 impl Control {
     /// All of them.
-    pub const ALL: [Control; 12] = [
+    pub const ALL: [Control; 14] = [
         Control::Fsync,
         Control::LocalReads,
         Control::RequestWindow,
         Control::NewerOnly,
         Control::FreshOnReceipt,
+        Control::UselessLeader,
+        Control::HastyElections,
         Control::Pending(Planted::RepeatsSteps),
         Control::Pending(Planted::SkipsApproval),
         Control::Pending(Planted::IgnoresCancel),
@@ -45,6 +51,8 @@ impl Control {
             Control::Fsync => "fsync",
             Control::LocalReads => Broken::LocalReads.as_str(),
             Control::RequestWindow => Broken::RequestWindow.as_str(),
+            Control::UselessLeader => Broken::UselessLeader.as_str(),
+            Control::HastyElections => Broken::HastyElections.as_str(),
             Control::NewerOnly => "newer-only",
             Control::FreshOnReceipt => "fresh-on-receipt",
             Control::Pending(Planted::RepeatsSteps) => "repeats-steps",
@@ -75,6 +83,8 @@ impl Control {
         match self {
             Control::LocalReads => Some(Broken::LocalReads),
             Control::RequestWindow => Some(Broken::RequestWindow),
+            Control::UselessLeader => Some(Broken::UselessLeader),
+            Control::HastyElections => Some(Broken::HastyElections),
             Control::Fsync | Control::NewerOnly | Control::FreshOnReceipt | Control::Pending(_) => {
                 None
             }
@@ -96,9 +106,12 @@ impl Control {
         match self {
             Control::NewerOnly => Some(Broken::NewerOnly),
             Control::FreshOnReceipt => Some(Broken::FreshOnReceipt),
-            Control::Fsync | Control::LocalReads | Control::RequestWindow | Control::Pending(_) => {
-                None
-            }
+            Control::Fsync
+            | Control::LocalReads
+            | Control::RequestWindow
+            | Control::UselessLeader
+            | Control::HastyElections
+            | Control::Pending(_) => None,
         }
     }
 }

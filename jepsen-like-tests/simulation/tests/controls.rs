@@ -76,6 +76,16 @@ fn what_came_just_now_can_be_old() {
 }
 
 #[test]
+fn a_leader_that_only_sends_heartbeats_blocks_the_kill_switch() {
+    sees("kill-switch", "Late", "useless-leader"); // I16
+}
+
+#[test]
+fn candidates_that_do_not_wait_for_slow_disks_elect_nobody() {
+    sees("kill-switch", "Late", "hasty-elections"); // I16
+}
+
+#[test]
 fn each_planted_bug_in_pending_changes_is_seen() {
     sees("releases", "Repeated", "repeats-steps"); // I13
     for (rules, control) in [

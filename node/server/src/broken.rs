@@ -18,17 +18,28 @@ pub enum Broken {
     LocalReads,
     /// A retry has a second effect (I9).
     RequestWindow,
+    /// A leader is judged by its heartbeats alone (I16).
+    UselessLeader,
+    /// Campaigns ignore the speed of the disk (I16).
+    HastyElections,
 }
 
 impl Broken {
     /// All of it.
-    pub const ALL: [Broken; 2] = [Broken::LocalReads, Broken::RequestWindow];
+    pub const ALL: [Broken; 4] = [
+        Broken::LocalReads,
+        Broken::RequestWindow,
+        Broken::UselessLeader,
+        Broken::HastyElections,
+    ];
 
     /// The word for it.
     pub fn as_str(self) -> &'static str {
         match self {
             Broken::LocalReads => "local-reads",
             Broken::RequestWindow => "request-window",
+            Broken::UselessLeader => "useless-leader",
+            Broken::HastyElections => "hasty-elections",
         }
     }
 

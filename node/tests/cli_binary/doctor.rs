@@ -118,7 +118,7 @@ fn a_node_that_died_is_named_and_so_is_a_lost_majority() {
     doctor(&urls, &[])
         .exits(7)
         .prints("no quorum: 1 of 3 voters reachable")
-        .prints("pennon recover --help")
+        .prints("docs/runbook.md#pennonquorumlost")
         .prints("bad      n2: unreachable from its peers and from this machine");
     drop(first);
 }

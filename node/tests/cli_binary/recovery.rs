@@ -93,7 +93,7 @@ fn the_runbook_leads_from_a_failed_disable_to_a_client_that_serves_off() {
             "this node, n3 of cluster {cluster}, reaches no quorum"
         ))
         .complains("Try the other nodes")
-        .complains("docs/runbook.md#recover-from-a-lost-majority");
+        .complains("docs/runbook.md#pennonquorumlost");
     nodes[2].signal(Signal::TERM);
     assert_eq!(nodes[2].ended(), Some(0));
     pennon(&recover, &survivor)

@@ -39,7 +39,7 @@ async fn a_copy_of_a_running_voter_stops_and_does_not_take_its_place() {
     cluster.stop().await;
 }
 
-async fn kill(cluster: &mut Cluster, at: usize) {
+pub(super) async fn kill(cluster: &mut Cluster, at: usize) {
     cluster.network.cut(&format!("n{at}"), true);
     cluster.nodes[at].take().unwrap().shutdown().await;
 }

@@ -96,3 +96,60 @@ async fn a_deposed_leader_whose_disk_hangs_sends_callers_to_the_next_node() {
         1
     );
 }
+
+/// Three nodes whose syncs have taken two seconds for one write, and which of them leads.
+async fn all_slow() -> (Cluster, usize) {
+    let (cluster, leader, core) = Cluster::upgraded().await;
+    for disk in &cluster.disks {
+        disk.set_sync_time(Duration::from_secs(2));
+    }
+    version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    (cluster, leader)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_leader_is_followed_with_syncs_of_two_seconds() {
+    let (mut cluster, leader) = all_slow().await;
+    let survivor = cluster.core((leader + 1) % 3).await;
+    let term = survivor.status().term;
+    returning::kill(&mut cluster, leader).await;
+    version_of(&survivor.write(flag_on(2), 2 * WITHIN).await.unwrap());
+    assert_eq!(survivor.status().term, term + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn leadership_moves_to_a_voter_that_is_still_syncing_for_two_seconds() {
+    let (cluster, leader) = all_slow().await;
+    let (old, new) = (
+        cluster.core(leader).await,
+        cluster.core((leader + 1) % 3).await,
+    );
+    let writing = old.write(flag_on(2), 2 * WITHIN);
+    let moving = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        new.transfer_leader(None, 2 * WITHIN).await.unwrap()
+    };
+    let (_, moved) = tokio::join!(writing, moving);
+    assert_eq!(moved.id, new.node());
+    version_of(&old.write(flag_on(3), WITHIN).await.unwrap());
+    assert_eq!(new.status().role, Role::Leader);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_kill_switch_during_a_slow_election_is_not_told_that_the_quorum_is_lost() {
+    let (mut cluster, leader) = all_slow().await;
+    returning::kill(&mut cluster, leader).await;
+    let path = "/v1/environments/production/flags/checkout:disable?timeout=8s";
+    let request = http::Request::post(path).body(Full::default()).unwrap();
+    let response = ask(&cluster.network, (leader + 1) % 3, request).await;
+    let body = http_body_util::BodyExt::collect(response)
+        .await
+        .unwrap()
+        .to_bytes();
+    let problem = String::from_utf8_lossy(&body);
+    assert!(
+        problem.contains("a majority of the voters answers"),
+        "{problem}"
+    );
+    assert!(!problem.contains("recover"), "{problem}");
+}

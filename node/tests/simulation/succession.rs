@@ -1,4 +1,4 @@
-//! A leader that is gone is followed at once; one that lives is left alone, however it looks.
+//! The voters replace a leader that is gone or does not serve them, and no other.
 
 use pennon_raft_store::raft::Status;
 use tokio::time::Instant;
@@ -34,16 +34,44 @@ async fn the_others_go_on_soon_after_the_leaders_process_is_gone() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_heard_stays_though_nobody_reaches_it() {
+async fn a_leader_that_restarts_at_once_is_followed_as_soon_as_a_dead_one() {
+    let mut cluster = Cluster::start(3).await;
+    let (leader, _) = led(&cluster).await;
+    let gone = Instant::now();
+    returning::kill(&mut cluster, leader).await;
+    cluster.start_node(leader).await;
+    assert!(
+        gone.elapsed() < Duration::from_millis(50),
+        "too late to go unnoticed"
+    );
+    let survivor = cluster.core((leader + 1) % 3).await;
+    survivor.write(flag_on(1), WITHIN).await.unwrap();
+    let took = gone.elapsed();
+    assert!(took < Duration::from_millis(600), "{took:?}");
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_nobody_can_call_is_replaced_although_it_takes_its_own_writes() {
     let cluster = Cluster::start(3).await;
-    let (leader, before) = led(&cluster).await;
+    let (leader, _) = led(&cluster).await;
     // It refuses connections and goes on sending heartbeats.
     cluster.network.cut(&peer(leader), true);
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    let core = cluster.core(leader).await;
-    let now = core.status();
-    assert_eq!((now.role, now.term), (Role::Leader, before.term));
-    core.write(flag_on(1), WITHIN).await.unwrap();
+    let (cut, core) = (Instant::now(), cluster.core(leader).await);
+    while core.write(flag_on(1), WITHIN / 100).await.is_ok() {
+        assert!(cut.elapsed() < Duration::from_secs(5));
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    assert!(
+        cut.elapsed() >= Duration::from_secs(3),
+        "{:?}",
+        cut.elapsed()
+    );
+    let other = cluster.core((leader + 1) % 3).await;
+    other.write(flag_on(2), WITHIN / 10).await.unwrap();
+    let term = other.status().term;
+    pause(30).await;
+    assert_eq!(other.status().term, term, "the new leader stays");
     cluster.stop().await;
 }
 

@@ -9,7 +9,9 @@ use openraft::OptionalSend;
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
+use crate::consensus::campaigns::Campaigns;
 use crate::consensus::state_machine::Blocking;
 use crate::consensus::types::{
     RaftEntry, RaftLogId, RaftVote, TypeConfig, from_log, log_id, raft_log_id, to_log,
@@ -29,15 +31,21 @@ pub(crate) type Settled = watch::Receiver<Option<RaftLogId>>;
 pub(crate) struct LogAdapter {
     store: Arc<dyn LogStore>,
     blocking: Blocking,
+    campaigns: Arc<Campaigns>,
     settled: watch::Sender<Option<RaftLogId>>,
 }
 
 impl LogAdapter {
-    pub(crate) fn new(store: Arc<dyn LogStore>, blocking: Blocking) -> Self {
+    pub(crate) fn new(
+        store: Arc<dyn LogStore>,
+        blocking: Blocking,
+        campaigns: Arc<Campaigns>,
+    ) -> Self {
         let settled = watch::Sender::new(None);
         Self {
             store,
             blocking,
+            campaigns,
             settled,
         }
     }
@@ -46,12 +54,21 @@ impl LogAdapter {
         self.settled.subscribe()
     }
 
+    /// The callback for a write that starts now. It reports the write's duration before anybody hears of its end.
+    fn timed(&self, done: impl FnOnce(io::Result<()>) + Send + 'static) -> Done {
+        let (campaigns, began) = (self.campaigns.clone(), Instant::now());
+        Box::new(move |result| {
+            campaigns.on_written(began);
+            done(result);
+        })
+    }
+
     /// Runs one log operation and waits until it is durable.
     pub(crate) async fn durable(&self, start: impl FnOnce(&dyn LogStore, Done)) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         start(
             self.store.as_ref(),
-            Box::new(move |result| {
+            self.timed(move |result| {
                 let _ = tx.send(result);
             }),
         );
@@ -147,6 +164,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
             voted_for: Some(vote.leader_id.voted_for),
             committed: vote.committed,
         };
+        self.campaigns.on_vote(self.store.state().vote, vote);
         self.durable(|store, done| store.save_vote(vote, done))
             .await
     }
@@ -189,7 +207,7 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
         // I9: openraft counts this node towards the quorum only after the callback says Ok.
         self.store.append(
             entries.map_err(io::Error::other)?,
-            Box::new(move |result| callback.io_completed(result)),
+            self.timed(move |result| callback.io_completed(result)),
         );
         Ok(())
     }
@@ -249,7 +267,11 @@ mod tests {
             crate::model::level::Features::THIS,
         )
         .unwrap();
-        (LogAdapter::new(Arc::new(log), Blocking::Inline), machine)
+        let campaigns = Arc::new(Campaigns::new(0));
+        (
+            LogAdapter::new(Arc::new(log), Blocking::Inline, campaigns),
+            machine,
+        )
     }
 
     struct OnDisk;

@@ -1,6 +1,7 @@
 //! Connects openraft to storage, the state machine and the peer transport.
 
 mod adapter;
+pub(crate) mod campaigns;
 pub mod dice;
 pub mod raft;
 mod replay_cost;

@@ -8,6 +8,7 @@
 //! Left out: who is a member, and changes of that (`raft/members.rs`).
 
 mod members;
+mod progress;
 mod receiving;
 mod status;
 #[cfg(test)]
@@ -15,15 +16,18 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{
-    ClientWriteError, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
+    ClientWriteError, Fatal, ForwardToLeader, InitializeError, LinearizableReadError, RaftError,
 };
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use openraft::raft::{
+    AppendEntriesRequest, TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse,
+};
 use openraft::storage::RaftLogStorage;
 use openraft::{Config, EntryPayload, ReadPolicy, SnapshotPolicy};
 use serde::{Deserialize, Serialize};
@@ -33,8 +37,9 @@ use tokio::time::Instant;
 use self::receiving::Receiving;
 use crate::changes::Changes;
 use crate::consensus::adapter::LogAdapter;
+use crate::consensus::campaigns::Campaigns;
 use crate::consensus::reversion::{Acknowledged, replaced_entry, second_leader};
-use crate::consensus::rpc::{Envelope, Network, decode, encode, wire};
+use crate::consensus::rpc::{ELECTION_DEADLINE, Envelope, Network, decode, encode, wire};
 use crate::consensus::state_machine::{Shared, StateMachine, header_of, write_records_with};
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
@@ -190,6 +195,9 @@ pub struct Raft {
     /// When entries or a heartbeat came last.
     heard: Arc<std::sync::Mutex<Option<Instant>>>,
     acknowledged: Arc<Acknowledged>,
+    campaigns: Arc<Campaigns>,
+    /// Counts the requests that brought entries or a part of a snapshot.
+    replications: Arc<AtomicU64>,
     /// Why this node cannot follow its leader.
     contradicted: watch::Sender<Option<String>>,
 }
@@ -243,7 +251,8 @@ impl Raft {
         };
         let shared = machine.shared();
         let mut snapshot_due = machine.snapshot_due.subscribe();
-        let mut adapter = LogAdapter::new(log.clone(), blocking);
+        let campaigns = Arc::new(Campaigns::new(node));
+        let mut adapter = LogAdapter::new(log.clone(), blocking, campaigns.clone());
         // A recovered directory has a snapshot and no vote. Its first leader needs a later term than the snapshot's.
         let applied = views.borrow().applied();
         if let (None, Some(applied)) = (log.state().vote, applied) {
@@ -254,6 +263,7 @@ impl Raft {
         let acknowledged = Arc::<Acknowledged>::default();
         let network = Network {
             acknowledged: acknowledged.clone(),
+            campaigns: campaigns.clone(),
             cluster,
             node,
             transport,
@@ -288,6 +298,8 @@ impl Raft {
             turns: Arc::default(),
             heard: Arc::default(),
             acknowledged,
+            campaigns,
+            replications: Arc::default(),
             contradicted: watch::Sender::default(),
         })
     }
@@ -498,7 +510,7 @@ impl Raft {
     }
 
     /// Stands for election as if this leader had handed over to this node, without waiting for its
-    /// lease to pass. The caller knows that it is gone.
+    /// lease to pass. The caller knows that a majority wants it replaced.
     ///
     /// # Errors
     /// When the core has stopped, or this node has not taken anything from that leader.
@@ -575,6 +587,9 @@ impl Raft {
                 *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let request: wire::AppendRequest = self.open(body)?.1;
                 let request = request.without_later_commit();
+                if !request.entries.is_empty() {
+                    self.note_replication();
+                }
                 let ids = request.entries.iter().map(|entry| entry.log_id);
                 self.check_agrees(
                     &request.vote,
@@ -596,12 +611,27 @@ impl Raft {
             }
             Rpc::TransferLeader => {
                 let request: wire::TransferRequest = self.open(body)?.1;
-                let result = self.inner.handle_transfer_leader(request.into()).await;
+                let result = self.take_over(request.into()).await;
                 respond(result.map(|result| result.map_err(wire::TransferError::from)))
             }
             Rpc::Snapshot => {
                 let (from, chunk) = self.open(body)?;
                 encode(&self.receive(from, chunk).await)
+            }
+        }
+    }
+
+    /// Handles a leader's handover. Its successor stands once it has synced the leader's last entry.
+    async fn take_over(
+        &self,
+        request: TransferLeaderRequest<TypeConfig>,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, Fatal<TypeConfig>> {
+        // Each attempt waits for the shortest election timeout, which is less than one sync of a slow disk.
+        let deadline = Instant::now() + ELECTION_DEADLINE;
+        loop {
+            match self.inner.handle_transfer_leader(request.clone()).await? {
+                Err(TransferLeaderError::LogNotFlushed { .. }) if Instant::now() < deadline => {}
+                response => return Ok(response),
             }
         }
     }

@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use self::pipeline::{Answer, Answers};
 use crate::consensus::adapter::Settled;
+use crate::consensus::campaigns::Campaigns;
 use crate::consensus::raft::Member;
 use crate::consensus::reversion::Acknowledged;
 use crate::consensus::state_machine::{Blocking, RaftSnapshot, SnapshotFile};
@@ -49,6 +50,9 @@ const CHUNK_LEN: usize = 1 << 20;
 
 /// Longest silence after a message with entries.
 const ENTRIES_DEADLINE: Duration = Duration::from_secs(1);
+
+/// Longest wait for a vote, and for a successor to take over. Both are answered only after syncs, and a late answer counts.
+pub(crate) const ELECTION_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Longest wait for one chunk of a snapshot to be stored.
 const CHUNK_DEADLINE: Duration = Duration::from_secs(10);
@@ -189,6 +193,7 @@ pub(crate) struct Network {
     pub(crate) blocking: Blocking,
     pub(crate) settled: Settled,
     pub(crate) acknowledged: Arc<Acknowledged>,
+    pub(crate) campaigns: Arc<Campaigns>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -456,9 +461,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.request_vote(Rpc::Vote, rpc.into(), option.hard_ttl())
+        self.request_vote(Rpc::Vote, rpc.into(), ELECTION_DEADLINE)
             .await
     }
 
@@ -467,6 +472,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        if !self.network.campaigns.may_campaign() {
+            let why = CallError::Refused("this node's campaigns are paused".into());
+            return Err(self.rpc_error(RPCTypes::Vote, why));
+        }
         self.request_vote(Rpc::PreVote, rpc.into(), option.hard_ttl())
             .await
     }
@@ -474,11 +483,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
         let (request, kind) = (wire::TransferRequest::from(rpc), RPCTypes::TransferLeader);
         let response: Result<(), wire::TransferError> = self
-            .rpc(Rpc::TransferLeader, kind, &request, option.hard_ttl())
+            .rpc(Rpc::TransferLeader, kind, &request, ELECTION_DEADLINE)
             .await?;
         Ok(response.map_err(Into::into))
     }

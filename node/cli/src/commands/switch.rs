@@ -221,9 +221,9 @@ impl DisableCommand {
 /// Adds the next steps to a failure without a quorum, unless the node has named them.
 fn unconfirmed(failure: Failure) -> Failure {
     const NEXT: &str = "Try the other nodes with --url; it is safe to repeat a disable. \
-        If none has a quorum, follow docs/runbook.md#recover-from-a-lost-majority.";
+        If none has a leader, follow docs/runbook.md#no-leader.";
     if failure.is(Code::ReadWithoutQuorum) {
-        let text = "this node reaches no quorum; nothing was changed";
+        let text = "this node reaches no leader with a quorum; nothing was changed";
         return failure.reworded(text.into()).hint(NEXT);
     }
     let is_explained = failure.is(Code::NoQuorum) || failure.is(Code::OutcomeUnknown);

@@ -1,17 +1,13 @@
-//! A leader whose process is gone is followed at once, instead of after the election timeout.
+//! The voters replace a leader that does not serve them (I16).
 //!
-//! Every voter keeps a connection to the leader's peer address. When that closes and the address then
-//! *refuses* connections, nobody runs there any more: a partition or a stopped process looks different
-//! (nothing is refused, nothing answers), and for those the timeout stays the judge. Such a voter asks
-//! the others whether they find the same. If a majority does, the one with the longest log stands for
-//! election as if the leader had handed over.
+//! Raft replaces only a leader that has fallen silent. Each voter therefore also watches for a leader whose process has
+//! ended, or that sends heartbeats and [does no work](service). If a majority of all voters finds either, one of them
+//! starts an election as if the leader had handed over.
 //!
-//! What must hold: nobody is elected against a live leader. One that lives sends a heartbeat in every
-//! interval, so a voter agrees only after it has heard none for longer than that; and a leader that a
-//! majority neither hears nor reaches cannot decide anything. Safety does not rest on any of this: it is
-//! an ordinary election (I1), only earlier.
-//!
-//! Left out: a leader that comes back before anybody noticed; then the timeout decides.
+//! Safety does not depend on any of this. It is an ordinary election, and reads use no lease (I1).
+
+mod service;
+mod successors;
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -19,193 +15,327 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::raft::{MemberStatus, Raft, Status};
-use tokio::io::AsyncReadExt;
-use tokio::time::{Instant, timeout};
+use pennon_raft_store::raft::{MemberStatus, Raft, Role, Status};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use crate::net::{BoxedIo, Connect};
+use self::service::{Cause, LOOK_INTERVAL, Look, ServiceMeter};
+use crate::net::Connect;
 use crate::peer::PeerClient;
-use crate::peer::messages::{Judgement, Reign};
+use crate::peer::messages::{Judgement, Reign as LeaderTerm};
+use crate::store::read_index::Confirm;
 
-/// Longest wait for a connection.
-const CONNECT_MAX: Duration = Duration::from_secs(1);
+/// The time between two questions to a silent leader's address, and between two polls of the voters.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Before a connection that was closed is opened again: a process that ends closes what it has one after
-/// the other.
-const REOPEN_PAUSE: Duration = Duration::from_millis(10);
+/// The longest time between two polls, for a voter that stays alone in its opinion.
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How voters find out that their leader is gone.
+/// How long each successor gets to start its election before the next one does.
+const TURN: Duration = Duration::from_secs(1);
+
+/// How long a voter is without a leader before it warns, and the time between its warnings.
+const LEADERLESS_MAX: Duration = Duration::from_secs(10);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// One voter's opinion of its leader.
 pub struct Failover {
-    node: u64,
     raft: Raft,
     peers: PeerClient,
+    confirm: Confirm,
     connect: Arc<dyn Connect>,
-    /// Longer than the interval of heartbeats.
-    quiet: Duration,
+    /// The silence after which a heartbeat is missing.
+    silence: Duration,
+    suspicion: watch::Sender<Suspicion>,
+    /// A planted bug: a leader is judged by its heartbeats alone.
+    pub keeps_useless_leader: bool,
+}
+
+/// What this voter holds against the leader of one term.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Suspicion {
+    of: Option<LeaderTerm>,
+    has_exited: bool,
+    no_progress: Option<Cause>,
+}
+
+impl Suspicion {
+    fn cause(&self, term: LeaderTerm) -> Option<Cause> {
+        if self.of != Some(term) {
+            return None;
+        }
+        self.has_exited
+            .then_some(Cause::Exited)
+            .or(self.no_progress)
+    }
 }
 
 impl Failover {
     pub fn new(
-        node: u64,
         raft: Raft,
         peers: PeerClient,
+        confirm: Confirm,
         connect: Arc<dyn Connect>,
         heartbeat: Duration,
     ) -> Self {
         Self {
-            node,
             raft,
             peers,
+            confirm,
             connect,
-            // One may be late.
-            quiet: heartbeat * 3 / 2,
+            // A heartbeat may be late.
+            silence: heartbeat * 3 / 2,
+            suspicion: watch::Sender::default(),
+            keeps_useless_leader: false,
         }
     }
 
-    /// Waits until the connection to an address is lost and the address refuses another: true. False
-    /// when it cannot be reached for any other reason.
-    async fn lost(&self, address: &str) -> bool {
-        loop {
-            match self.reach(address).await {
-                Ok(mut io) => {
-                    // Nobody writes there.
-                    let _ = io.read(&mut [0]).await;
-                    drop(io);
-                    tokio::time::sleep(REOPEN_PAUSE).await;
-                }
-                Err(why) => return is_refusal(&why),
-            }
+    /// Tells another voter whether this one wants the leader of a term replaced.
+    pub async fn judge(&self, term: LeaderTerm) -> Judgement {
+        // Voters notice the same fault a moment apart, and one of release 0.6.0 asks before the silence is over.
+        if self.follows(term) {
+            let mut suspicions = self.suspicion.subscribe();
+            let suspects = suspicions.wait_for(|now| now.cause(term).is_some());
+            let _ = timeout(2 * self.silence, suspects).await;
         }
+        self.judgement(term)
     }
 
-    async fn reach(&self, address: &str) -> io::Result<BoxedIo> {
-        let reached = timeout(CONNECT_MAX, self.connect.connect(address));
-        reached
-            .await
-            .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
-    }
-
-    /// Says whether the leader's process is gone, after it has been quiet for long enough.
-    pub async fn judge(&self, reign: Reign) -> Judgement {
-        let quiet = self.quiet;
-        let status = self.raft.status();
-        let leader = followed(&status).filter(|(now, _)| *now == reign);
-        let gone = match leader {
-            None => false,
-            Some((_, leader)) => {
-                let address = self.peers.address(&leader.member);
-                let reached = self.reach(&address).await;
-                reached.is_err_and(|why| is_refusal(&why)) && self.is_quiet(quiet).await
-            }
-        };
-        let still = followed(&self.raft.status()).is_some_and(|(now, _)| now == reign);
+    fn judgement(&self, term: LeaderTerm) -> Judgement {
+        let cause = self.suspicion.borrow().cause(term);
+        let last = self.raft.last_log();
         Judgement {
-            gone: gone && still,
-            last: self
+            gone: cause.is_some() && self.follows(term),
+            last: last.map(|LogId { term, index }| (term, index)),
+        }
+    }
+
+    /// False as soon as this node stands or votes in a later term. A successor that is still syncing its own vote
+    /// thus leaves the majority, and the next one does not split the vote with it.
+    fn follows(&self, term: LeaderTerm) -> bool {
+        self.raft.voted_term() == Some(term.term)
+    }
+
+    fn suspect(&self, change: impl FnOnce(&mut Suspicion)) {
+        self.suspicion.send_if_modified(|suspicion| {
+            let before = *suspicion;
+            change(suspicion);
+            *suspicion != before
+        });
+    }
+
+    /// Keeps [`Suspicion::has_exited`] up to date.
+    async fn watch_process(&self, term: LeaderTerm, leader: &MemberStatus) {
+        let since = Instant::now();
+        loop {
+            let heard = self.raft.heard();
+            sleep_until(heard.unwrap_or(since) + self.silence).await;
+            let is_silent = || self.raft.heard() == heard;
+            // Whatever its address says, a leader that is heard is running.
+            let has_exited = is_silent() && self.is_not_running(leader).await && is_silent();
+            // Once an election has begun, the old leader's role says nothing of its process.
+            if self.follows(term) {
+                self.suspect(|suspicion| suspicion.has_exited = has_exited);
+            }
+            if is_silent() {
+                sleep(RETRY_PAUSE).await;
+            }
+        }
+    }
+
+    /// Whether the leader's address shows that the process that led has ended. A partition or a paused process shows
+    /// nothing, and is left to the election timeout.
+    async fn is_not_running(&self, leader: &MemberStatus) -> bool {
+        let deadline = Instant::now() + self.silence;
+        if let Some(status) = self.peers.status(leader, deadline).await {
+            // A node never leads after a restart until it is elected again.
+            return status.role != Role::Leader.as_str();
+        }
+        let address = self.peers.address(&leader.member);
+        let connected = timeout_at(deadline, self.connect.connect(&address)).await;
+        match connected {
+            Ok(Err(why)) => why.kind() == io::ErrorKind::ConnectionRefused,
+            // A node that is starting listens before it runs consensus.
+            Ok(Ok(_)) => {
+                let hello = self.peers.hello(&leader.member, deadline).await;
+                hello.is_some_and(|hello| hello.cluster_level.is_none())
+            }
+            Err(_) => false,
+        }
+    }
+
+    /// Keeps [`Suspicion::no_progress`] up to date.
+    async fn watch_progress(&self, leader: &MemberStatus, meter: &mut ServiceMeter) {
+        loop {
+            let next_look = Instant::now() + LOOK_INTERVAL;
+            let stalls = self.peers.stalls(leader, next_look).await;
+            let cause = meter.on_look(Look {
+                unanswered_since: self.confirm.unanswered_since(),
+                stall: stalls.map(|stalls| Duration::from_millis(stalls.uncommitted_ms)),
+                idle_mark: self.raft.idle_mark(),
+                disk_allowance: self.raft.disk_allowance(),
+            });
+            let cause = cause.filter(|_| !self.keeps_useless_leader);
+            self.suspect(|suspicion| suspicion.no_progress = cause);
+            sleep_until(next_look).await;
+        }
+    }
+
+    /// Polls the other voters while this one suspects the leader, and starts an election when it is this node's turn.
+    async fn replace(&self, term: LeaderTerm, leader: &MemberStatus) {
+        let mut suspicions = self.suspicion.subscribe();
+        let mut majority_since = None;
+        let mut pause = RETRY_PAUSE;
+        loop {
+            let cause = suspicions.borrow_and_update().cause(term);
+            let Some(cause) = cause else {
+                (majority_since, pause) = (None, RETRY_PAUSE);
+                // The sender is this value's own.
+                let _ = suspicions.changed().await;
+                continue;
+            };
+            let Some(place) = self.poll(term, cause).await else {
+                majority_since = None;
+                sleep(pause).await;
+                pause = POLL_PAUSE_MAX.min(2 * pause);
+                continue;
+            };
+            let turn = *majority_since.get_or_insert_with(Instant::now) + TURN * place;
+            if Instant::now() < turn {
+                // The leader may recover, or another successor stand, so the turn needs a new poll.
+                sleep_until(turn.min(Instant::now() + TURN)).await;
+                continue;
+            }
+            let name = &leader.member.name;
+            tracing::warn!(
+                "the leader {name} {cause}; a majority agrees, so this node starts an election"
+            );
+            if let Err(why) = self.raft.succeed(term.leader, term.term).await {
+                tracing::warn!(%why, "this node could not start the election");
+            }
+            // On a slow disk, the status shows the new term only much later.
+            sleep(TURN).await;
+        }
+    }
+
+    /// This node's place among the successors, from 0. `None` if no majority agrees, or this node could not win.
+    async fn poll(&self, term: LeaderTerm, cause: Cause) -> Option<u32> {
+        let status = self.raft.status();
+        let voters = || status.members.iter().filter(|member| member.vote.counts());
+        let others = voters().filter(|member| member.id != status.node && member.id != term.leader);
+        let deadline = Instant::now() + 3 * self.silence;
+        let answers = others.map(|member| async move {
+            let judgement = self.peers.judgement(&member.member, term, deadline).await;
+            Some((member.id, judgement?))
+        });
+        let mut judgements = Vec::from_iter(join_all(answers).await.into_iter().flatten());
+        judgements.push((status.node, self.judgement(term)));
+        let first_id = match cause {
+            // As in release 0.6.0, whose voters agree only to this cause.
+            Cause::Exited => 0,
+            // Otherwise two faulty nodes with the lowest ids could take turns forever.
+            Cause::Unanswered(_) | Cause::Stalled(_) => term.leader,
+        };
+        successors::place(status.node, &judgements, voters().count(), first_id)
+    }
+
+    /// Warns while this voter neither leads nor hears from a leader.
+    async fn warn_of_failing_elections(&self) {
+        let mut led_at = Instant::now();
+        let mut warned_at: Option<Instant> = None;
+        loop {
+            sleep(Duration::from_secs(1)).await;
+            let status = self.raft.status();
+            if status.role == Role::Leader || !is_voter(&status) {
+                led_at = Instant::now();
+            }
+            let leaderless = self
                 .raft
-                .last_log()
-                .map(|LogId { term, index }| (term, index)),
+                .heard()
+                .map_or(led_at, |at| at.max(led_at))
+                .elapsed();
+            if leaderless < LEADERLESS_MAX {
+                warned_at = None;
+            } else if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+                warned_at = Some(Instant::now());
+                let cause = match self.raft.disk_allowance() > Duration::from_secs(1) {
+                    true => "its disk is slow, which delays elections",
+                    false => "its elections keep failing",
+                };
+                tracing::warn!(
+                    term = status.term,
+                    "no leader has reached this node for {} s, and {cause}; see docs/runbook.md#no-leader",
+                    leaderless.as_secs()
+                );
+            }
         }
     }
 
-    /// Waits until nothing was heard for so long; false when something is heard meanwhile.
-    async fn is_quiet(&self, quiet: Duration) -> bool {
-        let heard = self.raft.heard();
-        if let Some(heard) = heard {
-            tokio::time::sleep_until(heard + quiet).await;
+    /// Watches one leader after another, until consensus stops.
+    async fn watch_leaders(&self) {
+        let mut statuses = self.raft.statuses();
+        let mut meter = ServiceMeter::default();
+        let mut previous = None;
+        loop {
+            let following = statuses.wait_for(|status| followed(status).is_some()).await;
+            let Some((term, leader)) = following.ok().and_then(|status| followed(&status)) else {
+                return;
+            };
+            if previous.replace(term).is_some_and(|known| known != term) {
+                tracing::info!(term = term.term, "{} is the new leader", leader.member.name);
+            }
+            debug_assert!(self.suspicion.borrow().of.is_none());
+            self.suspect(|suspicion| suspicion.of = Some(term));
+            // A leader that has moved is watched anew, at its new address.
+            let is_same =
+                |(now, member): (_, MemberStatus)| now == term && member.member == leader.member;
+            tokio::select! {
+                biased;
+                _ = statuses.wait_for(|status| !followed(status).is_some_and(is_same)) => {}
+                () = self.watch_process(term, &leader) => {}
+                () = self.watch_progress(&leader, &mut meter) => {}
+                () = self.replace(term, &leader) => {}
+            }
+            let suspicion = self.suspicion.send_replace(Suspicion::default());
+            if let Some(cause) = suspicion.cause(term) {
+                let name = &leader.member.name;
+                tracing::warn!(
+                    term = term.term,
+                    "{name} is no longer the leader: it {cause}"
+                );
+            }
+            meter.on_term_ended(suspicion.no_progress.is_some() && !suspicion.has_exited);
         }
-        self.raft.heard() == heard
     }
 }
 
-fn is_refusal(why: &io::Error) -> bool {
-    why.kind() == io::ErrorKind::ConnectionRefused
+fn is_voter(status: &Status) -> bool {
+    let mut members = status.members.iter();
+    members.any(|one| one.id == status.node && one.vote.counts())
 }
 
-/// The leader that this node follows, if it has a vote and another one leads.
-fn followed(status: &Status) -> Option<(Reign, MemberStatus)> {
-    let leader = status.leader_member().filter(|one| one.id != status.node)?;
-    let votes = |one: &MemberStatus| one.id == status.node && one.vote.counts();
-    let reign = Reign {
+/// The leader that this node follows, if both are voters.
+fn followed(status: &Status) -> Option<(LeaderTerm, MemberStatus)> {
+    let leader = status.leader_member()?;
+    if leader.id == status.node || !leader.vote.counts() || !is_voter(status) {
+        return None;
+    }
+    let term = LeaderTerm {
         leader: leader.id,
         term: status.term,
     };
-    (status.members.iter().any(votes) && leader.vote.counts()).then(|| (reign, leader.clone()))
+    Some((term, leader.clone()))
 }
 
-/// Watches whoever leads, until the node stops.
+/// Runs until consensus stops.
 pub async fn watch(failover: Weak<Failover>) {
-    let mut known = None;
-    loop {
-        let Some(here) = failover.upgrade() else {
-            return;
-        };
-        let mut statuses = here.raft.statuses();
-        let following = statuses.wait_for(|status| followed(status).is_some()).await;
-        let Ok(status) = following.map(|status| status.clone()) else {
-            return;
-        };
-        let Some((reign, leader)) = followed(&status) else {
-            continue;
-        };
-        if known.replace(reign).is_some_and(|known| known != reign) {
-            tracing::info!(
-                term = reign.term,
-                "{} is the new leader",
-                leader.member.name
-            );
-        }
-        let over = |status: &Status| followed(status).is_none_or(|(now, _)| now != reign);
-        let address = here.peers.address(&leader.member);
-        let lost = tokio::select! {
-            lost = here.lost(&address) => lost,
-            over = statuses.wait_for(over) => match over {
-                Ok(_) => continue,
-                // Consensus has ended, and with it whatever it last said.
-                Err(_) => return,
-            },
-        };
-        if lost {
-            succeed(&here, &status, reign).await;
-        }
-        let quiet = here.quiet;
-        drop(here);
-        // Whatever comes of it comes soon; or the timeout decides.
-        let _ = timeout(quiet, statuses.wait_for(over)).await;
-    }
-}
-
-/// Finds out whether the others find the leader gone, too, and who follows it; stands for election if
-/// that is this node.
-async fn succeed(failover: &Failover, status: &Status, reign: Reign) {
-    let voters = || status.members.iter().filter(|member| member.vote.counts());
-    let others = voters().filter(|member| member.id != failover.node && member.id != reign.leader);
-    let deadline = Instant::now() + failover.quiet * 4;
-    let asked = others.map(|member| async move {
-        let said = failover
-            .peers
-            .judgement(&member.member, reign, deadline)
-            .await;
-        (member.id, said)
-    });
-    let (mine, said) = tokio::join!(failover.judge(reign), join_all(asked));
-    let agreeing = said.into_iter().filter_map(|(id, said)| Some((id, said?)));
-    let agreeing: Vec<(u64, Judgement)> = agreeing
-        .chain([(failover.node, mine)])
-        .filter(|(_, said)| said.gone)
-        .collect();
-    // The longest log; of equals, the smallest id.
-    let next = agreeing
-        .iter()
-        .max_by_key(|(id, said)| (said.last, std::cmp::Reverse(*id)));
-    let majority = voters().count() / 2 + 1;
-    if mine.gone && agreeing.len() >= majority && next.is_some_and(|(id, _)| *id == failover.node) {
-        tracing::info!(
-            leader = reign.leader,
-            "the leader's process has exited; starting an election"
-        );
-        if let Err(why) = failover.raft.succeed(reign.leader, reign.term).await {
-            tracing::info!(%why, "fast failover failed; waiting for the election timeout");
-        }
+    let Some(failover) = failover.upgrade() else {
+        return;
+    };
+    tokio::select! {
+        biased;
+        _ = failover.raft.stopped() => {}
+        () = failover.watch_leaders() => {}
+        () = failover.warn_of_failing_elections() => {}
     }
 }

@@ -263,7 +263,11 @@ fn verdict(
             alive
         )
     } else if leader.is_none() {
-        "no leader; an election is in progress".into()
+        let causes = defects.iter().map(|defect| format!("; {defect}"));
+        format!(
+            "no leader; an election is in progress{}",
+            causes.collect::<String>()
+        )
     } else if !defects.is_empty() {
         format!(
             "degraded: {}; {tolerance} more may fail",

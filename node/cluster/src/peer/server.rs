@@ -22,6 +22,8 @@ pub fn bad_request(why: impl ToString) -> (StatusCode, String) {
 pub trait Handler: Send + Sync {
     fn handle<'a>(&'a self, path: &'a str, body: &'a [u8]) -> BoxFuture<'a, Reply>;
     fn transfers(&self) -> &Transfers;
+    /// A piece of a request to this path has arrived.
+    fn on_piece(&self, _path: &str) {}
 }
 
 /// What a node does when a peer calls it. Implemented by the server, which exists before there is
@@ -68,6 +70,7 @@ pub async fn answer(node: &dyn Answering, path: &str, body: &[u8]) -> Reply {
         return handler.handle(path, body).await;
     }
     let ((), call) = PieceCall::decode(body).map_err(bad_request)?;
+    handler.on_piece(&call.path);
     let inner = handler.clone();
     let handle = |path: String, body: Bytes| async move { inner.handle(&path, &body).await };
     let reply = pieces::serve(handler.transfers(), call, handle).await;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pennon_evaluator::Version;
 use pennon_raft_store::machine::View;
-use pennon_raft_store::raft::{Leader, Raft};
+use pennon_raft_store::raft::{Leader, MemberStatus, Raft};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -61,6 +61,7 @@ pub struct Confirm {
     proofs: watch::Receiver<Proof>,
     wanted: Arc<watch::Sender<u64>>,
     raft_views: watch::Receiver<View>,
+    unanswered_since: watch::Receiver<Option<Instant>>,
 }
 
 impl Confirm {
@@ -76,7 +77,9 @@ impl Confirm {
         let (proofs_tx, proofs) = watch::channel(Proof::default());
         let (wanted, wanted_rx) = watch::channel(0);
         let raft_views = raft.views();
+        let (unanswered_tx, unanswered_since) = watch::channel(None);
         let rounds = Rounds {
+            unanswered_since: unanswered_tx,
             raft,
             peers,
             clock,
@@ -95,6 +98,7 @@ impl Confirm {
             proofs,
             wanted: Arc::new(wanted),
             raft_views,
+            unanswered_since,
         }
     }
 
@@ -116,6 +120,7 @@ impl Confirm {
                 proofs,
                 wanted,
                 raft_views: views,
+                unanswered_since: watch::channel(None).1,
             },
             prover,
         )
@@ -149,6 +154,11 @@ impl Confirm {
     pub fn fresh_at(&self) -> Option<Duration> {
         let proof = *self.proofs.borrow();
         (proof.round > 0).then_some(proof.began)
+    }
+
+    /// When this node sent its first ReadIndex call since the last one that a leader answered.
+    pub(crate) fn unanswered_since(&self) -> Option<Instant> {
+        *self.unanswered_since.borrow()
     }
 
     /// Waits for a round that begins after this call.
@@ -227,6 +237,7 @@ impl Prover {
 }
 
 struct Rounds {
+    unanswered_since: watch::Sender<Option<Instant>>,
     raft: Raft,
     peers: PeerClient,
     clock: Arc<dyn Clock>,
@@ -271,11 +282,19 @@ impl Rounds {
         }
     }
 
+    async fn ask(&self, leader: &MemberStatus) -> Option<u64> {
+        let since = self.unanswered_since.borrow().unwrap_or_else(Instant::now);
+        self.unanswered_since.send_replace(Some(since));
+        let index = self.peers.read_index(leader, ROUND_MAX).await.ok()?;
+        self.unanswered_since.send_replace(None);
+        Some(index)
+    }
+
     /// One round; true when this node now holds everything committed before it began.
     async fn round(&self) -> bool {
         let index = match self.raft.leader() {
             Leader::Here => self.raft.read_index().await.map(|id| id.index).ok(),
-            Leader::There(leader) => self.peers.read_index(&leader, ROUND_MAX).await.ok(),
+            Leader::There(leader) => self.ask(&leader).await,
             Leader::Nobody => None,
         };
         match index {

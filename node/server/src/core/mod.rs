@@ -451,6 +451,15 @@ impl Core {
         self.raft.reversions()
     }
 
+    /// Whether a majority of the voters answered this node's latest probes, each with its own data.
+    pub(crate) fn reaches_majority(&self) -> bool {
+        let probes = self.probes.borrow();
+        let voters = probes
+            .iter()
+            .map(|probe| (probe.member.vote, probe.shortfall));
+        pennon_cluster::cluster::health::failure_tolerance(voters) >= 0
+    }
+
     /// Has a voter lead, this node's choice if none is named; returns who that is.
     ///
     /// # Errors

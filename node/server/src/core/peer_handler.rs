@@ -34,6 +34,7 @@ impl Handler for Core {
                 }
             };
         }
+        self.raft.note_peer_call();
         route! {
             ReadIndexCall => read_index,
             WriteCall => write_one,
@@ -71,6 +72,12 @@ impl Handler for Core {
 
     fn transfers(&self) -> &Transfers {
         &self.transfers
+    }
+
+    fn on_piece(&self, path: &str) {
+        if path.starts_with("raft/") {
+            self.raft.note_replication();
+        }
     }
 }
 

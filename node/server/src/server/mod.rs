@@ -48,6 +48,7 @@ use rand::rngs::StdRng;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::broken::Broken;
 use crate::core::Core;
 use crate::http::health::fresh_nodes;
 use crate::http::{AllowedHosts, App, CorsOrigins};
@@ -619,7 +620,17 @@ impl Shared {
         let checked = Box::pin(async move { unchecked.checked().await });
         let writer = Writer::start_after(raft.clone(), clock(), space.clone(), stop(), checked);
         let (connect, heartbeat) = (self.connect.clone(), self.options.raft.heartbeat);
-        let failover = Failover::new(node, raft.clone(), peers.clone(), connect, heartbeat);
+        let mut failover = Failover::new(
+            raft.clone(),
+            peers.clone(),
+            confirm.clone(),
+            connect,
+            heartbeat,
+        );
+        failover.keeps_useless_leader = Broken::UselessLeader.is(self.options.broken);
+        if Broken::HastyElections.is(self.options.broken) {
+            raft.plant_hasty_elections();
+        }
         let replica = Replica {
             node,
             raft: raft.clone(),

@@ -44,7 +44,7 @@ pub(crate) struct Settings {
     #[arg(long, value_name = "N,…", value_delimiter = ',')]
     pub(crate) without: Vec<usize>,
     /// Breaks a promise on purpose, in a debug build: fsync, local-reads, request-window, newer-only,
-    /// repeats-steps, skips-approval, ignores-cancel, ignores-kill-switch or
+    /// repeats-steps, skips-approval, ignores-cancel, ignores-kill-switch, useless-leader, hasty-elections or
     /// fresh-on-receipt; without a seed, in the case that shows it
     #[arg(long, value_name = "NAME", value_parser = Control::named)]
     pub(crate) control: Option<Control>,

@@ -229,9 +229,11 @@ fn verdict(cluster: &Cluster) -> Finding {
     }
     let todo = match (cluster.failure_tolerance, cluster.leader) {
         (..0, _) => {
-            "Start the unreachable nodes. If quorum is permanently lost: pennon recover --help."
+            "Start the unreachable nodes, or repair their peer connections. See docs/runbook.md#pennonquorumlost."
         }
-        (_, None) => "Retry in a few seconds, after the leader election.",
+        (_, None) => {
+            "An election takes a few seconds, and longer on slow disks. If none ends, see docs/runbook.md#no-leader."
+        }
         _ => "See the member checks below, and docs/runbook.md.",
     };
     Finding::new(

@@ -615,7 +615,7 @@ impl Problem {
     pub(crate) fn unproved(cluster: impl std::fmt::Display) -> Self {
         let detail = format!(
             "this node, of cluster {cluster}, has not synchronized with a leader since it started; nothing was changed. \
-             Try the other nodes. If none has a quorum, follow docs/runbook.md#recover-from-a-lost-majority"
+             Try the other nodes. If none has a leader, follow docs/runbook.md#no-leader"
         );
         Self::new(Slug::NotFreshEnough, detail).retry()
     }

@@ -343,16 +343,22 @@ fn unconfirmed(core: &Core, why: &WriteError) -> Problem {
         true => "the write may still commit",
         false => "nothing was changed",
     };
-    let detail = match has_quorum {
-        true => format!(
+    let (name, cluster) = (core.name(), core.cluster());
+    let detail = if has_quorum {
+        format!(
             "the leader is slow to commit; {effect}. The cluster status shows what it waits for"
-        ),
-        false => format!(
-            "this node, {} of cluster {}, reaches no quorum; {effect}. Try the other nodes. If none has a quorum, \
-             follow docs/runbook.md#recover-from-a-lost-majority",
-            core.name(),
-            core.cluster()
-        ),
+        )
+    } else if core.reaches_majority() {
+        format!(
+            "a majority of the voters answers, but no leader serves this node, {name}; {effect}. Try again with all \
+             nodes' URLs. If it keeps failing, follow docs/runbook.md#no-leader"
+        )
+    } else {
+        // This node cannot tell a lost majority from its own broken link, so it does not advise a recovery.
+        format!(
+            "this node, {name} of cluster {cluster}, reaches no quorum; {effect}. Try the other nodes. If none has a \
+             quorum, follow docs/runbook.md#pennonquorumlost"
+        )
     };
     match is_unknown {
         true => Problem::new(Slug::OutcomeUnknown, detail), // I9

@@ -1,0 +1,149 @@
+//! When this node may start an election by itself (I16).
+//!
+//! Every such campaign begins with a pre-vote, so the network holds it back by not asking for one. A leadership transfer
+//! and a [succession](super::raft::Raft::succeed) skip the pre-vote, and are never held back.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::storage::vote::Vote;
+
+/// A pause lasts this many times as long as the write that caused it.
+const PAUSE_FACTOR: u32 = 6;
+
+/// The longest pause, so that one very slow write does not keep a node out for minutes.
+const PAUSE_MAX: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub(crate) struct Campaigns {
+    node: u64,
+    /// When the latest write of the log ended, and the pause that follows it.
+    pause: Mutex<Option<(Instant, Duration)>>,
+    /// This node was replaced as the leader, and no peer has called it since.
+    awaits_call: AtomicBool,
+    /// A planted bug: the disk's speed is ignored.
+    is_hasty: AtomicBool,
+}
+
+impl Campaigns {
+    pub(crate) fn new(node: u64) -> Self {
+        Self {
+            node,
+            pause: Mutex::default(),
+            awaits_call: AtomicBool::new(false),
+            is_hasty: AtomicBool::new(false),
+        }
+    }
+
+    /// Notes that a write of the log or the vote, which started at `began`, is durable.
+    pub(crate) fn on_written(&self, began: Instant) {
+        if cfg!(debug_assertions) && self.is_hasty.load(Ordering::Relaxed) {
+            return;
+        }
+        // An election stores four votes in a row: the candidate's, the voter's, and both again once it is won. A node
+        // that campaigns before all are stored starts it over. The peers' disks are taken to be as slow as this one;
+        // if they are faster, they do not pause, and elect one of themselves.
+        let now = Instant::now();
+        let pause = PAUSE_MAX.min((now - began) * PAUSE_FACTOR);
+        // The latest write counts, so that a disk that has recovered ends the pause.
+        *self.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some((now, pause));
+    }
+
+    /// The whole length of the current pause, or zero if there is none.
+    pub(crate) fn pause(&self) -> Duration {
+        match *self.pause.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some((since, pause)) if since.elapsed() < pause => pause,
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Notes that the stored vote is about to change.
+    pub(crate) fn on_vote(&self, stored: Option<Vote>, next: Vote) {
+        let is_own = |vote: Vote| vote.voted_for == Some(self.node);
+        let has_led = stored.is_some_and(|vote| vote.committed && is_own(vote));
+        // A leader that was replaced because nobody can call it hears nothing of its successor either. It has
+        // the longest log, so it would win the next election, and be as useless as before.
+        if has_led && !is_own(next) {
+            self.awaits_call.store(true, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn on_peer_call(&self) {
+        self.awaits_call.store(false, Ordering::Relaxed);
+    }
+
+    pub(crate) fn may_campaign(&self) -> bool {
+        self.pause().is_zero() && !self.awaits_call.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn plant_haste(&self) {
+        self.is_hasty.store(true, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    async fn write(campaigns: &Campaigns, takes: Duration) {
+        let began = Instant::now();
+        advance(takes).await;
+        campaigns.on_written(began);
+    }
+
+    fn vote(term: u64, node: u64, committed: bool) -> Vote {
+        Vote {
+            term,
+            voted_for: Some(node),
+            committed,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_very_slow_write_pauses_campaigns_for_twenty_seconds() {
+        let campaigns = Campaigns::new(1);
+        write(&campaigns, 300 * SECOND).await;
+        advance(19 * SECOND).await;
+        assert!(!campaigns.may_campaign());
+        advance(SECOND).await;
+        assert!(campaigns.may_campaign());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fast_write_ends_the_pause() {
+        let campaigns = Campaigns::new(1);
+        write(&campaigns, 2 * SECOND).await;
+        assert_eq!(campaigns.pause(), 12 * SECOND);
+        write(&campaigns, Duration::ZERO).await;
+        assert!(campaigns.may_campaign());
+    }
+
+    #[test]
+    fn a_replaced_leader_campaigns_only_after_a_peer_has_called_it() {
+        let campaigns = Campaigns::new(1);
+        campaigns.on_vote(Some(vote(4, 1, true)), vote(5, 2, false));
+        assert!(!campaigns.may_campaign());
+        campaigns.on_peer_call();
+        assert!(campaigns.may_campaign());
+    }
+
+    #[test]
+    fn a_follower_or_a_restarted_leader_needs_no_call() {
+        for (stored, next) in [
+            (vote(4, 2, true), vote(5, 3, false)),
+            (vote(4, 1, false), vote(5, 3, false)),
+            (vote(4, 1, true), vote(4, 1, false)),
+        ] {
+            let campaigns = Campaigns::new(1);
+            campaigns.on_vote(Some(stored), next);
+            assert!(campaigns.may_campaign(), "{stored:?} to {next:?}");
+        }
+    }
+}
