@@ -58,7 +58,8 @@
 //! # Handle errors
 //!
 //! [`Admin`] retries on other nodes for up to 15 seconds ([`Admin::with_timeout`]). Each write has an idempotency
-//! key, so these retries never apply it twice. Membership changes are sent only once.
+//! key, so these retries never apply it twice. Membership changes are sent only once. If a node does not answer a
+//! small read or write within a second, the next node gets it too.
 //!
 //! Check [`Error::outcome_unknown`] first: it is the only case in which a failed write may have been applied.
 //!
@@ -117,7 +118,7 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use pennon_evaluator::wire::{HEADER_NODE, HEADER_STALENESS_MS};
 use pennon_evaluator::{Code, Version};
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::attempts::{Limits, Pool, RawAnswer, Repeat};
@@ -144,6 +145,9 @@ pub use crate::api::{
 
 /// The header by which nodes recognize a retried write.
 pub const HEADER_IDEMPOTENCY_KEY: &str = "Idempotency-Key";
+/// The header by which a node says that no other attempt of a write can get another outcome or more warnings.
+#[doc(hidden)]
+pub const HEADER_FINAL: &str = "pennon-final";
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(15);
 /// The longest time that can be set; about a year, so that instants do not overflow.
@@ -280,6 +284,7 @@ impl Admin {
             connect: CONNECT_TIMEOUT,
             attempts_max: count.saturating_mul(ROUNDS_MAX),
             allows_slow_body: false,
+            allows_hedging: true,
         };
         let token = token.map(http1::bearer).transpose()?;
         let pool = Arc::new(Pool::new(endpoints, connector));
@@ -499,7 +504,7 @@ impl Admin {
     }
 
     /// A node has a part of the time, in case it is one that hangs. Where it did not see the end of what a write
-    /// waits for in that, the same write asks again.
+    /// waits for in that, or was asked only for the commit, the same write asks again.
     async fn wait_on(
         &self,
         outgoing: &Outgoing,
@@ -507,26 +512,39 @@ impl Admin {
         deadline: Instant,
     ) -> RawAnswer {
         let least = (self.limits.timeout / 10).max(attempts::ATTEMPT_MIN);
-        while raw.out_of_time && receipts::is_incomplete(&raw.body) {
-            let timeout = deadline.saturating_duration_since(Instant::now());
-            let limits = Limits {
-                timeout,
-                ..self.limits
+        if let Some(ack) = raw.skipped_ack.take()
+            && raw.status == StatusCode::OK
+        {
+            let Some(next) = self.ask_again(outgoing, deadline).await else {
+                // Without a `delivery`, the caller would take the wait for a success.
+                let node = self.pool.endpoint(raw.endpoint).map(ToString::to_string);
+                let nodes = [json!({"name": node, "answers": false})];
+                let failed = json!({"delivery": {"for": ack, "complete": false, "nodes": nodes}});
+                raw.take_delivery(failed.to_string().as_bytes(), false);
+                return raw;
             };
-            if timeout < least {
-                break;
-            }
-            match self.pool.send(outgoing, Repeat::Keyed, limits).await {
-                Ok(next) if next.status.is_success() => {
-                    let body = receipts::with_later_delivery(&raw.body, &next.body);
-                    raw.body = body.map_or(next.body, Bytes::from);
-                    raw.out_of_time = next.out_of_time;
-                }
-                // What was written stands all the same.
-                Ok(_) | Err(_) => break,
-            }
+            raw.take_delivery(&next.body, next.out_of_time);
+        }
+        while raw.out_of_time
+            && receipts::is_incomplete(&raw.body)
+            && deadline.saturating_duration_since(Instant::now()) >= least
+            // What was written stands, also if this fails.
+            && let Some(next) = self.ask_again(outgoing, deadline).await
+        {
+            raw.take_delivery(&next.body, next.out_of_time);
         }
         raw
+    }
+
+    /// Repeats a committed write for its wait, which runs on one node at a time.
+    async fn ask_again(&self, outgoing: &Outgoing, deadline: Instant) -> Option<RawAnswer> {
+        let limits = Limits {
+            timeout: deadline.saturating_duration_since(Instant::now()),
+            allows_hedging: false,
+            ..self.limits
+        };
+        let answer = self.pool.send(outgoing, Repeat::Keyed, limits).await;
+        answer.ok().filter(|answer| answer.status.is_success())
     }
 
     fn outgoing(
@@ -594,6 +612,16 @@ impl Admin {
             body,
             endpoint: self.pool.endpoint(raw.endpoint).cloned(),
         }
+    }
+}
+
+impl RawAnswer {
+    /// Takes the result of a later wait for the same write, and keeps the warnings.
+    fn take_delivery(&mut self, later: &[u8], out_of_time: bool) {
+        if let Some(body) = receipts::with_later_delivery(&self.body, later) {
+            self.body = body.into();
+        }
+        self.out_of_time = out_of_time;
     }
 }
 
@@ -762,6 +790,7 @@ mod tests {
             body: Bytes::from(body.to_owned()),
             endpoint: 0,
             out_of_time: false,
+            skipped_ack: None,
         };
         bounded(&raw, |raw| {
             drop(admin.accepted(raw).map(|raw| admin.answer(raw)))

@@ -5,10 +5,16 @@
 //! only thing that makes the outcome known is an answer decided after it by the log. A refusal on
 //! the way there (no quorum, a full queue, a token) says nothing about the earlier attempt.
 //!
+//! `race.rs` starts the attempts of a request and picks its answer. `hedging.rs` says which requests may have several
+//! attempts open at once.
+//!
 //! Order: an idle connection, else a new one; send; read the answer; put the connection back.
 //! Connections are kept per endpoint, at most `IDLE_MAX`; beyond it they are closed.
 
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+mod hedging;
+mod race;
+
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -18,7 +24,9 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
+use self::race::{Progress, Race};
 use super::HEADER_STALENESS_MS;
+use crate::api::{Operation, ops};
 use crate::error::{Error, Problem};
 use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
@@ -33,6 +41,10 @@ const ANSWER_LEN_MAX: usize = 256 << 20;
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 /// The longest pause between rounds.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// For so long after its answer, an endpoint gets a request without a readiness check.
+const ANSWER_TRUSTED_FOR: Duration = Duration::from_secs(1);
+/// The longest time for the readiness checks of all endpoints.
+const CHECK_TIME_MAX: Duration = Duration::from_secs(4);
 
 /// The least time for another attempt.
 pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(100);
@@ -48,6 +60,8 @@ pub(crate) struct Limits {
     pub(crate) attempts_max: u32,
     /// Whether a body may take any time, if none of its pauses exceeds the timeout.
     pub(crate) allows_slow_body: bool,
+    /// Whether another endpoint may be tried while an attempt is open, if the request suits that.
+    pub(crate) allows_hedging: bool,
 }
 
 /// Endpoints and the connections to them.
@@ -55,11 +69,17 @@ pub(crate) struct Pool {
     endpoints: Arc<[Endpoint]>,
     connector: Arc<dyn Connector>,
     idle: Vec<Mutex<Vec<(Connection, Instant)>>>,
-    /// The endpoint that answered last.
-    preferred: AtomicUsize,
+    preferred: Mutex<Preferred>,
     /// The greatest staleness that an answer had, in milliseconds and one more; 0 before the first.
     stalest: AtomicU64,
     rng: Mutex<StdRng>,
+}
+
+/// The endpoint that answered last, or the first one.
+#[derive(Default)]
+struct Preferred {
+    endpoint: usize,
+    answered_at: Option<Instant>,
 }
 
 /// An answer as it came.
@@ -71,6 +91,8 @@ pub(crate) struct RawAnswer {
     pub(crate) endpoint: usize,
     /// The node took all the time that it was given.
     pub(crate) out_of_time: bool,
+    /// The `ack` of the request, if this attempt left it out and asked only for the commit.
+    pub(crate) skipped_ack: Option<String>,
 }
 
 /// What one attempt came to.
@@ -178,7 +200,7 @@ impl Pool {
             idle: endpoints.iter().map(|_| Mutex::default()).collect(),
             endpoints,
             connector,
-            preferred: AtomicUsize::new(0),
+            preferred: Mutex::default(),
             stalest: AtomicU64::new(0),
             rng: Mutex::new(rand::make_rng()),
         }
@@ -227,76 +249,73 @@ impl Pool {
         &self,
         outgoing: &Outgoing,
         repeat: Repeat,
-        limits: Limits,
+        mut limits: Limits,
     ) -> Result<RawAnswer, Error> {
         let deadline = Instant::now() + limits.timeout;
-        let first = self.preferred.load(Ordering::Relaxed);
-        let (mut tried, mut doubt) = (0, false);
-        // The last one that reached a node, and the last answer.
-        let (mut reached, mut answered) = (None, None);
-        loop {
-            let n = (first + tried as usize) % self.endpoints.len();
-            let result = self.attempt(n, outgoing, deadline, limits).await;
-            tried += 1;
-            let attempt = match &result {
-                Ok(answer) => Attempt::of(answer),
-                Err(NoAnswer::NotSent(_)) => Attempt::NotSent,
-                Err(NoAnswer::Lost(_)) => Attempt::Lost,
-            };
-            let mut may_go_on = tried < limits.attempts_max && Instant::now() < deadline;
-            let mut next = decide(repeat, doubt, attempt, may_go_on);
-            let error = match (next, result) {
-                (Next::Take, Ok(answer)) => {
-                    self.take(n, &answer);
-                    return Ok(answer);
-                }
-                (_, result) => failure(result),
-            };
-            if next == Next::Again {
-                self.pause(tried, deadline).await;
-                // Who has no time to answer would only leave more in doubt.
-                may_go_on = Instant::now() + ATTEMPT_MIN < deadline;
-                next = decide(repeat, doubt, attempt, may_go_on);
-            }
-            doubt |= matches!(
-                attempt,
-                Attempt::Lost | Attempt::Answered(StatusCode::GATEWAY_TIMEOUT)
-            );
-            if attempt != Attempt::NotSent {
-                reached = Some(error.clone());
-            }
-            if !matches!(attempt, Attempt::NotSent | Attempt::Lost) {
-                answered = Some(error.clone());
-            }
-            // That another node is away tells less than what one said.
-            match next {
-                Next::Again => {}
-                Next::Unknown => return Err(reached.unwrap_or(error).into_outcome_unknown()), // I9
-                Next::Fail | Next::Take => return Err(answered.or(reached).unwrap_or(error)),
-            }
+        limits.allows_hedging &= repeat != Repeat::Never && hedging::suits(outgoing);
+        if !limits.allows_hedging {
+            self.choose_endpoint(limits).await;
         }
+        let answer = Race::new(self, outgoing, repeat, limits, deadline);
+        let answer = answer.run().await?;
+        self.note_staleness(&answer);
+        Ok(answer)
     }
 
-    /// Notes who answered, and how stale that may be.
-    fn take(&self, n: usize, answer: &RawAnswer) {
-        self.preferred.store(n, Ordering::Relaxed);
+    /// Returns the endpoint for a request that goes to one node at a time.
+    ///
+    /// Nobody can tell whether such a request is slow or its node hangs. So unless a node has just answered, a
+    /// readiness check goes first, and that is hedged.
+    pub(crate) async fn choose_endpoint(&self, limits: Limits) -> usize {
+        let answered_at = locked(&self.preferred).answered_at;
+        let is_recent = answered_at.is_some_and(|at| at.elapsed() < ANSWER_TRUSTED_FOR);
+        if !is_recent && self.len() > 1 && limits.attempts_max > 1 {
+            let check = Outgoing {
+                method: Method::GET,
+                path: ops::CheckReady::SPEC.path.to_owned(),
+                headers: HeaderMap::new(),
+                body: Bytes::new(),
+            };
+            let limits = Limits {
+                timeout: (limits.timeout / 3).min(CHECK_TIME_MAX),
+                attempts_max: u32::try_from(self.len()).unwrap_or(u32::MAX),
+                allows_hedging: true,
+                ..limits
+            };
+            let deadline = Instant::now() + limits.timeout;
+            // If no node is ready, the request itself succeeds or reports why.
+            let _ = Race::new(self, &check, Repeat::Safe, limits, deadline)
+                .run()
+                .await;
+        }
+        locked(&self.preferred).endpoint
+    }
+
+    /// Makes the next request start at this endpoint.
+    fn prefer(&self, endpoint: usize) {
+        let answered_at = Some(Instant::now());
+        *locked(&self.preferred) = Preferred {
+            endpoint,
+            answered_at,
+        };
+    }
+
+    fn note_staleness(&self, answer: &RawAnswer) {
         let staleness = answer.headers.get(HEADER_STALENESS_MS);
         let staleness = staleness.and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
         let stalest = staleness.map_or(0, |ms| ms.saturating_add(1));
         self.stalest.fetch_max(stalest, Ordering::Relaxed);
     }
 
-    /// Waits when every endpoint has been tried, longer after each round, never past the deadline.
-    async fn pause(&self, tried: u32, deadline: Instant) {
+    /// The pause after so many attempts: none within a round of the endpoints, and longer after each round.
+    fn pause(&self, tried: u32) -> Duration {
         let all = u32::try_from(self.endpoints.len()).unwrap_or(u32::MAX);
         if !tried.is_multiple_of(all) {
-            return;
+            return Duration::ZERO;
         }
         let rounds = (tried / all - 1).min(16);
         let longest = PAUSE_FIRST.saturating_mul(1 << rounds).min(PAUSE_MAX);
-        let part: f64 = locked(&self.rng).random();
-        let until = (Instant::now() + longest.mul_f64(part)).min(deadline);
-        tokio::time::sleep_until(until).await;
+        longest.mul_f64(locked(&self.rng).random())
     }
 
     /// Makes one attempt. A single slow endpoint takes at most half of what is left of the time
@@ -307,6 +326,7 @@ impl Pool {
         outgoing: &Outgoing,
         deadline: Instant,
         limits: Limits,
+        progress: &Progress,
     ) -> Result<RawAnswer, NoAnswer> {
         let endpoint = &self.endpoints[n];
         let now = Instant::now();
@@ -327,15 +347,20 @@ impl Pool {
         };
         // What comes a moment before its time is up still gets here.
         let sent = Instant::now();
+        progress.note_sending();
         let within = until.saturating_duration_since(sent).mul_f64(0.9);
         let response = connection.send_within(outgoing, endpoint, Some(within));
         let response = tokio::time::timeout_at(until, response).await;
         let (head, body) = response
             .map_err(|_| NoAnswer::Lost(late("the answer")))??
             .into_parts();
-        let next_piece_by = || match limits.allows_slow_body {
-            true => Some(Instant::now() + limits.timeout),
-            false => Some(until),
+        let next_piece_by = || {
+            // It is called after the head, and after each piece.
+            progress.note_received();
+            match limits.allows_slow_body {
+                true => Some(Instant::now() + limits.timeout),
+                false => Some(until),
+            }
         };
         let body = http1::read_body_by(body, ANSWER_LEN_MAX, next_piece_by).await;
         let body = body.map_err(|e| NoAnswer::Lost(e.at(endpoint)))?;
@@ -347,6 +372,7 @@ impl Pool {
             endpoint: n,
             // It is told in whole milliseconds.
             out_of_time: sent.elapsed().as_millis() >= within.as_millis(),
+            skipped_ack: None,
         })
     }
 
@@ -365,14 +391,6 @@ impl Pool {
         if idle.len() < IDLE_MAX {
             idle.push((connection, Instant::now()));
         }
-    }
-}
-
-/// Makes the error for an attempt after which nothing more is tried.
-fn failure(result: Result<RawAnswer, NoAnswer>) -> Error {
-    match result {
-        Ok(answer) => Error::of_response(answer.status, &answer.headers, &answer.body),
-        Err(no_answer) => no_answer.into_error(),
     }
 }
 
@@ -446,6 +464,7 @@ mod tests {
                 body: Bytes::new(),
                 endpoint: 0,
                 out_of_time: false,
+                skipped_ack: None,
             };
             let next =
                 [false, true].map(|doubt| decide(Repeat::Keyed, doubt, Attempt::of(&answer), true));

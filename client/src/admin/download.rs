@@ -47,7 +47,8 @@ impl Admin {
             self.call(crate::api::ops::CheckReady::new()).await?;
         }
         let mut failed = None;
-        for at in 0..self.pool.len() {
+        let first = self.pool.choose_endpoint(self.limits).await;
+        for at in (first..self.pool.len()).chain(0..first) {
             match self.begin(path, at).await {
                 // The connection ends when it is dropped.
                 Ok((_connection, response)) => return self.take(at, response, take).await,

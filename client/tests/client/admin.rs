@@ -297,6 +297,7 @@ fn delivered(complete: bool) -> String {
 #[tokio::test(start_paused = true)]
 async fn a_write_waits_for_receipts_as_long_as_it_was_told_to() {
     let (net, mut requests) = Net::new();
+    net.door("n2:2", Door::Refuses);
     let admin = admin(&net, &["n1:1", "n2:2"]).with_timeout(Duration::from_secs(10));
     let admin = admin.with_ack(Ack::Delivered);
     let written = during(admin.disable("prod", "dark"), async || {

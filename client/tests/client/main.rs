@@ -12,6 +12,7 @@ mod blocking;
 mod cache;
 mod common;
 mod exposures;
+mod hedging;
 mod no_allocation;
 #[cfg(feature = "openfeature")]
 mod openfeature;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pennon_evaluator::document::{Document, Flag, Policy, is_enabled, with_enabled};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, MemberAction, SegmentKey, Version};
-use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Lifted, Operation, RequestedWrite, lifted};
 use pennon_raft_store::values::{ExperimentConfig, KillSwitch, StoredValue};
@@ -55,6 +55,17 @@ pub struct Outcome<'a> {
     pub has_old_clients: &'a dyn Fn(&EnvironmentKey) -> bool,
 }
 
+/// Whether a disable with these results gets all its warnings from a node that has already applied it.
+///
+/// No other write does, because their warnings compare with the earlier state.
+pub fn survive_a_repeated_disable(results: &[WriteResult]) -> bool {
+    results.iter().all(|one| match one.object.stored_kind() {
+        // Only the earlier state says whether a flag that was not on had a kill switch.
+        Kind::Policy => one.previous.is_some_and(|previous| previous != one.version),
+        kind => matches!(kind, Kind::KillSwitch | Kind::Pending),
+    })
+}
+
 impl ChangeSet<'_> {
     /// Without an outcome, the writes are judged as if they were made on top of the current state.
     pub fn warnings(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
@@ -77,7 +88,15 @@ impl ChangeSet<'_> {
             true => found.extend(consequences::restored(before, writes)),
             false => found.extend(self.lints(outcome)),
         }
-        found.extend(consequences::foreseen(before, caller, writes, self.pending));
+        let repeated = outcome.filter(|outcome| before.version() >= outcome.version);
+        let already_written = repeated.map_or(&[][..], |outcome| outcome.written);
+        found.extend(consequences::foreseen(
+            before,
+            caller,
+            writes,
+            self.pending,
+            already_written,
+        ));
         found.extend(
             writes
                 .iter()

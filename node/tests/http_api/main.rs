@@ -25,6 +25,7 @@ mod editing;
 mod experiments;
 mod explain;
 mod exposures;
+mod finality;
 mod findings;
 mod formats;
 mod guards;

@@ -228,7 +228,8 @@ impl Net {
     }
 
     fn answer_probe(&self, request: Request) {
-        assert_eq!(request.query["for"], "stream");
+        // The admin client names no purpose.
+        assert!(request.query.get("for").is_none_or(|what| what == "stream"));
         let status = match self.doors.lock().unwrap().get(&request.node) {
             Some(Door::Stale) => 503,
             _ => 200,

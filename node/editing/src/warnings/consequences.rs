@@ -256,11 +256,13 @@ pub(crate) fn enabled_in_bulk(
 }
 
 /// What follows from writes, as far as the state before them tells. `own` is the pending change that makes them.
+/// `already_written` is what they wrote, if they are a repeat and `before` has their effect.
 pub(crate) fn foreseen(
     before: &Machine,
     caller: &Caller,
     writes: &[RequestedWrite],
     own: Option<&str>,
+    already_written: &[ObjectId],
 ) -> Vec<Warning> {
     let mut found = Vec::new();
     for RequestedWrite {
@@ -268,10 +270,12 @@ pub(crate) fn foreseen(
     } in writes
     {
         let was_on = || {
-            before
-                .object(object)
-                .and_then(|found| is_enabled(&found.value))
-                == Some(true)
+            // A repeated disable finds the flag off, but it wrote the policy only because the flag was on.
+            *operation == Operation::Enable(false) && already_written.contains(object)
+                || before
+                    .object(object)
+                    .and_then(|found| is_enabled(&found.value))
+                    == Some(true)
         };
         let is_visible = |key: &str| caller.may_see_pending(before, key); // I12
         if let Operation::Put(text) = operation {

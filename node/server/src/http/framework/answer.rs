@@ -12,6 +12,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
+use pennon_client::admin::HEADER_FINAL;
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{HEADER_NODE, HEADER_STALENESS_MS, HEADER_VERSION};
 
@@ -27,6 +28,18 @@ pub(crate) struct Decided {
     pub(crate) version: Version,
     /// A moment of the node's monotonic clock before which everything committed is included.
     pub(crate) fresh_at: Option<Duration>,
+    /// Whether the log remembers this outcome for the idempotency key, and the answer has all of its warnings.
+    pub(crate) is_final: bool,
+}
+
+impl Decided {
+    pub(crate) fn at(version: Version, fresh_at: Option<Duration>) -> Self {
+        Self {
+            version,
+            fresh_at,
+            is_final: false,
+        }
+    }
 }
 
 /// An answer that is still to be stamped.
@@ -105,9 +118,11 @@ impl Answer {
         let plane = app.plane();
         // The proof before the view, so that it covers it. (I5)
         let fresh_at = plane.and_then(|plane| plane.fresh_at());
-        let now = || Decided {
-            version: plane.map_or(Version::ZERO, |plane| plane.view().version()),
-            fresh_at,
+        let now = || {
+            Decided::at(
+                plane.map_or(Version::ZERO, |plane| plane.view().version()),
+                fresh_at,
+            )
         };
         let decided = self.decided.unwrap_or_else(now);
         let age = decided
@@ -126,6 +141,9 @@ impl Answer {
             HeaderName::from_static(STALENESS),
             HeaderValue::from(millis_up(age)),
         ); // I5
+        if decided.is_final {
+            headers.insert(HEADER_FINAL, HeaderValue::from_static("true"));
+        }
         if let Ok(name) = HeaderValue::from_str(app.name()) {
             headers.insert(HeaderName::from_static(NODE), name);
         }

@@ -67,10 +67,7 @@ impl Read {
         bound: Duration,
         how: Consistency,
     ) -> Result<Self, Problem> {
-        let decided = Decided {
-            version: view.version(),
-            fresh_at,
-        };
+        let decided = Decided::at(view.version(), fresh_at);
         if how == Consistency::Bounded {
             let age = fresh_at.map(|at| plane.now().saturating_sub(at));
             if age.is_none_or(|age| judge(age, bound) == Freshness::Stale) {
@@ -128,10 +125,7 @@ pub(crate) async fn environment(
         (view, fresh_at) = fetch(call, Consistency::Linearizable, min_version, left()).await?;
     }
     let Some(environment) = Core::environment(&view, &key) else {
-        let decided = Decided {
-            version: view.version(),
-            fresh_at,
-        };
+        let decided = Decided::at(view.version(), fresh_at);
         return Err(Problem::missing(&ObjectId::environment_object(key.shared())).decided(decided));
     };
     let Read { view, decided } =
@@ -165,10 +159,7 @@ pub(crate) async fn exists(
     let began = plane.now();
     let view = plane.confirmed(within).await;
     let view = view.map_err(|why| Problem::read(&why))?;
-    let decided = Decided {
-        version: view.version(),
-        fresh_at: Some(began),
-    };
+    let decided = Decided::at(view.version(), Some(began));
     match view.object(object) {
         Some(_) => Ok(()),
         None => Err(Problem::missing(object).decided(decided)),

@@ -51,10 +51,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
         members,
     };
     Ok(Answer::json(
-        Decided {
-            version: cluster.version,
-            fresh_at,
-        },
+        Decided::at(cluster.version, fresh_at),
         json::text(&body),
     ))
 }
@@ -89,10 +86,7 @@ pub(crate) async fn transfer_leader(call: Call) -> Result<Answer, Problem> {
         name: leader.member.name,
         role: "leader".into(),
     };
-    let decided = Decided {
-        version: core.view().version(),
-        fresh_at: core.fresh_at(),
-    };
+    let decided = Decided::at(core.view().version(), core.fresh_at());
     Ok(Answer::json(decided, json::text(&body)))
 }
 
@@ -118,10 +112,7 @@ async fn change(call: &Call, change: MemberChange) -> Result<Answer, Problem> {
         name: member.member.name,
         role: role.into(),
     };
-    let decided = Decided {
-        version: core.view().version(),
-        fresh_at: core.fresh_at(),
-    };
+    let decided = Decided::at(core.view().version(), core.fresh_at());
     Ok(Answer::json(decided, json::text(&body)))
 }
 
@@ -163,10 +154,7 @@ fn dry_run(
         )),
         warnings: vec![Code::Note.warning(unchecked.into())]
     });
-    let decided = Decided {
-        version: core.view().version(),
-        fresh_at: core.fresh_at(),
-    };
+    let decided = Decided::at(core.view().version(), core.fresh_at());
     Ok(preview::of_dry_run(decided, &body))
 }
 

@@ -138,10 +138,7 @@ pub(crate) async fn ready(call: Call) -> Result<Answer, Problem> {
     let Some((core, view, fresh_at)) = on else {
         return Err(Problem::not_ready(purpose, reasons));
     };
-    let decided = Decided {
-        version: view.version(),
-        fresh_at,
-    };
+    let decided = Decided::at(view.version(), fresh_at);
     if !reasons.is_empty() {
         return Err(Problem::not_ready(purpose, reasons).decided(decided));
     }

@@ -16,6 +16,7 @@ pub(super) mod evaluate;
 pub(crate) mod events;
 pub(crate) mod experiments;
 pub(super) mod exposures;
+mod finality;
 pub(super) mod findings;
 pub(crate) mod health;
 pub(super) mod history;

@@ -61,10 +61,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             .await
             .map_err(|why| Problem::read(&why))?;
         if view.object(&object).is_none() {
-            let decided = Decided {
-                version: view.version(),
-                fresh_at: plane.fresh_at(),
-            };
+            let decided = Decided::at(view.version(), plane.fresh_at());
             return Err(Problem::missing(&object).decided(decided));
         }
     }
@@ -82,10 +79,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             .map_err(|why| Problem::read(&why))?; // I6
     }
     let fresh_at = plane.fresh_at();
-    let decided = Decided {
-        version: plane.view().version(),
-        fresh_at,
-    };
+    let decided = Decided::at(plane.view().version(), fresh_at);
     let reports = Reports::agreed(&call)?;
     let profile = clients::profile(&call, reports);
     let unreported = reports.may_hide_reads().then(|| {

@@ -22,6 +22,7 @@ use pennon_raft_store::values::{StoredValue, Webhook};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
+use super::finality::Finality;
 use super::receipts;
 use super::warnings::{
     Review, deleted_events, evicted_events, new_retention, readers, trimmed_history,
@@ -383,6 +384,7 @@ pub(super) async fn decide(
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
     let is_kill_switch = request.is_kill_switch();
+    let finality = Finality::before(core, &request);
     let outcome = core.submit(request, timeout(call)?).await;
     let outcome = outcome.map_err(|why| match why {
         WriteError::NoQuorum | WriteError::Unknown if is_kill_switch => unconfirmed(core, &why),
@@ -391,6 +393,7 @@ pub(super) async fn decide(
     let decided = Decided {
         version: outcome.version(),
         fresh_at: core.fresh_at(),
+        is_final: finality.is_final(core, &outcome).await,
     };
     match outcome {
         Outcome::Written { results, .. } => Ok((decided, results, readers)),

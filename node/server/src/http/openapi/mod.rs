@@ -379,6 +379,11 @@ fn responses(route: &Route) -> Value {
         let encodings = json!({ "description": about, "schema": { "type": "string" } });
         good_headers.insert("Pennon-Encodings".into(), encodings);
     }
+    if route.conditions.is_write() {
+        let about = "Present if no other attempt with this Idempotency-Key can get another outcome or more warnings.";
+        let is_final = json!({ "description": about, "schema": { "type": "string" } });
+        good_headers.insert("Pennon-Final".into(), is_final);
+    }
     let mut named = Map::new();
     let content = match route.gives {
         Gives::Json { schema, etag } => {
