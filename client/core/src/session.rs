@@ -47,7 +47,7 @@ use self::random::Random;
 pub use self::receipts::ReceiptId;
 use self::receipts::Receipts;
 use self::saves::Saves;
-use self::stream::{HELLO_TIME_MAX, Hello, Late, Stream};
+use self::stream::{HELLO_TIME_FIRST, HELLO_TIME_MAX, Hello, Late, Stream};
 use crate::broken::Broken;
 use crate::error::Error;
 use crate::snapshot::held::{Held, Restored};
@@ -471,8 +471,19 @@ impl Session {
         (bound.is_none() || self.polls.are_on()).then(|| bound.unwrap_or_default())
     }
 
+    /// The longest time for a handshake, and for a hello.
+    fn patience(&self, now: Duration) -> Duration {
+        // A node that is silent may hang, so the next one gets its turn early. Once all have failed, they may be
+        // overloaded or the link slow, and leaving early would only repeat the work.
+        match self.endpoints.has_untried(now) {
+            true => HELLO_TIME_FIRST,
+            false => HELLO_TIME_MAX,
+        }
+    }
+
     fn on_reached(&mut self, there: Attempt, now: Duration) {
         let time = self.hurry().map_or(HELLO_TIME_MAX, stream::hurried);
+        let time = time.min(self.patience(now));
         if let Phase::Dialing {
             attempt,
             until,
@@ -513,6 +524,7 @@ impl Session {
         } else if let (Some(held), Polling::Auto) = (&self.held, self.settings.polling) {
             stream.hello_max = stream::before_stale(held.freshness(now).0, held.bound());
         }
+        stream.hello_max = stream.hello_max.min(self.patience(now));
         self.phase = Phase::Streaming(stream);
     }
 

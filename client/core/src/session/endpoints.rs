@@ -8,7 +8,7 @@
 //!
 //! Left out: what counts as a failure (`session.rs`), connections (`transport.rs`).
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -35,6 +35,8 @@ pub(super) struct Endpoints {
     current: usize,
     /// The number of first choices. The others are fallbacks.
     preferred: usize,
+    /// The endpoints that have failed since any of them last proved a state fresh.
+    tried: BTreeSet<usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -80,6 +82,7 @@ impl Endpoints {
             all: vec![Health::default(); len.max(1)],
             current: rng.index(len),
             preferred: len.max(1),
+            tried: BTreeSet::new(),
         }
     }
 
@@ -112,6 +115,7 @@ impl Endpoints {
     /// The current one proved a state fresh.
     pub(super) fn good(&mut self) {
         self.all[self.current] = Health::default();
+        self.tried.clear();
     }
 
     /// Forgets all failures.
@@ -121,6 +125,7 @@ impl Endpoints {
 
     /// The current one failed; it is passed over, for at least the time that it asked for.
     pub(super) fn failed(&mut self, how: Failure, rng: &mut Random, now: Duration) {
+        self.tried.insert(self.current);
         let health = &mut self.all[self.current];
         let longest = BACKOFF_FIRST.saturating_mul(1 << health.failures.min(16));
         health.failures = health.failures.saturating_add(1);
@@ -150,6 +155,12 @@ impl Endpoints {
     pub(super) fn other_at(&self) -> Option<Duration> {
         let others = (0..self.all.len()).filter(|n| *n != self.current);
         others.map(|n| self.all[n].until).min()
+    }
+
+    /// Whether another endpoint may be tried now, and has not failed since the last fresh state.
+    pub(super) fn has_untried(&self, now: Duration) -> bool {
+        let mut others = (0..self.all.len()).filter(|n| *n != self.current);
+        others.any(|n| self.all[n].until <= now && !self.tried.contains(&n))
     }
 
     /// Turns to the next one and says when it may be tried. Of those that may be tried now it is one

@@ -19,8 +19,8 @@ use crate::error::Error;
 /// The longest time from a request to the hello; a node that is behind waits before it answers. And before that, from
 /// reaching a node until the connection is encrypted; one with much to do takes longer.
 pub(super) const HELLO_TIME_MAX: Duration = Duration::from_secs(10);
-/// The same for a client that holds nothing: it has no time to lose.
-const HELLO_TIME_FIRST: Duration = Duration::from_secs(4);
+/// The same for a client that holds nothing, or has another endpoint to try.
+pub(super) const HELLO_TIME_FIRST: Duration = Duration::from_secs(4);
 /// The least time that a hello is given while nothing suggests that streams are blocked.
 const HELLO_TIME_MIN: Duration = Duration::from_secs(1);
 /// The longest time for a poll, requests and answers.

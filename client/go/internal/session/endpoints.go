@@ -118,6 +118,16 @@ func (e *endpoints) otherAt() time.Duration {
 	return at
 }
 
+// hasUntried reports whether another endpoint may be tried now, and has not failed since the last success.
+func (e *endpoints) hasUntried(now time.Duration) bool {
+	for i, h := range e.all {
+		if i != e.current && h.until <= now && e.tried&(1<<i) == 0 {
+			return true
+		}
+	}
+	return false
+}
+
 // turn moves to the next endpoint and returns when it may be tried. began is when the last attempt did.
 func (e *endpoints) turn(began, now time.Duration) time.Duration {
 	limit := max(began+e.random.between(0.25, unansweredMax), now)

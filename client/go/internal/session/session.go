@@ -172,7 +172,7 @@ func (s *Session) handle(event Event, now time.Duration) []Effect {
 	case kind == Start && s.phase == idle:
 		return []Effect{s.connect(now)}
 	case kind == Reached && isDialing:
-		s.until, s.reached = now+s.handshakeTime(), true
+		s.until, s.reached = now+min(s.handshakeTime(), s.patience(now)), true
 	case kind == Requested && isDialing:
 		s.onRequested(now)
 	case kind == Bytes && isStreaming:
@@ -256,6 +256,16 @@ func (s *Session) onTick(now time.Duration) []Effect {
 	}
 }
 
+// patience is the longest time for a handshake, and for a hello.
+func (s *Session) patience(now time.Duration) time.Duration {
+	// A node that is silent may hang, so the next one gets its turn early. Once all have failed, they may be
+	// overloaded or the link slow, and leaving early would only repeat the work.
+	if s.endpoints.hasUntried(now) {
+		return helloTimeFirst
+	}
+	return helloTimeMax
+}
+
 func (s *Session) handshakeTime() time.Duration {
 	switch {
 	case s.held == nil, s.isPreloading, s.isWithheld:
@@ -283,6 +293,9 @@ func (s *Session) onRequested(now time.Duration) {
 		s.stream.helloMax = s.handshakeTime()
 	default:
 		s.stream.helloMax = pollTimeMax
+	}
+	if s.request.Kind == Connect {
+		s.stream.helloMax = min(s.stream.helloMax, s.patience(now))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 
 const (
 	helloTimeMin   = time.Second
-	helloTimeFirst = 4 * time.Second // for a client without a fresh snapshot
+	helloTimeFirst = 4 * time.Second // without a fresh snapshot, or with another endpoint to try
 	helloTimeMax   = 10 * time.Second
 	pollTimeMax    = 30 * time.Second
 	messageTimeMax = time.Minute

@@ -333,6 +333,61 @@ fn the_one_that_just_worked_is_tried_before_those_that_have_long_been_gone() {
     assert!(tried > 10, "{tried}");
 }
 
+/// Holds a state, and streams without polls, so that each attempt shows its whole time.
+fn never_polling(endpoints: usize) -> Script {
+    let mut s = Script::configured(endpoints, |settings| settings.polling = Polling::Never);
+    s.tell(Event::Start);
+    s.open();
+    s.message(hello_of("A", Intent::Full, 5));
+    s.message(snapshot_message(0, 5));
+    s
+}
+
+/// Lets the next endpoint accept the connection and stay silent, and returns how long the session waits for it.
+fn time_for_silent_node(s: &mut Script, is_tls: bool) -> u64 {
+    s.next_connect();
+    let attempt = s.attempt();
+    match is_tls {
+        true => drop(s.tell(Event::Reached { attempt })),
+        false => s.open(),
+    }
+    let (began, failures) = (s.now, s.session.counters().failures);
+    while s.session.counters().failures == failures {
+        s.pass(500);
+    }
+    s.now - began
+}
+
+#[test]
+fn a_silent_node_is_left_after_four_seconds_while_another_is_untried() {
+    for is_tls in [false, true] {
+        let mut s = Script::holding(3, 5);
+        s.fail();
+        assert_eq!(time_for_silent_node(&mut s, is_tls), 4_000, "{is_tls}");
+    }
+}
+
+#[test]
+fn after_one_round_of_slow_nodes_each_gets_its_whole_time() {
+    let mut s = never_polling(3);
+    s.fail();
+    let times = [(); 4].map(|()| time_for_silent_node(&mut s, false));
+    assert_eq!(times, [4_000, 10_000, 10_000, 10_000]);
+}
+
+#[test]
+fn failures_before_the_last_fresh_state_do_not_extend_the_wait() {
+    let mut s = never_polling(3);
+    for _ in 0..3 {
+        s.fail();
+        s.next_connect();
+    }
+    s.reopen(0);
+    s.pass(1_000);
+    s.fail();
+    assert_eq!(time_for_silent_node(&mut s, false), 4_000);
+}
+
 traces!("endpoints":
     goodbye_is_no_failure_and_sends_to_another_endpoint_soon,
     goodbye_of_the_only_node_is_waited_out_and_not_for_ever,
@@ -345,4 +400,7 @@ traces!("endpoints":
     a_stale_stream_of_the_only_address_is_opened_anew_now_and_then,
     an_old_proof_is_no_reason_to_leave_for_an_endpoint_that_has_just_failed,
     who_is_there_and_slow_is_spared,
+    a_silent_node_is_left_after_four_seconds_while_another_is_untried,
+    after_one_round_of_slow_nodes_each_gets_its_whole_time,
+    failures_before_the_last_fresh_state_do_not_extend_the_wait,
 );

@@ -146,6 +146,12 @@ final class Endpoints {
     all[current].notBefore = all[current].skipUntil;
   }
 
+  /** Whether another endpoint may be tried now, and has not failed since the last success. */
+  boolean hasUntried(long now) {
+    return IntStream.range(0, all.length)
+        .anyMatch(n -> n != current && all[n].skipUntil <= now && !tried.get(n));
+  }
+
   /** When another endpoint may be tried; {@link Nanos#NEVER} if there is none. */
   long otherAt() {
     long earliest = NEVER;

@@ -189,9 +189,11 @@ public final class Session {
     } else if (event instanceof Event.Tick) {
       onTick(now);
     } else if (event instanceof Event.Reached reached && isDialing(reached.attempt())) {
-      attempt.reached(held() == null || polls.areOn() ? hurriedHello() : Attempt.HELLO_MAX, now);
+      long time = held() == null || polls.areOn() ? hurriedHello() : Attempt.HELLO_MAX;
+      attempt.reached(Math.min(time, patience(now)), now);
     } else if (event instanceof Event.Requested requested && isDialing(requested.attempt())) {
-      attempt.requested(helloTime(now), attempt.isPoll ? 1 : draws.atLeast(0.75), now);
+      long time = attempt.isPoll ? helloTime(now) : Math.min(helloTime(now), patience(now));
+      attempt.requested(time, attempt.isPoll ? 1 : draws.atLeast(0.75), now);
     } else if (event instanceof Event.Bytes bytes && isOpen(bytes.attempt())) {
       attempt.heard(now);
     } else if (event instanceof Event.Received received && isOpen(received.attempt())) {
@@ -241,6 +243,13 @@ public final class Session {
       return receipts.areOpen();
     }
     return attempt.hello != null && attempt.hello.clusterId().equals(held().clusterId());
+  }
+
+  /** The longest time for a handshake, and for a hello. */
+  private long patience(long now) {
+    // A node that is silent may hang, so the next one gets its turn early. Once all have failed,
+    // they may be overloaded or the link slow, and leaving early would only repeat the work.
+    return endpoints.hasUntried(now) ? Attempt.HELLO_FIRST : Attempt.HELLO_MAX;
   }
 
   private long hurriedHello() {
