@@ -1,13 +1,14 @@
 //! What stands between a node and the system (`LD_PRELOAD`): calls that write, sync and name files, and
 //! the time of day. What it does to them stands in a control file, which `jepsen-like-tests/src/shim/mod.rs` writes and this maps:
 //! - calls fail, with an error of the harness's choice;
-//! - syncs wait until the harness lets them go;
+//! - calls on files, or writes to standard error, wait until the harness lets them go;
+//! - each sync takes longer;
 //! - the process kills itself before, after or in the middle of the n-th call;
 //! - the time of day is another one, or runs at another rate;
 //! - what a call replaces is kept in a directory until it is synced, so that after a kill all that was not
 //!   synced can be taken back, as a power cut would (`undo.rs` there).
 //!
-//! What must hold: only files below one directory are touched; without a control file, and while nothing
+//! What must hold: only standard error and files below one directory are touched; without a control file, and while nothing
 //! is asked for, every call goes through as it is; each thing done is counted. What is done on the way
 //! (links, journals) goes through the same functions, which pass it on: none of it is below that directory,
 //! but what is only read; so no lock is taken twice.
@@ -27,6 +28,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 // The words of the control file; `Word` in src/shim/mod.rs of jepsen-like-tests.
 const ARMED: usize = 0;
@@ -42,8 +44,12 @@ const KILL_WHEN: usize = 7;
 const CLOCK_OFFSET: usize = 8;
 const CLOCK_RATE: usize = 9;
 const CLOCK_BASE: usize = 10;
-/// Syncs wait while this is set.
-const HOLD_SYNCS: usize = 11;
+/// The kinds of calls that wait, as bits.
+const HOLD_WHAT: usize = 11;
+/// Milliseconds that are added to each sync.
+const SYNC_DELAY: usize = 12;
+/// Writes to standard error wait while this is set.
+const HOLD_LOG: usize = 13;
 // What was done.
 const SYNCS_FAILED: usize = 16;
 const WRITES_FAILED: usize = 17;
@@ -54,7 +60,7 @@ const KILLED: usize = 20;
 const SAVED: usize = 21;
 /// Something could not be kept.
 const UNKEPT: usize = 22;
-const SYNCS_HELD: usize = 23;
+const CALLS_HELD: usize = 23;
 const WORDS: usize = 32;
 
 const CONTROL_LEN: usize = 4_096;
@@ -76,7 +82,7 @@ const RECORD_LEN: usize = 32;
 
 const NANOS: i64 = 1_000_000_000;
 
-/// A kind of calls: its bit in KILL_WHAT, the word with its error, the word that counts failures.
+/// A kind of calls: its bit in KILL_WHAT and HOLD_WHAT, the word with its error, the word that counts failures.
 type Calls = (i64, usize, usize);
 const WRITE: Calls = (1, WRITE_ERRNO, WRITES_FAILED);
 const SYNC: Calls = (2, SYNC_ERRNO, SYNCS_FAILED);
@@ -109,6 +115,13 @@ fn watched(fd: c_int) -> Option<(&'static Between, PathBuf)> {
 /// The same with a path as it was given.
 fn watched_at(path: &Path) -> Option<&'static Between> {
     watching().filter(|between| path.starts_with(&between.data))
+}
+
+/// Blocks a write to standard error as a full pipe does, if that is asked for.
+fn await_log_reader(fd: c_int) {
+    if let (libc::STDERR_FILENO, Some(between)) = (fd, BETWEEN.get()) {
+        between.hold_while(|| between.word(HOLD_LOG) != 0);
+    }
 }
 
 /// What the system answered.
@@ -151,9 +164,19 @@ impl Between {
         let _ = self.control.write_all_at(&text, LAST_AT);
     }
 
+    fn hold_while(&self, is_held: impl Fn() -> bool) {
+        if is_held() {
+            self.count(CALLS_HELD);
+            while is_held() {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+        }
+    }
+
     /// Whether this call is the last one; an error when it is to fail.
     fn before(&self, calls: Calls, path: &Path) -> io::Result<bool> {
         let (bit, errno, failed) = calls;
+        self.hold_while(|| self.word(HOLD_WHAT) & bit != 0 && self.is_wanted(path));
         let (dies, error) = (self.word(KILL_WHAT) & bit != 0, self.word(errno));
         if !(dies || error != 0) || !self.is_wanted(path) {
             return Ok(false);
@@ -239,12 +262,10 @@ impl Between {
     }
 
     fn sync(&self, path: &Path, call: impl FnOnce() -> c_long) -> io::Result<c_long> {
-        let is_held = || self.word(HOLD_SYNCS) != 0 && self.is_wanted(path);
-        if is_held() {
-            self.count(SYNCS_HELD);
-            while is_held() {
-                std::thread::sleep(std::time::Duration::from_millis(5));
-            }
+        let delay_ms = self.word(SYNC_DELAY).unsigned_abs();
+        if delay_ms > 0 {
+            self.count(CALLS_HELD);
+            std::thread::sleep(Duration::from_millis(delay_ms));
         }
         let last = self.before(SYNC, path)?;
         let journal = self.undo.as_ref().and_then(|undo| {
@@ -515,6 +536,7 @@ pub unsafe extern "C" fn pwrite(fd: c_int, bytes: *const c_void, count: usize, a
 /// As `write(2)`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn write(fd: c_int, bytes: *const c_void, count: usize) -> isize {
+    await_log_reader(fd);
     // SAFETY: the caller's arguments, or fewer bytes.
     let call = |count: usize| unsafe { libc::syscall(libc::SYS_write, fd, bytes, count) };
     let done = match watched(fd) {
@@ -540,6 +562,7 @@ pub unsafe extern "C" fn write(fd: c_int, bytes: *const c_void, count: usize) ->
 /// As `writev(2)`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn writev(fd: c_int, parts: *const libc::iovec, count: c_int) -> isize {
+    await_log_reader(fd);
     if watched(fd).is_none() {
         // SAFETY: the caller's arguments.
         return give(system(unsafe {

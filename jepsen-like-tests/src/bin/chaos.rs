@@ -37,6 +37,7 @@ async fn whole(
     let history = History::read(&file).map_err(Failure::new)?;
     let report = judge(&history);
     say_faults(&ran);
+    report::lasting_faults(&history).iter().for_each(say);
     say(&report);
     for line in &ran.broken {
         say(format!("BROKEN: {line}"));

@@ -33,9 +33,11 @@ fn run(settings: &Settings) -> Result<Judgement> {
     let found = judge(&history);
     let header = &history.header;
     let (seed, nodes, events) = (header.seed, header.nodes.len(), history.events.len());
-    tool::print(format!(
-        "seed {seed}, {nodes} nodes, {events} events\n{found}"
-    ))?;
+    tool::print(format!("seed {seed}, {nodes} nodes, {events} events"))?;
+    for line in report::lasting_faults(&history) {
+        tool::print(line)?;
+    }
+    tool::print(found.to_string())?;
     if let Some(html) = &settings.html {
         let page = report::html(&history, &found);
         std::fs::write(html, page).map_err(|why| Failure::during(html.display(), why))?;

@@ -64,6 +64,13 @@ pub fn mend(fleet: &Fleet) -> Result<()> {
 /// # Errors
 /// When they are not in time; with what each of them said last.
 pub async fn converge(fleet: &Fleet) -> Result<Duration> {
+    let took = catch_up(fleet).await?;
+    phase(fleet, Phase::Converged);
+    Ok(took)
+}
+
+/// As [`converge`], without a note in the history.
+pub(super) async fn catch_up(fleet: &Fleet) -> Result<Duration> {
     let begin = Instant::now();
     let end = begin + BACK_MAX;
     let mut said = BTreeMap::new();
@@ -81,7 +88,6 @@ pub async fn converge(fleet: &Fleet) -> Result<Duration> {
             let newest = versions.iter().copied().max().unwrap_or_default();
             let target = *target.get_or_insert(newest);
             if versions.iter().all(|version| *version >= target) {
-                phase(fleet, Phase::Converged);
                 return Ok(begin.elapsed());
             }
         }

@@ -265,7 +265,10 @@ fn demand(settings: &Settings, parameters: &Parameters, planned: &[Planned]) -> 
         exposures_again_min: if_does("exposures", seconds / 5),
         refused_min: if_does("access", seconds),
         revoked_min: usize::from(parameters.kinds.contains(&Kind::Revoke)),
-        faults: demanded(planned),
+        faults: demanded(planned)
+            .into_iter()
+            .chain(lasting(parameters).map(|kind| kind.name().to_owned()))
+            .collect(),
         ..Demand::default()
     }
 }
@@ -289,12 +292,20 @@ async fn work(
     let relay = Relay::new(fleet).await?;
     finish::phase(fleet, Phase::Working);
     let mut clients = Clients::start(settings, parameters, fleet, tokens, relay)?;
+    let mut begin = Instant::now();
+    let mut broken = Vec::new();
+    if let Err(why) = run_lasting(parameters, planned.len() as u64 + 1, arena).await {
+        broken.push(why.to_string());
+    }
+    // A schedule needs all its time. Without one, the time of the lasting faults counts.
+    if !planned.is_empty() {
+        begin = Instant::now();
+    }
     let acting = tokio::spawn(Arc::clone(arena).run(planned));
-    let mut notes = await_coverage(settings.seconds, demand, arena).await;
+    let mut notes = await_coverage(begin, settings.seconds, demand, arena).await;
     arena.stop();
     acting.await.map_err(Failure::new)??;
 
-    let mut broken = Vec::new();
     finish::mend(fleet)?;
     let back = match finish::converge(fleet).await {
         Ok(back) => Some(back),
@@ -348,6 +359,23 @@ async fn work(
     })
 }
 
+fn lasting(parameters: &Parameters) -> impl Iterator<Item = Kind> {
+    let kinds = parameters.kinds.iter().copied();
+    kinds.filter(|kind| kind.is_lasting())
+}
+
+/// Runs the lasting faults one at a time. All nodes catch up after each, so that the next one finds a sound majority.
+async fn run_lasting(parameters: &Parameters, first_number: u64, arena: &Arc<Arena>) -> Result<()> {
+    for (number, kind) in (first_number..).zip(lasting(parameters)) {
+        tokio::time::sleep(CALM).await;
+        say(format!("lasting fault: {}", kind.name()));
+        arena.run_lasting(number, kind).await;
+        let caught_up = finish::catch_up(arena.fleet()).await;
+        caught_up.map_err(|why| Failure::during(format!("after {}", kind.name()), why))?;
+    }
+    Ok(())
+}
+
 /// Starts the nodes that form the cluster and makes what clients work on, and their tokens.
 async fn form(fleet: &Fleet, parameters: &Parameters) -> Result<Tokens> {
     for at in 0..fleet.layout().size {
@@ -392,9 +420,13 @@ async fn form(fleet: &Fleet, parameters: &Parameters) -> Result<Tokens> {
 }
 
 /// Shows the progress until the faults may end. Returns a note for each round that left the run short of coverage.
-async fn await_coverage(length: Duration, demand: &Demand, arena: &Arena) -> Vec<String> {
+async fn await_coverage(
+    begin: Instant,
+    length: Duration,
+    demand: &Demand,
+    arena: &Arena,
+) -> Vec<String> {
     let recorder = arena.fleet().recorder();
-    let begin = Instant::now();
     let mut screen = Screen::new(length);
     let mut notes = Vec::new();
     for round in 1..=rounds::ROUNDS_MAX {

@@ -33,6 +33,8 @@ const KIND_MIN: Duration = Duration::from_millis(2_400);
 /// leave others no turn.
 const LONG_KINDS: [Kind; 3] = [Kind::ReplaceAll, Kind::OldVolume, Kind::ClockFar];
 const LONG_RUN_MIN: Duration = Duration::from_secs(300);
+/// A long run adds one lasting fault for each such period, because they extend it.
+const LASTING_EVERY: Duration = Duration::from_secs(50);
 
 /// What no run here does, and why.
 pub const LEFT_OUT: [&str; 3] = [
@@ -74,7 +76,7 @@ pub struct Settings {
     /// An application in another language that joins the workload evaluations; see docs/testing.md
     #[arg(long = "program", value_name = "FILE")]
     pub programs: Vec<PathBuf>,
-    /// Kinds or families of faults, all, or none [default: most of them, by the seed]
+    /// Kinds or families of faults, all, or none. Those of the family lasting come first, one at a time, and add about 25 s each [default: most of them, by the seed]
     #[arg(long = "nemesis", value_name = "N,…", value_parser = kinds)]
     pub kinds: Option<Box<[Kind]>>,
     /// Ends with slow links, a restart without a quorum, and a recovery whose old majority returns
@@ -119,6 +121,17 @@ fn kinds(text: &str) -> Result<Box<[Kind]>> {
     }
 }
 
+/// The lasting faults of a run that names no faults.
+fn lasting_kinds(settings: &Settings) -> Vec<Kind> {
+    if settings.seconds < LONG_RUN_MIN {
+        return Vec::new();
+    }
+    let mut kinds = Vec::from_iter(Kind::ALL.iter().copied().filter(|kind| kind.is_lasting()));
+    kinds.shuffle(&mut StdRng::seed_from_u64(settings.seed));
+    kinds.truncate((settings.seconds.as_secs() / LASTING_EVERY.as_secs()) as usize);
+    kinds
+}
+
 /// What follows from the seed, where nothing else was asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Parameters {
@@ -155,13 +168,14 @@ impl Parameters {
         // Each has to find a node that no other fault has: in a short run there are fewer.
         let room = settings.seconds.as_millis() / KIND_MIN.as_millis();
         let most = usize::try_from(room).unwrap_or(usize::MAX);
-        let is_other = |kind: &&Kind| **kind != Kind::Revoke;
+        let is_other = |kind: &&Kind| **kind != Kind::Revoke && !kind.is_lasting();
         let mut kinds: Vec<Kind> = Kind::ALL.iter().filter(is_other).copied().collect();
         kinds.retain(|kind| settings.seconds >= LONG_RUN_MIN || !LONG_KINDS.contains(kind));
         kinds.shuffle(&mut random);
         kinds.truncate(most.min(kinds.len() * 4 / 5));
         // It takes nothing from the others.
         kinds.push(Kind::Revoke);
+        kinds.extend(lasting_kinds(settings));
         kinds.sort_unstable();
         let mut kinds = settings.kinds.clone().map_or(kinds, Vec::from);
         if !settings.workloads.iter().any(|name| name == "access") {
@@ -209,6 +223,22 @@ impl Parameters {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_short_run_has_lasting_faults_only_by_name() {
+        for (line, count) in [
+            ("--seconds 299", 0),
+            ("--seconds 10 --nemesis kill,mtu-leader", 1),
+            ("--seconds 300", 6),
+            ("--seconds 600", 12),
+            ("--seconds 600 --nemesis kill", 0),
+        ] {
+            let words = ["chaos"].into_iter().chain(line.split_whitespace());
+            let kinds = Parameters::new(&Settings::try_parse_from(words).unwrap()).kinds;
+            let lasting = kinds.iter().filter(|kind| kind.is_lasting());
+            assert_eq!(lasting.count(), count, "{line}");
+        }
+    }
 
     #[test]
     fn the_command_line_is_read() {

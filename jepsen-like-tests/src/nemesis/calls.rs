@@ -54,9 +54,9 @@ async fn hold_event_syncs(act: &mut Act) -> Result<()> {
     let (claim, control) = one(act, fleet).await?;
     let name = fleet.name(claim.at);
     act.asked(&[claim.at]);
-    let before = control.syncs_held()?;
-    control.hold_syncs("/exposures/")?;
-    let is_held = || control.syncs_held().ok().filter(|held| *held > before);
+    let before = control.calls_held()?;
+    control.hold(&[Calls::Sync], "/exposures/")?;
+    let is_held = || control.calls_held().ok().filter(|held| *held > before);
     if act.wait_for(CALL_MAX, is_held).await.is_some() {
         act.acted(format!("a sync of {name}'s event file hangs"), 1);
         act.rest(act.planned.lasts).await;

@@ -135,6 +135,30 @@ kinds! {
     ClockFar: "clock-far", Clock, 1_000..=4_000;
     /// A token that is in use is revoked.
     Revoke: "revoke", Access, 10..=100;
+    /// Nobody can call the leader, but its own connections work.
+    UnreachableLeader: "unreachable-leader", Lasting, 20_000..=20_000;
+    /// The same for a follower.
+    UnreachableFollower: "unreachable-follower", Lasting, 20_000..=20_000;
+    /// The leader's links to its peers lose large packets, beside a large write.
+    MtuLeader: "mtu-leader", Lasting, 20_000..=20_000;
+    /// The same for a follower.
+    MtuFollower: "mtu-follower", Lasting, 20_000..=20_000;
+    /// Each sync of the leader takes two seconds.
+    SlowSyncsLeader: "slow-syncs-leader", Lasting, 20_000..=20_000;
+    /// The same for a follower.
+    SlowSyncsFollower: "slow-syncs-follower", Lasting, 20_000..=20_000;
+    /// Each sync of every node takes 400 ms, and the leadership is transferred.
+    SlowSyncsAll: "slow-syncs-all", Lasting, 28_000..=28_000;
+    /// Every change of the leader's files hangs. The time counts from when its history queue must be full.
+    FrozenLeader: "frozen-leader", Lasting, 20_000..=20_000;
+    /// The same for a follower.
+    FrozenFollower: "frozen-follower", Lasting, 20_000..=20_000;
+    /// The leader's client port accepts connections and never answers.
+    SilentLeader: "silent-leader", Lasting, 20_000..=20_000;
+    /// The same for a follower.
+    SilentFollower: "silent-follower", Lasting, 20_000..=20_000;
+    /// Nobody reads the standard error of any node, and the leader is killed.
+    UnreadLogs: "unread-logs", Lasting, 20_000..=20_000;
 }
 
 /// Kinds that are chosen together.
@@ -172,11 +196,13 @@ pub enum Family {
     Clock,
     /// N12, as far as it is about tokens.
     Access,
+    /// N14. These happen alone, and are not part of a [schedule](super::schedule).
+    Lasting,
 }
 
 impl Family {
     /// Every family.
-    pub const ALL: [Family; 16] = [
+    pub const ALL: [Family; 17] = [
         Family::Kill,
         Family::Pause,
         Family::Partition,
@@ -193,6 +219,7 @@ impl Family {
         Family::Errors,
         Family::Clock,
         Family::Access,
+        Family::Lasting,
     ];
 
     /// Its name on the command line.
@@ -214,6 +241,7 @@ impl Family {
             Family::Errors => "errors",
             Family::Clock => "clock",
             Family::Access => "access",
+            Family::Lasting => "lasting",
         }
     }
 }
@@ -223,8 +251,13 @@ impl Kind {
     pub fn needs_library(self) -> bool {
         matches!(
             self.family(),
-            Family::Step | Family::Power | Family::Errors | Family::Clock
+            Family::Step | Family::Power | Family::Errors | Family::Clock | Family::Lasting
         )
+    }
+
+    /// Whether it happens alone, and the cluster's progress is judged while it lasts.
+    pub fn is_lasting(self) -> bool {
+        self.family() == Family::Lasting
     }
 
     /// How long one that lasts so long takes at most, from its beginning until it is seen that it acted: the

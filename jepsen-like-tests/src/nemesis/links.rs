@@ -59,9 +59,10 @@ fn harshest(modes: &BTreeMap<u64, Mode>) -> Mode {
         Mode::Pass => 0,
         Mode::Slow(_) => 1,
         Mode::CutAfter(_) => 2,
-        Mode::Stall => 3,
-        Mode::Hold => 4,
-        Mode::Swallow => 5,
+        Mode::LoseAbove(_) => 3,
+        Mode::Stall => 4,
+        Mode::Hold => 5,
+        Mode::Swallow => 6,
     };
     modes
         .values()

@@ -14,7 +14,9 @@ mod casualties;
 mod clocks;
 mod damage;
 pub mod fleet;
+mod kill_switches;
 mod kinds;
+mod lasting;
 mod links;
 mod members;
 mod processes;
@@ -63,11 +65,12 @@ pub struct Planned {
     pub lasts: Duration,
 }
 
-/// Draws the faults of a run: each kind once before any comes again. What a fault needs fits in before the
+/// Draws the overlapping faults of a run: each kind once before any comes again. What a fault needs fits in before the
 /// end; where the run is too short for that, it is among the first.
 pub fn schedule(seed: u64, run: Duration, kinds: &[Kind]) -> Vec<Planned> {
     let mut random = StdRng::seed_from_u64(seed ^ 0x006e_656d_6573_6973);
     let mut planned = Vec::new();
+    let kinds = Vec::from_iter(kinds.iter().copied().filter(|kind| !kind.is_lasting()));
     if kinds.is_empty() {
         return planned;
     }
@@ -209,6 +212,18 @@ impl Arena {
         Ok(())
     }
 
+    /// Lets one lasting fault happen, and waits until it is taken back. No other fault may be under way.
+    pub async fn run_lasting(self: &Arc<Self>, number: u64, kind: Kind) {
+        debug_assert!(kind.is_lasting() && self.tally().now.is_empty());
+        let planned = Planned {
+            number,
+            kind,
+            begins: Duration::ZERO,
+            lasts: kind.lasts(Duration::MAX, &mut StdRng::seed_from_u64(self.seed)),
+        };
+        Act::new(Arc::clone(self), planned).perform().await;
+    }
+
     /// The nodes.
     pub fn fleet(&self) -> &Arc<Fleet> {
         &self.fleet
@@ -281,7 +296,8 @@ impl Act {
             } else {
                 !self.asked
             };
-            if !again || self.is_over() {
+            // The run waits for a lasting fault, so nothing else would end its attempts.
+            if !again || self.is_over() || kind.is_lasting() {
                 break done;
             }
             self.rest(AGAIN).await;
@@ -309,6 +325,7 @@ impl Act {
             Family::Step | Family::Power | Family::Errors => calls::perform(self).await,
             Family::Clock => clocks::perform(self).await,
             Family::Access => tokens::perform(self).await,
+            Family::Lasting => lasting::perform(self).await,
         };
         let number = self.planned.number;
         self.arena.links.clear(self.arena.fleet.net(), number);
@@ -421,6 +438,10 @@ pub fn demanded(planned: &[Planned]) -> BTreeSet<String> {
 mod tests {
     use super::*;
 
+    fn overlapping_len() -> usize {
+        Kind::ALL.iter().filter(|kind| !kind.is_lasting()).count()
+    }
+
     #[test]
     fn a_schedule_follows_from_its_seed_and_has_every_kind() {
         let run = Duration::from_secs(60);
@@ -428,11 +449,11 @@ mod tests {
         assert_eq!(planned, schedule(7, run, Kind::ALL));
         assert_ne!(planned, schedule(8, run, Kind::ALL));
         assert!(planned.iter().all(|one| one.begins < run));
-        let kinds: BTreeSet<Kind> = planned[..Kind::ALL.len()]
+        let kinds: BTreeSet<Kind> = planned[..overlapping_len()]
             .iter()
             .map(|one| one.kind)
             .collect();
-        assert_eq!(kinds.len(), Kind::ALL.len());
+        assert_eq!(kinds.len(), overlapping_len());
         assert_eq!(schedule(7, run, &[]), []);
     }
 
@@ -442,8 +463,8 @@ mod tests {
             let run = Duration::from_secs(run);
             let planned = schedule(seed, run, Kind::ALL);
             let kinds: BTreeSet<Kind> = planned.iter().map(|one| one.kind).collect();
-            assert_eq!(kinds.len(), Kind::ALL.len());
-            let gap = (run - 2 * FIRST) / u32::try_from(Kind::ALL.len()).unwrap();
+            assert_eq!(kinds.len(), overlapping_len());
+            let gap = (run - 2 * FIRST) / u32::try_from(overlapping_len()).unwrap();
             for one in planned {
                 let fits = one.begins + one.kind.needs_max(one.lasts) <= run;
                 assert!(fits || one.begins < FIRST + gap, "{run:?}, {seed}: {one:?}");

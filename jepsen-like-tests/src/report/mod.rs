@@ -11,12 +11,14 @@
 
 mod context;
 mod faults;
+mod lasting;
 mod plots;
 mod series;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+pub use self::lasting::text as lasting_faults;
 use crate::checkers::judge::{Judgement, Line, Report};
 use crate::history::{Event, History};
 
@@ -51,6 +53,7 @@ pub fn html(history: &History, report: &Report) -> String {
     for line in &report.lines {
         complaints(&mut page, history, line);
     }
+    lasting::draw(&mut page, history);
     faults::draw(&mut page, history, &scale);
     plots::draw(&mut page, history, &scale);
     foot(&mut page, history, &scale);

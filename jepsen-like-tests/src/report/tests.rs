@@ -50,6 +50,7 @@ fn a_valid_run_has_all_plots_and_no_complaint() {
     keep("valid.html", &page);
     for title in [
         "Verdicts",
+        "Lasting faults",
         "Faults",
         "Throughput",
         "Latency",

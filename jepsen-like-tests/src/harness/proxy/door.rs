@@ -11,6 +11,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -38,6 +39,8 @@ pub(super) struct Door {
     pub(super) back: Arc<Wire>,
     /// Whether every connection is refused.
     pub(super) refuses: watch::Receiver<bool>,
+    /// Whether its connections carry nothing, in either direction.
+    pub(super) silent: watch::Receiver<bool>,
     /// Seeds what is left to chance; each connection adds its number.
     pub(super) seed: u64,
     pub(super) opened: Arc<AtomicU64>,
@@ -65,7 +68,7 @@ impl Door {
             tokio::select! {
                 accepted = accept(listener.as_ref()), if listener.is_some() => {
                     if let Ok(stream) = accepted {
-                        connections.spawn(self.clone().carry(stream, Arc::clone(&down)));
+                        connections.spawn(self.clone().carry_unless_silent(stream, Arc::clone(&down)));
                     }
                 }
                 Some(_) = connections.join_next() => {}
@@ -78,6 +81,24 @@ impl Door {
                         down.send_replace(false);
                     }
                 }
+            }
+        }
+    }
+
+    /// Suspends a connection whenever the door is silent.
+    async fn carry_unless_silent(self, near: TcpStream, down: Arc<watch::Sender<bool>>) {
+        let mut silent = self.silent.clone();
+        let there = Arc::clone(&self.there);
+        let mut carrying = pin!(self.carry(near, down));
+        loop {
+            let is_silent = *silent.borrow_and_update();
+            if is_silent {
+                add(&there.counters.stalled, 1);
+            }
+            tokio::select! {
+                biased;
+                changed = silent.changed() => if changed.is_err() { return },
+                () = &mut carrying, if !is_silent => return,
             }
         }
     }

@@ -69,6 +69,7 @@ struct Inner {
 struct Opened {
     address: SocketAddr,
     refuses: watch::Sender<bool>,
+    silences: watch::Sender<bool>,
     task: AbortHandle,
 }
 
@@ -103,6 +104,7 @@ impl Net {
         let address = listener.local_addr()?;
         let (there, back) = (self.wire(from, to), self.wire(to, from));
         let (refuses, refused) = watch::channel(false);
+        let (silences, silent) = watch::channel(false);
         let mut inner = self.inner();
         let door = Door {
             listen: address,
@@ -110,6 +112,7 @@ impl Net {
             there,
             back,
             refuses: refused,
+            silent,
             seed: self.seed.wrapping_add((inner.doors.len() as u64) << 32),
             opened: Arc::default(),
         };
@@ -119,6 +122,7 @@ impl Net {
             Opened {
                 address,
                 refuses,
+                silences,
                 task,
             },
         );
@@ -140,6 +144,14 @@ impl Net {
         }
     }
 
+    /// Has the connections that `from` opens to `to` carry nothing, or no longer. That includes those already open.
+    /// New ones are still accepted, and those that `to` opens still work.
+    pub fn silence(&self, from: &str, to: &str, is_silent: bool) {
+        if let Some(door) = self.inner().doors.get(&way(from, to)) {
+            door.silences.send_replace(is_silent);
+        }
+    }
+
     /// The direction from one host to another.
     pub fn wire(&self, from: &str, to: &str) -> Arc<Wire> {
         Arc::clone(self.inner().wires.entry(way(from, to)).or_default())
@@ -153,6 +165,7 @@ impl Net {
         }
         for door in inner.doors.values() {
             door.refuses.send_replace(false);
+            door.silences.send_replace(false);
         }
     }
 

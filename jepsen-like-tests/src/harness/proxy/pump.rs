@@ -123,7 +123,7 @@ impl Pump {
                 _ => self.kept_len < KEPT_MAX,
             };
         let due = match self.kept.front() {
-            Some((due, _)) if !self.mode.blocks() => Some(*due),
+            Some((due, bytes)) if !self.mode.stops(bytes.len()) => Some(*due),
             _ => None,
         };
         let due = due.map(|due| match self.mode {
@@ -195,7 +195,8 @@ impl Pump {
                 self.next = due + slow.gap;
                 add(&counters.slowed, 1);
             }
-            Mode::Pass | Mode::Stall | Mode::CutAfter(_) => {}
+            Mode::LoseAbove(len_max) if bytes.len() > len_max => add(&counters.held, bytes.len()),
+            Mode::Pass | Mode::Stall | Mode::CutAfter(_) | Mode::LoseAbove(_) => {}
         }
         self.kept_len += bytes.len();
         self.kept.push_back((due, Bytes::copy_from_slice(bytes)));

@@ -266,3 +266,41 @@ async fn a_reset_of_one_side_reaches_the_other() {
         assert_eq!(end(&mut left).await, ErrorKind::ConnectionReset);
     }
 }
+
+#[tokio::test]
+async fn a_silent_door_blocks_by_caller() {
+    let pair = Pair::new().await;
+    let (mut near, mut far) = pair.connect().await;
+    let target = pair.listener.local_addr().unwrap();
+    let reverse = pair.net.open("b", "a", 0, target).await.unwrap();
+    pair.net.silence("a", "b", true);
+    near.write_all(b"call").await.unwrap();
+    let _accepted = TcpStream::connect(pair.door).await.unwrap();
+    assert!(is_silent(&mut far).await);
+
+    // The same direction works on a connection that b opened.
+    let mut at_b = TcpStream::connect(reverse).await.unwrap();
+    let (mut at_a, _) = pair.listener.accept().await.unwrap();
+    at_a.write_all(b"reply").await.unwrap();
+    assert_eq!(read(&mut at_b, 5).await, b"reply");
+
+    pair.net.heal();
+    assert_eq!(read(&mut far, 4).await, b"call");
+}
+
+#[tokio::test]
+async fn a_lost_large_packet_holds_up_only_its_connection() {
+    let pair = Pair::new().await;
+    let (mut near, mut far) = pair.connect().await;
+    let (mut other_near, mut other_far) = pair.connect().await;
+    pair.set("a", "b", Mode::LoseAbove(4));
+    near.write_all(b"large").await.unwrap();
+    assert!(is_silent(&mut far).await);
+    near.write_all(b"!").await.unwrap();
+    assert!(is_silent(&mut far).await);
+    other_near.write_all(b"tiny").await.unwrap();
+    assert_eq!(read(&mut other_far, 4).await, b"tiny");
+
+    pair.set("a", "b", Mode::Pass);
+    assert_eq!(read(&mut far, 6).await, b"large!");
+}

@@ -27,12 +27,23 @@ pub enum Mode {
     Slow(Slow),
     /// Each connection is reset after so many bytes more, in the middle of whatever they are.
     CutAfter(u64),
+    /// Packets above this size are lost. TCP sends them again, so they and all that follows on their connection arrive
+    /// when this mode ends. A packet is what one read returns.
+    LoseAbove(usize),
 }
 
 impl Mode {
     /// Whether nothing arrives.
     pub fn blocks(self) -> bool {
         matches!(self, Mode::Hold | Mode::Swallow | Mode::Stall)
+    }
+
+    /// Whether a chunk of this length does not arrive.
+    pub(super) fn stops(self, len: usize) -> bool {
+        match self {
+            Mode::LoseAbove(len_max) => len > len_max,
+            _ => self.blocks(),
+        }
     }
 }
 

@@ -71,7 +71,9 @@ enum Word {
     ClockOffset,
     ClockRate,
     ClockBase,
-    HoldSyncs,
+    HoldWhat,
+    SyncDelay,
+    HoldLog,
     SyncsFailed = ORDERS as isize,
     WritesFailed,
     NamesFailed,
@@ -79,7 +81,7 @@ enum Word {
     Killed,
     // One in between is the library's own.
     Unkept = ORDERS as isize + 6,
-    SyncsHeld,
+    CallsHeld,
 }
 
 /// What calls to the system do.
@@ -91,6 +93,16 @@ pub enum Calls {
     Sync,
     /// Make, rename and remove files.
     Name,
+}
+
+impl Calls {
+    fn bit(self) -> i64 {
+        match self {
+            Calls::Write => 1,
+            Calls::Sync => 2,
+            Calls::Name => 4,
+        }
+    }
 }
 
 /// Where in a call a process ends. Only a write has a middle.
@@ -234,11 +246,6 @@ impl Control {
     /// When the orders cannot be written.
     pub fn kill_at(&self, calls: Calls, nth: u64, moment: Moment, pattern: &str) -> Result<()> {
         self.disarm()?;
-        let what = match calls {
-            Calls::Write => 1,
-            Calls::Sync => 2,
-            Calls::Name => 4,
-        };
         let when = match moment {
             Moment::Before => 0,
             Moment::After => 1,
@@ -246,26 +253,46 @@ impl Control {
         };
         self.set(Word::KillAt, i64::try_from(nth).unwrap_or(i64::MAX))?;
         self.set(Word::KillWhen, when)?;
-        self.set(Word::KillWhat, what)?;
+        self.set(Word::KillWhat, calls.bit())?;
         self.arm(pattern)
     }
 
-    /// Has syncs wait until [`Control::disarm`], on files as in [`Control::fail`].
+    /// Has calls wait until [`Control::disarm`], on files as in [`Control::fail`].
     ///
     /// # Errors
     /// When the orders cannot be written.
-    pub fn hold_syncs(&self, pattern: &str) -> Result<()> {
+    pub fn hold(&self, calls: &[Calls], pattern: &str) -> Result<()> {
         self.disarm()?;
-        self.set(Word::HoldSyncs, 1)?;
+        let bits = calls.iter().fold(0, |bits, calls| bits | calls.bit());
+        self.set(Word::HoldWhat, bits)?;
         self.arm(pattern)
     }
 
-    /// How many syncs had to wait so far.
+    /// Adds a delay to each sync until [`Control::disarm`].
+    ///
+    /// # Errors
+    /// When the orders cannot be written.
+    pub fn delay_syncs(&self, delay_ms: u32) -> Result<()> {
+        self.disarm()?;
+        self.set(Word::SyncDelay, delay_ms.into())?;
+        self.arm("")
+    }
+
+    /// Blocks writes to standard error until [`Control::disarm`], as a full pipe does.
+    ///
+    /// # Errors
+    /// When the orders cannot be written.
+    pub fn hold_log(&self) -> Result<()> {
+        self.disarm()?;
+        self.set(Word::HoldLog, 1)
+    }
+
+    /// How many calls were blocked or delayed so far.
     ///
     /// # Errors
     /// When the file cannot be read.
-    pub fn syncs_held(&self) -> Result<u64> {
-        self.get(Word::SyncsHeld)
+    pub fn calls_held(&self) -> Result<u64> {
+        self.get(Word::CallsHeld)
     }
 
     fn arm(&self, pattern: &str) -> Result<()> {
@@ -284,7 +311,9 @@ impl Control {
         for word in [
             Word::Armed,
             Word::KillWhat,
-            Word::HoldSyncs,
+            Word::HoldWhat,
+            Word::SyncDelay,
+            Word::HoldLog,
             Word::SyncErrno,
             Word::WriteErrno,
             Word::NameErrno,

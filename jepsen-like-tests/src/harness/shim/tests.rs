@@ -48,6 +48,7 @@ fn child() {
                     .unwrap();
             }
         }
+        "log" => std::io::stderr().write_all(b"a line").unwrap(),
         "clock" => {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
             let tick = std::time::Instant::now();
@@ -111,6 +112,20 @@ impl Place {
         String::from_utf8(output.stdout).unwrap()
     }
 
+    /// Runs the child, and releases it once a call of it waits. Returns what `look` saw meanwhile.
+    fn while_held<T>(&self, part: &str, look: impl FnOnce() -> T) -> T {
+        std::thread::scope(|scope| {
+            let child = scope.spawn(|| self.said(part));
+            while self.control.calls_held().unwrap() == 0 && !child.is_finished() {
+                std::thread::sleep(Duration::from_millis(5));
+            }
+            let (seen, is_finished) = (look(), child.is_finished());
+            self.control.disarm().unwrap();
+            assert!(!is_finished, "the child did not wait");
+            seen
+        })
+    }
+
     fn data(&self) -> PathBuf {
         self.directory.path().join("n1")
     }
@@ -159,6 +174,30 @@ fn a_process_ends_at_the_call_that_was_asked_for() {
         assert_eq!(place.content(), content);
         assert_eq!(place.control.counts().unwrap().kills, 1);
     }
+}
+
+#[test]
+fn a_held_write_happens_only_after_its_release() {
+    let place = Place::new();
+    place.control.hold(&[Calls::Write], "").unwrap();
+    assert_eq!(place.while_held("sync", || place.content()), "");
+    assert_eq!(place.content(), "one");
+}
+
+#[test]
+fn a_held_log_blocks_only_standard_error() {
+    let place = Place::new();
+    place.control.hold_log().unwrap();
+    place.said("sync");
+    place.while_held("log", || ());
+}
+
+#[test]
+fn each_sync_is_delayed() {
+    let place = Place::new();
+    place.control.delay_syncs(1).unwrap();
+    assert!(place.said("sync").contains("Ok(())\nOk(())"));
+    assert_eq!(place.control.calls_held().unwrap(), 2);
 }
 
 #[test]
