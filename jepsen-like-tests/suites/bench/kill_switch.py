@@ -35,6 +35,11 @@ def kill(c: Cluster, number: int) -> float:
     return milliseconds(post, c, path, None, c.seeds[number % 3])
 
 
+def term(c: Cluster) -> int:
+    """It rises with each election, also with one that fails."""
+    return max(int(c.status(node)["term"]) for node in c.seeds)
+
+
 def arm(c: Cluster, count: int) -> None:
     for number in range(count):
         c.flag(f"kill-{number}")
@@ -144,16 +149,18 @@ def main(settings: argparse.Namespace) -> None:
         "restore": lambda c: beside(c, restoring(c, flags), count),
         "schedule": lambda c: within_schedule(c, flags // 10, count),
     }
-    print("beside    idle ms  median ms  ratio   max ms  the load")
+    print("beside    idle ms  median ms  ratio   max ms  elections  the load")
     for name in settings.beside:
         with cluster() as c:
             arm(c, 4 * count)
             idle = statistics.median(paced(c, count))
             arm(c, count)
+            before = term(c)
             times, note = loads[name](c)
+            elections = term(c) - before
         median = statistics.median(times)
         figures = f"{idle:7.1f} {median:10.1f} {median / idle:6.1f} {max(times):8.1f}"
-        print(f"{name:9} {figures}  {note}", flush=True)
+        print(f"{name:9} {figures} {elections:10}  {note}", flush=True)
 
 
 if __name__ == "__main__":
