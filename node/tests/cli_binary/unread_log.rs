@@ -99,11 +99,17 @@ fn a_node_takes_a_kill_switch() {
 }
 
 #[test]
-fn a_relay_serves() {
+fn a_relay_follows_a_node_that_restarts() {
     let node = Single::with_flag();
     let relay = Unread::start(&format!("relay --url {}", node.url), free_address()).ready();
-    let snapshot = relay.get("/v1/environments/prod/snapshot").unwrap();
-    assert!(snapshot.contains("web/new:ui"), "{snapshot}");
+    // The relay's worker logs that it has lost the cluster.
+    let node = node.restart();
+    node.run("flag create coupons").exits(0);
+    node.run("flag enable coupons -e prod").exits(0);
+    eventually("the new flag on the relay", || {
+        let snapshot = relay.get("/v1/environments/prod/snapshot")?;
+        snapshot.contains("coupons").then_some(())
+    });
 }
 
 #[test]

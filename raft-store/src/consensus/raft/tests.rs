@@ -1,5 +1,7 @@
 //! A follower, with the test as its leader.
 
+mod workers;
+
 use super::*;
 use crate::consensus::rpc::{SnapshotChunk, SnapshotReply};
 use crate::consensus::state_machine::apply_to;
