@@ -90,6 +90,15 @@ fn generation(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("g{number:016}"))
 }
 
+/// Opens a generation directly. sled's threads keep its file locked for a moment after the last handle is dropped.
+fn open_sled(generation: &Path) -> sled::Db {
+    let file = fs::File::open(generation.join("db")).unwrap();
+    file.lock().unwrap();
+    // Closing would not be enough if another test has just forked, because the child shares the lock.
+    file.unlock().unwrap();
+    sled::Config::new().path(generation).open().unwrap()
+}
+
 fn copy_dir(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).unwrap() {
@@ -351,7 +360,7 @@ fn a_store_of_another_format_is_filled_anew() {
         history.record(1, entry(1));
         drop(history);
         let path = dir.path().join(format!("g{generation:016}"));
-        let db = sled::Config::new().path(path).open().unwrap();
+        let db = open_sled(&path);
         for key in ["m", "o"] {
             let mut value = db.get(key).unwrap().unwrap().to_vec();
             value[0] = format;
@@ -406,7 +415,7 @@ fn the_store_of_another_cluster_is_filled_anew() {
         .unwrap()
         .map(|entry| entry.unwrap().path());
     let newest = newest.filter(|path| path.is_dir()).max().unwrap();
-    let db = sled::Config::new().path(newest).open().unwrap();
+    let db = open_sled(&newest);
     let mut owner = db.get("o").unwrap().unwrap().to_vec();
     owner[7] ^= 1;
     db.insert("o", owner).unwrap();
@@ -428,32 +437,28 @@ fn framed(key: &[u8], body: &[u8]) -> Vec<u8> {
 fn records_that_went_missing_whole_are_noticed() {
     let store = seasoned();
     let lost = |generation: &Path| {
-        let db = sled::Config::new()
-            .path(generation)
-            .flush_every_ms(None)
-            .open()
-            .unwrap();
+        let db = open_sled(generation);
         let (key, _) = db.scan_prefix("v").nth(5).unwrap().unwrap();
         db.remove(key).unwrap();
         db.flush().unwrap();
     };
     assert!(damaged(store.path(), "a record is lost", lost));
     assert!(damaged(store.path(), "other totals", |generation| {
-        let db = sled::Config::new().path(generation).open().unwrap();
+        let db = open_sled(generation);
         let mut body = db.get("m").unwrap().unwrap()[5..].to_vec();
         body[24] ^= 1;
         db.insert("m", framed(b"m", &body)).unwrap();
         db.flush().unwrap();
     }));
     assert!(damaged(store.path(), "a body changed", |generation| {
-        let db = sled::Config::new().path(generation).open().unwrap();
+        let db = open_sled(generation);
         let (key, mut value) = db.scan_prefix("v").nth(5).unwrap().unwrap();
         value[7] ^= 1;
         db.insert(key, value).unwrap();
         db.flush().unwrap();
     }));
     assert!(damaged(store.path(), "the totals are lost", |generation| {
-        let db = sled::Config::new().path(generation).open().unwrap();
+        let db = open_sled(generation);
         db.remove("m").unwrap();
         db.flush().unwrap();
     }));
@@ -461,7 +466,7 @@ fn records_that_went_missing_whole_are_noticed() {
         store.path(),
         "a value under another's key",
         |generation| {
-            let db = sled::Config::new().path(generation).open().unwrap();
+            let db = open_sled(generation);
             let two: Vec<_> = db.scan_prefix("v").take(2).map(Result::unwrap).collect();
             db.insert(&two[0].0, &two[1].1).unwrap();
             db.flush().unwrap();

@@ -132,7 +132,8 @@ pub(super) fn wait_unlocked(db: &Path) -> io::Result<()> {
             Err(_) => return Ok(()),
         };
         match file.try_lock() {
-            Ok(()) => return Ok(()),
+            // Closing would not be enough if another thread has just forked, because the child shares the lock.
+            Ok(()) => return file.unlock(),
             Err(_) if start.elapsed() < UNLOCK_WAIT_MAX => {
                 std::thread::sleep(Duration::from_millis(5))
             }
