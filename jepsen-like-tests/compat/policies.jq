@@ -71,14 +71,18 @@ def subjects:
     } | with_entries(select(.value != null)))}),
     (("member-10000", "member-10001", "late-1", "late-2") | {subject_key: ., attributes: {}});
 
-# 60 new subjects of each variant. `$converted` gives how many of them have the outcome.
-def events($flag; $experiment; $batch; $converted): {events: [
-    ("on", "off") as $variant | range(60) as $n | "\($flag)-\($batch)-\($variant)-\($n)" as $subject
+# New subjects of each variant, by default 60. `$converted` gives how many of every 60 have the outcome.
+def events($flag; $experiment; $batch; $converted; $subjects): {events: [
+    ("on", "off") as $variant | range($subjects[$variant]) as $n | "\($flag)-\($batch)-\($variant)-\($n)" as $subject
     | {id: $subject, subject_key: $subject, flag: $flag, variant: $variant, experiment: $experiment},
-      (select($n < $converted[$variant]) | {id: ($subject + "-outcome"), subject_key: $subject, metric: "purchase"})
+      (select($n * 60 < $converted[$variant] * $subjects[$variant]) | {id: ($subject + "-outcome"), subject_key: $subject, metric: "purchase"})
 ]};
+def events($flag; $experiment; $batch; $converted): events($flag; $experiment; $batch; $converted; {on: 60, off: 60});
 
-# The same with a unit and attributes, which need 0.3.0. Two subjects share a unit.
+# Numbers of subjects that match a split. The smaller variant has 50.
+def subjects_at($percent): {on: $percent, off: (100 - $percent)} | (50 / ([.[]] | min)) as $scale | map_values(. * $scale | round);
+
+# Events with a unit and attributes, which need 0.3.0. Two subjects share a unit.
 def with_context: .events |= map(
     if .flag then ((.id / "-")[-1] | tonumber) as $n
         | . + {unit: "org \(.variant) \($n / 2 | floor)", attributes: {plan: (if $n < 30 then "free" else "pro \"✓\"" end)}}

@@ -36,7 +36,7 @@ store_event_details() {
     # The guard must go on ignoring these events, or it rolls back.
     in_browser=$(start_rollout in-browser --steps 10,100 --every 1h --guard purchase --min-subjects 50 --tolerate 5% --hold-max 7d)
     reaches "$in_browser" '.step == 1'
-    rollout_events in-browser "$in_browser" a '{on: 2, off: 48}' |
+    generate "events(\"in-browser\"; \"rollout-${in_browser#compat-}\"; \"a\"; {on: 2, off: 48})" |
         jq -c '.events += [.events[0] + {id: "with-context", flag: "by-org", experiment: "by-org", unit: "7", attributes: {plan: "free"}}]' \
             >browser-events
     as=tokens/browser api $compat/events "$(<browser-events)" | jq -e '.rejected == 0'

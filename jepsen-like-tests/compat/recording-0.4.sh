@@ -117,7 +117,9 @@ record_successor() {
     for host in web-1 web-2; do as_client $host "stream?client=$host" >/dev/null & done
     # The chosen host never reports the variant, so the rollout stays at this step.
     canary=$(start_rollout risky --canary 1 --steps 25,100 --every 5s --hold-max 7d)
-    eventually has_canary_host
+    # From 0.6.0 on, a canary first waits a minute for reports.
+    for _ in {1..4}; do eventually has_canary_host 2>/dev/null && break; done
+    has_canary_host
     note successor '{items}' predecessors
     note successor '{items}' $compat/kill-switches
     pointer=/value/canary note canary '.value.canary | {services, hosts, exposed, attempts}' "pending-changes/$canary"

@@ -1,4 +1,4 @@
-//! An upgrade that one node holds at the older feature level, and that is then taken back.
+//! An upgrade that is taken back. If the newer release has a higher feature level, one node holds the older one.
 
 use std::path::Path;
 
@@ -32,10 +32,10 @@ pub(crate) async fn there_and_back(
     work: Workloads<'_>,
 ) -> Result<()> {
     let level = supported_level(old)?;
-    // It stays set for the older release, which must ignore it.
-    cluster
-        .process(1)
-        .set_variable(HOLD, Some(level.to_string()));
+    // Without a new level, the way back must work for an operator who has prepared nothing.
+    let hold = (supported_level(new)? > level).then(|| level.to_string());
+    // It stays set for the older release, which must start with it.
+    cluster.process(1).set_variable(HOLD, hold);
     for binary in [new, old] {
         for at in 0..NODES {
             cluster.process(at).terminate()?;
@@ -63,5 +63,7 @@ pub(crate) async fn there_and_back(
         await_level(cluster, level).await?;
     }
     cluster.process(1).set_variable(HOLD, None);
-    tool::print("the held upgrade was taken back")
+    tool::print(format!(
+        "the upgrade was taken back, at feature level {level}"
+    ))
 }

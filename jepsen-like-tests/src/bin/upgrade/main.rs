@@ -3,8 +3,8 @@
 //! A node is asked to stop and is started with the newer binary on what it left; the next one's turn is
 //! when it is ready and clients went on for a while. What must hold: the newer release starts on that
 //! data and talks with the older one; what was acknowledged is there (I9) and everything is linearizable
-//! throughout (I1, I2); the feature level of the cluster does not rise before the last node knows it, and
-//! then does; at the end all nodes have one digest (I4), and every approval and event as it was written.
+//! throughout (I1, I2); the feature level of the cluster does not change before the last node is upgraded, and
+//! is then that of the newer release, which may be the same; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
 //! Rollouts run throughout, under leaders of both releases, and finish afterwards. No restart and no new feature level
 //! may change a subject's variant. The newer CLI edits flags through nodes of both releases.
@@ -78,7 +78,7 @@ struct Settings {
     /// The same, behind a relay that is upgraded after the nodes. The older release must be 0.4.0 or later
     #[arg(long, value_name = "PROGRAM")]
     relay_client: Vec<PathBuf>,
-    /// First upgrade with the feature level held, and return. The older release must be 0.5.0 or later
+    /// First upgrade and return, holding the feature level if it would rise. The older release must be 0.5.0 or later
     #[arg(long)]
     take_back: bool,
 
@@ -236,9 +236,11 @@ async fn upgrade(
         }
     }
     let at = NODES - 1;
-    let risen = supported_level(new)?;
-    await_level(cluster, risen).await?;
-    tool::print(format!("all nodes are upgraded, at feature level {risen}"))?;
+    let last_level = supported_level(new)?;
+    await_level(cluster, last_level).await?;
+    tool::print(format!(
+        "all nodes are upgraded, at feature level {last_level}"
+    ))?;
     policies.check_unchanged(cluster, at).await?;
     rollout.finish(cluster, at).await?;
     policies.finish(cluster, at).await?;

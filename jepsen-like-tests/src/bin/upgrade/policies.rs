@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::assignments::Assignments;
 use super::{NODES, STEP_MAX, send};
 
-/// The first step, one after each node, and one at the new feature level.
+/// The first step, one after each node, and one after the upgrade.
 const STEPS: [usize; NODES + 2] = [20, 40, 60, 80, 100];
 /// The flags with a running rollout.
 const RUNNING: [&str; 3] = ["guarded", "continued", "by-rule"];
@@ -93,7 +93,7 @@ impl Policies {
         ))
     }
 
-    /// Leaves all that the newer release stores differently once the level rises.
+    /// Leaves edits of the newer release in mid-life, for the older one to continue.
     pub(crate) async fn begin_while_held(&self, cluster: &Cluster) -> Result<()> {
         let cli = Cli::new(&self.new, cluster, 2);
         cli.edit("held-edit").await?;
