@@ -285,7 +285,14 @@ impl Rounds {
     async fn ask(&self, leader: &MemberStatus) -> Option<u64> {
         let since = self.unanswered_since.borrow().unwrap_or_else(Instant::now);
         self.unanswered_since.send_replace(Some(since));
-        let index = self.peers.read_index(leader, ROUND_MAX).await.ok()?;
+        let mut leaders = self.raft.leaders();
+        leaders.mark_unchanged();
+        let index = tokio::select! {
+            biased;
+            index = self.peers.read_index(leader, ROUND_MAX) => index.ok()?,
+            // A replaced leader may never answer, and that wait would count against its successor.
+            Ok(()) = leaders.changed() => return None,
+        };
         self.unanswered_since.send_replace(None);
         Some(index)
     }
