@@ -285,6 +285,7 @@ impl Admin {
             attempts_max: count.saturating_mul(ROUNDS_MAX),
             allows_slow_body: false,
             allows_hedging: true,
+            staleness_max: None,
         };
         let token = token.map(http1::bearer).transpose()?;
         let pool = Arc::new(Pool::new(endpoints, connector));
@@ -517,9 +518,9 @@ impl Admin {
         {
             let Some(next) = self.ask_again(outgoing, deadline).await else {
                 // Without a `delivery`, the caller would take the wait for a success.
-                let node = self.pool.endpoint(raw.endpoint).map(ToString::to_string);
-                let nodes = [json!({"name": node, "answers": false})];
-                let failed = json!({"delivery": {"for": ack, "complete": false, "nodes": nodes}});
+                let why = "no node responded to the wait";
+                let failed =
+                    json!({"delivery": {"for": ack, "complete": false, "unconfirmed": why}});
                 raw.take_delivery(failed.to_string().as_bytes(), false);
                 return raw;
             };

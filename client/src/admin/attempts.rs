@@ -45,6 +45,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ANSWER_TRUSTED_FOR: Duration = Duration::from_secs(1);
 /// The longest time for the readiness checks of all endpoints.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(4);
+/// A node that has lost its leader stays ready for its staleness bound, but a read there waits in vain.
+const CHECK_STALENESS_MAX: Duration = Duration::from_secs(2);
 
 /// The least time for another attempt.
 pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(100);
@@ -62,6 +64,8 @@ pub(crate) struct Limits {
     pub(crate) allows_slow_body: bool,
     /// Whether another endpoint may be tried while an attempt is open, if the request suits that.
     pub(crate) allows_hedging: bool,
+    /// A node that lags by more counts as unavailable.
+    pub(crate) staleness_max: Option<Duration>,
 }
 
 /// Endpoints and the connections to them.
@@ -93,6 +97,17 @@ pub(crate) struct RawAnswer {
     pub(crate) out_of_time: bool,
     /// The `ack` of the request, if this attempt left it out and asked only for the commit.
     pub(crate) skipped_ack: Option<String>,
+}
+
+impl RawAnswer {
+    fn staleness_ms(&self) -> Option<u64> {
+        self.headers
+            .get(HEADER_STALENESS_MS)?
+            .to_str()
+            .ok()?
+            .parse()
+            .ok()
+    }
 }
 
 /// What one attempt came to.
@@ -280,6 +295,7 @@ impl Pool {
                 timeout: (limits.timeout / 3).min(CHECK_TIME_MAX),
                 attempts_max: u32::try_from(self.len()).unwrap_or(u32::MAX),
                 allows_hedging: true,
+                staleness_max: Some(CHECK_STALENESS_MAX),
                 ..limits
             };
             let deadline = Instant::now() + limits.timeout;
@@ -301,9 +317,7 @@ impl Pool {
     }
 
     fn note_staleness(&self, answer: &RawAnswer) {
-        let staleness = answer.headers.get(HEADER_STALENESS_MS);
-        let staleness = staleness.and_then(|ms| ms.to_str().ok()?.parse::<u64>().ok());
-        let stalest = staleness.map_or(0, |ms| ms.saturating_add(1));
+        let stalest = answer.staleness_ms().map_or(0, |ms| ms.saturating_add(1));
         self.stalest.fetch_max(stalest, Ordering::Relaxed);
     }
 

@@ -223,7 +223,7 @@ async fn a_request_that_is_not_hedged_runs_once_on_a_ready_node() {
         (Method::POST, "/v1/cluster:transfer-leader"),
         (Method::GET, "/v1/flags/dark?min_version=13&wait=5s"),
     ] {
-        for (door, wanted) in [(Door::Swallows, 4), (Door::Stale, 3)] {
+        for (door, wanted) in [(Door::Swallows, 4), (Door::Stale, 3), (Door::Leaderless, 3)] {
             let (admin, _, mut requests) = three_nodes(door);
             let call = admin.request(method.clone(), path, HeaderMap::new(), None);
             let (answer, seconds) = timed(call, async || {

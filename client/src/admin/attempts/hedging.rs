@@ -10,11 +10,13 @@ use crate::net::http1::Outgoing;
 /// A longer body is a large transfer.
 const BODY_LEN_MAX: usize = 64 << 10;
 
-/// GETs are hedged, except these analyses and large transfers.
+/// GETs are hedged, except these waits, analyses and large transfers.
 const COSTLY_GETS: &[&str] = &[
     ops::CountExposures::SPEC.path,
+    ops::GetAllReceipts::SPEC.path,
     ops::GetExperimentResults::SPEC.path,
     ops::GetManifest::SPEC.path,
+    ops::GetReceipts::SPEC.path,
     ops::GetSnapshot::SPEC.path,
     ops::GetSnapshotAt::SPEC.path,
     ops::ListAudit::SPEC.path,
@@ -50,10 +52,8 @@ const SMALL_POSTS: &[Spec] = &[
 /// Whether a request may be hedged, provided that it may be repeated at all.
 pub(super) fn suits(outgoing: &Outgoing) -> bool {
     let (path, query) = split(&outgoing.path);
-    let is_slow = |parameter: &str| match parameter.split_once('=') {
-        Some(("dry_run", value)) => value != "false",
-        Some(("wait", value)) => value != "0ms",
-        _ => false,
+    let is_slow = |parameter: &str| {
+        matches!(parameter, "dry_run=true" | "live=true") || parameter.starts_with("wait=")
     };
     if outgoing.body.len() > BODY_LEN_MAX || query.split('&').any(is_slow) {
         return false;
@@ -124,7 +124,6 @@ mod tests {
         for line in [
             "GET /v1/cluster",
             "GET /v1/flags/snapshot",
-            "GET /v1/environments/e/receipts?wait=0ms",
             "PUT /v1/flags/f",
             "DELETE /v1/flags/f",
             "POST /v1/changes?ack=delivered&timeout=9s",
@@ -139,7 +138,8 @@ mod tests {
     #[test]
     fn waits_transfers_analyses_and_side_effects_are_not() {
         for line in [
-            "GET /v1/environments/e/receipts?version=3&wait=5000ms",
+            "GET /v1/flags/f/history?at=3&wait=5000ms",
+            "GET /v1/environments/e/receipts?ack=settled",
             "GET /v1/environments/e/snapshot",
             "GET /v1/environments/e/experiments/x/results?phase=2",
             "PUT /v1/flags/f?dry_run=true",

@@ -221,6 +221,9 @@ impl<'a> Race<'a> {
     fn end(&mut self, ended: OpenAttempt<'a>, outcome: Outcome) -> Option<RawAnswer> {
         self.turns.push_back(ended.turn);
         let attempt = match &outcome {
+            Ok(answer) if self.is_too_stale(answer) => {
+                Attempt::Answered(StatusCode::SERVICE_UNAVAILABLE)
+            }
             Ok(answer) => Attempt::of(answer),
             Err(NoAnswer::NotSent(_)) => Attempt::NotSent,
             Err(NoAnswer::Lost(_)) => Attempt::Lost,
@@ -254,6 +257,12 @@ impl<'a> Race<'a> {
             self.resume_at = (Instant::now() + self.pool.pause(self.tried)).min(self.deadline);
         }
         None
+    }
+
+    fn is_too_stale(&self, answer: &RawAnswer) -> bool {
+        let staleness = answer.staleness_ms().map(Duration::from_millis);
+        let both = staleness.zip(self.limits.staleness_max);
+        both.is_some_and(|(staleness, max)| staleness > max)
     }
 
     fn note_error(&mut self, number: u32, attempt: Attempt, error: &Error) {

@@ -67,6 +67,8 @@ pub enum Door {
     Open,
     /// Open, and the node tells probes that it is stale.
     Stale,
+    /// Open, and the node is still ready, but has had no leader for three seconds.
+    Leaderless,
     Refuses,
     /// Connecting never ends.
     Hangs,
@@ -150,7 +152,7 @@ impl Net {
                 });
                 return Ok(Box::new(client));
             }
-            Door::Open | Door::Stale => {}
+            Door::Open | Door::Stale | Door::Leaderless => {}
         }
         let (client, server) = tokio::io::duplex(64 << 10);
         self.opened.fetch_add(1, Ordering::SeqCst);
@@ -230,11 +232,13 @@ impl Net {
     fn answer_probe(&self, request: Request) {
         // The admin client names no purpose.
         assert!(request.query.get("for").is_none_or(|what| what == "stream"));
-        let status = match self.doors.lock().unwrap().get(&request.node) {
-            Some(Door::Stale) => 503,
-            _ => 200,
+        let (status, staleness) = match self.doors.lock().unwrap().get(&request.node) {
+            Some(Door::Stale) => (503, "20000"),
+            Some(Door::Leaderless) => (200, "3000"),
+            _ => (200, "100"),
         };
-        request.json(status, &[("pennon-version", "4")], "{}");
+        let headers = [("pennon-version", "4"), ("pennon-staleness-ms", staleness)];
+        request.json(status, &headers, "{}");
     }
 }
 
