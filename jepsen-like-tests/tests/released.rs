@@ -7,12 +7,15 @@ mod mid_life;
 mod mock;
 mod since_0_3;
 mod since_0_4;
+mod since_0_5;
 mod transcript;
+mod unfinished;
 mod v0_1;
 mod v0_2;
 mod v0_3;
 mod v0_4;
 mod v0_5;
+mod v0_6;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,6 +65,16 @@ impl Released {
             address: "127.0.0.1:1".into(),
             clock: None,
         }
+    }
+
+    /// Unpacks an archive for the cluster in this folder of it, which has its own token and time of recording.
+    fn unpack_cluster(commit: &'static str, folder: &str) -> Released {
+        let mut released = Released::unpack(commit);
+        for name in ["token", "recorded-at"] {
+            fs::copy(released.path(folder).join(name), released.path(name)).unwrap();
+        }
+        released.set_clock(Duration::ZERO);
+        released
     }
 
     /// Sets the node's wall clock to this long after the recording, so that tokens, schedules and

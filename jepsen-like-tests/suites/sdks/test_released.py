@@ -15,11 +15,12 @@ COMMITS = {
     "0.3.0": "0b47d679",
     "0.4.0": "d991aeac",
     "0.5.0": "b3288691",
+    "0.6.0": "869f8c9d",
 }
 # Today's client, the release, and its client that wrote the cache. Each pair of languages shares a format.
 CASES = [
     *product(["python", "node"], COMMITS, ["python", "js"]),
-    *product(["golang", "java"], ["0.3.0", "0.4.0", "0.5.0"], ["go", "java"]),
+    *product(["golang", "java"], ["0.3.0", "0.4.0", "0.5.0", "0.6.0"], ["go", "java"]),
 ]
 
 

@@ -1,4 +1,4 @@
-//! The policies that `compat/recording-mid-life.sh` stored with 0.5.0: running, kept and cancelled rollouts, early
+//! The policies that `compat/recording-mid-life.sh` stores with 0.5.0 and later: running, kept and cancelled rollouts, early
 //! disables, and waiting changes. Each subject must get the variant that the release served after the same commands.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,28 @@ use jepsen_like_tests::until;
 use serde_json::Value;
 
 use super::common::LATER;
-use super::{DEADLINE, Released, v0_5};
+use super::{DEADLINE, Released};
+
+/// Declares the tests of this module for one release.
+macro_rules! tests {
+    ($commit:ident) => {
+        super::common::tests!(mid_life, $commit:
+            the_recording_has_each_rollout_at_each_step
+            the_upgrade_changes_no_policy_and_no_variant
+            replaying_the_log_changes_no_policy_and_no_variant
+            a_recovery_from_the_backup_changes_no_variant
+            rollouts_advance_to_the_same_subjects_and_finish
+            a_cancel_returns_to_the_same_subjects
+            a_cancel_also_takes_back_the_steps_after_the_upgrade
+            keeping_a_rollout_moves_nobody
+            enabling_a_disabled_flag_serves_the_same_subjects
+            schedules_serve_the_same_subjects_when_due
+            requests_serve_the_same_subjects_once_approved
+            a_first_target_and_its_undo_keep_only_a_default_that_was_chosen
+        );
+    };
+}
+pub(super) use tests;
 
 /// The flags whose rollout is at the first of the steps 20, 40, 70 and 100.
 const RUNNING: [&str; 9] = [
@@ -30,15 +51,6 @@ const NEXT_STEP: Duration = Duration::from_secs(24 * 3600 + 10 * 60);
 /// For each flag, the variant of each subject.
 type Assignments = BTreeMap<String, Vec<Value>>;
 
-fn unpack() -> Released {
-    let mut released = Released::unpack(v0_5::COMMIT);
-    for name in ["token", "recorded-at"] {
-        fs::copy(released.path("mid-life").join(name), released.path(name)).unwrap();
-    }
-    released.set_clock(Duration::ZERO);
-    released
-}
-
 /// Waits for the node's own feature level, so that the commands of a test never race with the rise.
 async fn serve(released: &mut Released, data: &str) {
     released.serve(data).await;
@@ -50,8 +62,8 @@ async fn serve(released: &mut Released, data: &str) {
     risen.await.unwrap();
 }
 
-async fn open() -> Released {
-    let mut released = unpack();
+pub(super) async fn open(commit: &'static str) -> Released {
+    let mut released = Released::unpack_cluster(commit, "mid-life");
     serve(&mut released, "mid-life/data").await;
     released
 }
@@ -79,7 +91,7 @@ async fn served(released: &Released) -> Assignments {
 }
 
 /// Compares every flag with what the release served at this stage of the recording.
-async fn assert_serves(released: &Released, stage: &str) {
+pub(super) async fn assert_serves(released: &Released, stage: &str) {
     let served = served(released).await;
     let mut differences = Vec::new();
     let recorded = recorded(released, stage);
@@ -126,9 +138,8 @@ fn has_taken_effect(change: &Value) -> bool {
     change["state"] == "applied" || change["step"] == 1
 }
 
-#[test]
-fn the_recording_has_each_rollout_at_each_step() {
-    let released = Released::unpack(v0_5::COMMIT);
+pub(super) async fn the_recording_has_each_rollout_at_each_step(commit: &'static str) {
+    let released = Released::unpack(commit);
     let stages =
         ["cancelled", "stored", "at-40", "at-70", "at-100"].map(|stage| recorded(&released, stage));
     for flag in RUNNING {
@@ -143,34 +154,30 @@ fn the_recording_has_each_rollout_at_each_step() {
     }
 }
 
-#[tokio::test]
-async fn the_upgrade_changes_no_policy_and_no_variant() {
-    let released = open().await;
+pub(super) async fn the_upgrade_changes_no_policy_and_no_variant(commit: &'static str) {
+    let released = open(commit).await;
     assert_serves(&released, "stored").await;
     released.replay("mid-life").await;
     released.run("diff -f mid-life/export");
 }
 
-#[tokio::test]
-async fn replaying_the_log_changes_no_policy_and_no_variant() {
-    let mut released = unpack();
+pub(super) async fn replaying_the_log_changes_no_policy_and_no_variant(commit: &'static str) {
+    let mut released = Released::unpack_cluster(commit, "mid-life");
     fs::remove_dir_all(released.path("mid-life/data/state")).unwrap();
     serve(&mut released, "mid-life/data").await;
     assert_serves(&released, "stored").await;
     released.replay("mid-life").await;
 }
 
-#[tokio::test]
-async fn a_recovery_from_the_backup_changes_no_variant() {
-    let mut released = unpack();
+pub(super) async fn a_recovery_from_the_backup_changes_no_variant(commit: &'static str) {
+    let mut released = Released::unpack_cluster(commit, "mid-life");
     released.run("recover --backup mid-life/backup --data recovered");
     serve(&mut released, "recovered").await;
     assert_serves(&released, "stored").await;
 }
 
-#[tokio::test]
-async fn rollouts_advance_to_the_same_subjects_and_finish() {
-    let mut released = open().await;
+pub(super) async fn rollouts_advance_to_the_same_subjects_and_finish(commit: &'static str) {
+    let mut released = open(commit).await;
     for stage in ["at-40", "at-70", "at-100"] {
         on_each_rollout(&released, "advance");
         assert_serves(&released, stage).await;
@@ -185,33 +192,29 @@ async fn rollouts_advance_to_the_same_subjects_and_finish() {
     }
 }
 
-#[tokio::test]
-async fn a_cancel_returns_to_the_same_subjects() {
-    let released = open().await;
+pub(super) async fn a_cancel_returns_to_the_same_subjects(commit: &'static str) {
+    let released = open(commit).await;
     on_each_rollout(&released, "cancel");
     assert_serves(&released, "cancelled").await;
 }
 
-#[tokio::test]
-async fn a_cancel_also_takes_back_the_steps_after_the_upgrade() {
-    let released = open().await;
+pub(super) async fn a_cancel_also_takes_back_the_steps_after_the_upgrade(commit: &'static str) {
+    let released = open(commit).await;
     for action in ["advance", "advance", "cancel"] {
         on_each_rollout(&released, action);
     }
     assert_serves(&released, "cancelled").await;
 }
 
-#[tokio::test]
-async fn keeping_a_rollout_moves_nobody() {
-    let released = open().await;
+pub(super) async fn keeping_a_rollout_moves_nobody(commit: &'static str) {
+    let released = open(commit).await;
     on_each_rollout(&released, "cancel --keep");
     await_changes(&released, "running", |change| change["state"] == "applied").await;
     assert_serves(&released, "stored").await;
 }
 
-#[tokio::test]
-async fn enabling_a_disabled_flag_serves_the_same_subjects() {
-    let released = open().await;
+pub(super) async fn enabling_a_disabled_flag_serves_the_same_subjects(commit: &'static str) {
+    let released = open(commit).await;
     for flag in [
         "early-disable",
         "early-disable-targeted",
@@ -224,17 +227,15 @@ async fn enabling_a_disabled_flag_serves_the_same_subjects() {
     assert_serves(&released, "enabled").await;
 }
 
-#[tokio::test]
-async fn schedules_serve_the_same_subjects_when_due() {
-    let mut released = open().await;
+pub(super) async fn schedules_serve_the_same_subjects_when_due(commit: &'static str) {
+    let mut released = open(commit).await;
     released.set_clock(LATER);
     await_changes(&released, "scheduled", has_taken_effect).await;
     assert_serves(&released, "due").await;
 }
 
-#[tokio::test]
-async fn requests_serve_the_same_subjects_once_approved() {
-    let released = open().await;
+pub(super) async fn requests_serve_the_same_subjects_once_approved(commit: &'static str) {
+    let released = open(commit).await;
     for key in released.text("mid-life/requested").lines() {
         released.run(&format!(
             "pending approve {key} --yes --token-file mid-life/approver"
@@ -244,9 +245,10 @@ async fn requests_serve_the_same_subjects_once_approved() {
     assert_serves(&released, "approved").await;
 }
 
-#[tokio::test]
-async fn a_first_target_and_its_undo_keep_only_a_default_that_was_chosen() {
-    let released = open().await;
+pub(super) async fn a_first_target_and_its_undo_keep_only_a_default_that_was_chosen(
+    commit: &'static str,
+) {
+    let released = open(commit).await;
     for (flag, default) in [
         ("early-disable", "off"),
         ("early-disable-held", "off"),
@@ -263,22 +265,4 @@ async fn a_first_target_and_its_undo_keep_only_a_default_that_was_chosen() {
             assert_eq!(policy["value"]["default"]["variant"], default, "{flag}");
         }
     }
-}
-
-#[tokio::test]
-async fn stopping_the_guard_of_a_kept_rollout_moves_nobody() {
-    let released = open().await;
-    for flag in [
-        "kept-guarded",
-        "kept-guarded-rule",
-        "kept-guarded-continued",
-    ] {
-        let policy = released
-            .get(&format!("/v1/environments/compat/policies/{flag}"))
-            .await;
-        let mut rules = policy["value"]["rules"].as_array().unwrap().iter();
-        let guard = rules.find_map(|rule| rule.pointer("/serve/rollout/experiment/key")?.as_str());
-        released.run(&format!("experiment stop {} -e compat", guard.unwrap()));
-    }
-    assert_serves(&released, "stored").await;
 }

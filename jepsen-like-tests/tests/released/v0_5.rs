@@ -1,30 +1,30 @@
-//! The data of 0.5.0: feature level 13. The module `mid_life` tests its unfinished rollouts and edits.
+//! The data of 0.5.0: feature level 13.
 
-use super::common::open;
-use super::since_0_3::{PLACES, find};
+use super::mid_life::{self, assert_serves};
 
 pub(super) const COMMIT: &str = "b3288691";
 
 super::common::tests!(COMMIT);
 super::since_0_3::tests!(COMMIT);
 super::since_0_4::tests!(COMMIT);
+super::since_0_5::tests!(COMMIT);
+super::mid_life::tests!(COMMIT);
 
-/// The transcript `objects` compares these whole. This test fails if a recording lacks one.
+/// Later releases end the guard when a rollout is kept.
 #[tokio::test]
-async fn its_objects_of_level_13_are_listed() {
-    let released = open(COMMIT).await;
-    let tokens = released.get("/v1/tokens").await.to_string();
-    assert!(tokens.contains(r#""service":"billing""#), "{tokens}");
-    for (list, prefix, text) in [
-        ("environments", "unreviewed", "live_review"),
-        ("flags", "generated", "uuid"),
-        ("environments/compat/kill-switches", "restored", "Incident"),
-        ("environments/compat/experiments", "planned", "auto"),
+async fn stopping_the_guard_of_a_kept_rollout_moves_nobody() {
+    let released = mid_life::open(COMMIT).await;
+    for flag in [
+        "kept-guarded",
+        "kept-guarded-rule",
+        "kept-guarded-continued",
     ] {
-        let page = released.get(&format!("/v1/{list}?limit=1000")).await;
-        for place in PLACES {
-            let object = find(&page["items"], "key", &format!("{prefix}-{place}"));
-            assert!(object["value"].to_string().contains(text), "{object}");
-        }
+        let policy = released
+            .get(&format!("/v1/environments/compat/policies/{flag}"))
+            .await;
+        let mut rules = policy["value"]["rules"].as_array().unwrap().iter();
+        let guard = rules.find_map(|rule| rule.pointer("/serve/rollout/experiment/key")?.as_str());
+        released.run(&format!("experiment stop {} -e compat", guard.unwrap()));
     }
+    assert_serves(&released, "stored").await;
 }

@@ -1,0 +1,88 @@
+//! What `compat/recording-unfinished.sh` stores with 0.6.0 and later: a guarded rollout in mid-step, and an exported
+//! directory whose objects were then edited in the files and in the cluster.
+
+use std::process::Command;
+
+use serde_json::json;
+
+use super::Released;
+
+/// Declares the tests of this module for one release.
+macro_rules! tests {
+    ($commit:ident) => {
+        super::common::tests!(unfinished, $commit:
+            a_step_in_progress_keeps_its_subjects_and_completes
+            a_step_in_progress_is_rolled_back_on_harm
+            its_edited_export_merges_with_manual_changes
+            exporting_again_keeps_the_edits_of_its_files
+        );
+    };
+}
+pub(super) use tests;
+
+async fn open(commit: &'static str) -> Released {
+    let mut released = Released::unpack_cluster(commit, "unfinished");
+    released.serve("unfinished/data").await;
+    released
+}
+
+pub(super) async fn a_step_in_progress_keeps_its_subjects_and_completes(commit: &'static str) {
+    open(commit).await.replay("mid-step-healthy").await;
+}
+
+pub(super) async fn a_step_in_progress_is_rolled_back_on_harm(commit: &'static str) {
+    open(commit).await.replay("mid-step-harmful").await;
+}
+
+pub(super) async fn its_edited_export_merges_with_manual_changes(commit: &'static str) {
+    let released = open(commit).await;
+    let apply = "apply -f unfinished/files --yes";
+    let conflict = released.command(apply).output().unwrap();
+    assert_eq!(conflict.status.code(), Some(4), "{conflict:?}");
+    released.run(&format!("{apply} --keep"));
+    released.replay("applied-edits").await;
+
+    // The files changed the country to FR, and people changed the rest.
+    for (flag, is_enabled, country, plan) in [
+        ("in-file", true, "FR", "pro"),
+        ("in-cluster", true, "DE", "team"),
+        ("merged", true, "FR", "team"),
+        ("conflicting", true, "US", "pro"),
+        ("killed", false, "FR", "pro"),
+        ("trimmed", true, "FR", "team-11"),
+    ] {
+        let path = format!("/v1/environments/compat/policies/{flag}");
+        let policy = released.get(&path).await["value"].take();
+        assert_eq!(policy["enabled"], is_enabled, "{flag}");
+        assert_eq!(
+            policy["rules"][0]["when"][0]["values"],
+            json!([country]),
+            "{flag}"
+        );
+        assert_eq!(
+            policy["rules"][1]["when"][0]["values"],
+            json!([plan]),
+            "{flag}"
+        );
+    }
+}
+
+pub(super) async fn exporting_again_keeps_the_edits_of_its_files(commit: &'static str) {
+    let released = open(commit).await;
+    let export = released
+        .command("export -f unfinished/files")
+        .output()
+        .unwrap();
+    // The flag `conflicting` cannot be merged.
+    assert_eq!(export.status.code(), Some(4), "{export:?}");
+    let diff = Command::new("diff")
+        .args(["-ru", "exported-again", "files"])
+        .current_dir(released.path("unfinished"))
+        .output()
+        .unwrap();
+    assert!(
+        diff.status.success(),
+        "{}",
+        String::from_utf8_lossy(&diff.stdout)
+    );
+}
