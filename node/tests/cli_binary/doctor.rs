@@ -124,6 +124,42 @@ fn a_node_that_died_is_named_and_so_is_a_lost_majority() {
 }
 
 #[test]
+fn status_prefers_a_fresh_node_and_warns_without_one() {
+    let three = Three::new();
+    let mut nodes = [0, 1, 2].map(|n| three.start(n));
+    for node in &mut nodes {
+        node.says("is ready");
+    }
+    // The fresh node is a cluster of its own, because these tests cannot cut one node's links.
+    let fresh = Single::start();
+    let stale_url = three.url(0);
+    let pennon = |line: &str, urls: &str| {
+        let args = Vec::from_iter(line.split(' ').chain(["--url", urls]));
+        run(&args, &[])
+    };
+    for url in [&stale_url, &fresh.url] {
+        pennon("env put prod --value {}", url).exits(0);
+        pennon("flag create pay", url).exits(0);
+        pennon("flag enable pay --env prod", url).exits(0);
+    }
+    let [_stale, second, third] = nodes;
+    drop((second, third));
+    pennon("flag disable pay --env prod", &fresh.url).exits(0);
+
+    let status = "status pay --env prod";
+    eventually("a warning of the lag", || {
+        let said = pennon(status, &stale_url).prints("pay: enabled");
+        said.err.contains("a node that lags").then_some(())
+    });
+    let both = format!("{stale_url},{}", fresh.url);
+    eventually("the fresh node's answers", || {
+        let is_disabled = pennon(status, &both).out.contains("pay: disabled");
+        let is_healthy = pennon("cluster status", &both).code == Some(0);
+        (is_disabled && is_healthy).then_some(())
+    });
+}
+
+#[test]
 fn an_address_of_another_cluster_is_told() {
     let (one, other) = (Single::start(), Single::start());
     let urls = format!("{},{}", one.url, other.url);

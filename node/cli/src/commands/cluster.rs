@@ -216,8 +216,8 @@ async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(),
 }
 
 async fn once(asking: &Asking) -> Result<(), Failure> {
-    let cluster = asking.call(ops::GetCluster::new()).await?;
-    let relays = relays(asking).await;
+    let (cluster, answering) = asking.call_freshest(ops::GetCluster::new).await?;
+    let relays = relays(&answering).await;
     let mut json = with_true_releases(cluster.json());
     if !relays.is_empty() {
         json["relays"] = json!(relays);
@@ -242,13 +242,15 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         }
         let answer = tokio::select! {
             _ = signals.next() => return Ok(()),
-            answer = asking.call(ops::GetCluster::new()) => answer,
+            answer = asking.call_freshest(ops::GetCluster::new) => answer,
         };
         match answer {
-            Ok(cluster) if !asking.terminal.is_table() => {
+            Ok((cluster, _)) if !asking.terminal.is_table() => {
                 asking.terminal.item(&with_true_releases(cluster.json()))?
             }
-            Ok(cluster) => redraw(asking, &screen(asking, &cluster, &relays(asking).await))?,
+            Ok((cluster, answering)) => {
+                redraw(asking, &screen(asking, &cluster, &relays(&answering).await))?
+            }
             Err(failure) => redraw(asking, &failure.text())?,
         }
     }

@@ -21,6 +21,9 @@ use crate::output::terminal::{
 };
 use crate::remote::connection::Asking;
 
+/// A busy node or an election explains less lag than this.
+const WARNING_LAG: Duration = Duration::from_secs(5);
+
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -39,20 +42,28 @@ pub struct StatusCommand {
 /// `pennon status`.
 pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failure> {
     let env = &command.scope.env;
-    let response = match &command.flag {
+    let (response, asking) = match &command.flag {
         Some(flag) => {
-            let found = asking.call(ops::GetFlagStatus::new(env, flag)).await?;
-            found.map(|status| (flag_headline(&status), status.delivery))
+            let status = || ops::GetFlagStatus::new(env, flag);
+            let (found, asking) = asking.call_freshest(status).await?;
+            let response = found.map(|status| (flag_headline(&status), status.delivery));
+            (response, asking)
         }
         None => {
-            let found = asking.call(ops::GetStatus::new(env)).await?;
-            found.map(|status| {
+            let (found, asking) = asking.call_freshest(|| ops::GetStatus::new(env)).await?;
+            let response = found.map(|status| {
                 let (last, now) = (status.changed_at, status.version);
                 let headline = format!("{env}: last changed at version {last}, now at {now}");
                 (headline, status.delivery)
-            })
+            });
+            (response, asking)
         }
     };
+    if asking.has_lagged(WARNING_LAG) {
+        asking.terminal.note(
+            "warning: this answer is from a node that lags, so it may lack later changes; run pennon cluster status",
+        );
+    }
     let (headline, delivery) = &*response;
     if asking.terminal.is_table() {
         asking.terminal.line(shown(headline))?;
@@ -107,13 +118,21 @@ pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Fail
         match waited.r#for.as_str() {
             "applied" => asking.terminal.line(nodes(&waited.delivery))?,
             "settled" => {
-                people(asking, &waited.delivery)?;
+                let mut delivery = waited.delivery.clone();
+                // After a wait that has succeeded, a remaining time would read as a reason to wait on.
+                delivery.settled_in_ms.take_if(|_| waited.complete);
+                people(asking, &delivery)?;
                 asking.terminal.line(match waited.complete {
                     true => "settled: every streaming client has the change, has said goodbye or reports STALE",
                     false => "not settled within --timeout: a streaming client may still be FRESH without the change",
                 })?;
             }
             _ => people(asking, &waited.delivery)?,
+        }
+        if !waited.complete {
+            asking
+                .terminal
+                .line("the change is saved; only the wait for --ack has failed")?;
         }
     }
     match waited.complete {

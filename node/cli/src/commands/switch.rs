@@ -229,6 +229,7 @@ fn unconfirmed(failure: Failure) -> Failure {
     let is_explained = failure.is(Code::NoQuorum) || failure.is(Code::OutcomeUnknown);
     match failure.exit() {
         Exit::Unreachable | Exit::OutcomeUnknown if !is_explained => failure.hint(NEXT),
+        Exit::OutcomeUnknown => failure.hint("It is safe to repeat a disable."),
         _ => failure,
     }
 }

@@ -3,5 +3,6 @@
 pub mod connection;
 pub(crate) mod credentials;
 pub(crate) mod describe;
+mod freshest;
 pub mod hints;
 pub mod options;

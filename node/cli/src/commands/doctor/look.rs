@@ -116,7 +116,7 @@ fn nobody(given: Vec<Given>) -> Seen {
 }
 
 /// The address to ask about everything else: of the cluster that is found first, where a node knows of a leader; of
-/// several that do, one in the newest term.
+/// several that do, one in the newest term, and ready if any is.
 fn base(given: &[Given]) -> Option<usize> {
     let nodes = || {
         given
@@ -129,7 +129,10 @@ fn base(given: &[Given]) -> Option<usize> {
     // Of equal ones the last counts, which is the first that was given.
     let best = of_first.rev().max_by_key(|(_, one)| {
         let cluster = one.cluster.as_ref().ok();
-        cluster.map(|cluster| (cluster.leader.is_some(), cluster.term))
+        // A node that is cut off from its leader still names it, and would report its own lag as the cluster's.
+        let node = one.place.node.as_ref();
+        let is_ready = !node.is_ok_and(|node| matches!(node.ready, Ready::No(_)));
+        cluster.map(|cluster| (cluster.leader.is_some(), cluster.term, is_ready))
     });
     best.or_else(|| nodes().next()).map(|(at, _)| at)
 }

@@ -131,7 +131,7 @@ fn whereabouts(
                     member.name
                 ),
                 _ => format!(
-                    "Restart the node. If it is permanently lost, start a new node with \
+                    "Start the node, or if it runs, check its network and firewall. If it is permanently lost, start a new node with \
                      --learner, then: pennon cluster replace {} NEW",
                     member.name
                 ),

@@ -1,0 +1,50 @@
+//! Status reads. Any node answers them from its own state, so that they work without a quorum.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use pennon_client::admin::Response;
+use pennon_client::api::Operation;
+
+use super::connection::Asking;
+use crate::failure::Failure;
+
+/// A node that follows its leader lags by less.
+const LAG_MAX: Duration = Duration::from_secs(2);
+
+/// The wait for the other URLs. A node itself waits a second for members that do not answer.
+const OTHERS_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Asking {
+    /// Whether an answer came from a node that lagged by more than this.
+    pub(crate) fn has_lagged(&self, by: Duration) -> bool {
+        self.admin.staleness().is_some_and(|lag| lag > by)
+    }
+
+    /// Returns the answer of the first node, or if that lags, of the one that lags least; and a client for that node.
+    pub(crate) async fn call_freshest<O: Operation>(
+        &self,
+        operation: impl Fn() -> O,
+    ) -> Result<(Response<O::Response>, Asking), Failure> {
+        let first = self.call(operation()).await;
+        // A node that is cut off still answers at once, and would show a flag that was just disabled as enabled.
+        if self.has_lagged(LAG_MAX) && self.urls.len() > 1 {
+            let asked = self.urls.iter().map(async |url| {
+                // A URL that fails has no fresher answer. If all fail, the first answer stands.
+                let admin = self.admin_for(url, self.token.as_deref()).ok()?;
+                let hurried = admin.clone().with_timeout(self.timeout.min(OTHERS_TIMEOUT));
+                let response = hurried.call(operation()).await.ok()?;
+                Some((hurried.staleness()?, response, admin))
+            });
+            let answers = join_all(asked).await.into_iter().flatten();
+            if let Some((_, response, admin)) = answers.min_by_key(|(lag, ..)| *lag) {
+                let asking = Asking {
+                    admin,
+                    ..self.clone()
+                };
+                return Ok((response, asking));
+            }
+        }
+        Ok((first?, self.clone()))
+    }
+}
