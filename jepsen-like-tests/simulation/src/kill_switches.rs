@@ -103,7 +103,9 @@ impl Sender {
             let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
             let policy = json!({"enabled": true, "default": {"variant": "on"}});
             changes.push(json!({"op": "put", "kind": "flag", "key": key, "value": flag}));
-            changes.push(json!({"op": "put", "kind": "policy", "environment": ENVIRONMENT, "key": key, "value": policy}));
+            let mut put = json!({"op": "put", "kind": "policy", "key": key, "value": policy});
+            put["environment"] = ENVIRONMENT.into();
+            changes.push(put);
         }
         let changes = Value::Array(changes);
         while !self.post(0, &changes).await {

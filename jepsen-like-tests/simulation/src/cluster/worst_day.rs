@@ -142,6 +142,9 @@ impl Cluster {
         }
         let seed = self.visitor.roll();
         self.visit(leader, async move |node| node.check_slow_links(seed).await)?;
+        if self.leader() != Some(leader) {
+            return Err(Failure::new("a narrow link deposed the leader")); // I16
+        }
         let sent = (0..nodes).map(|to| self.universe.lock().net.link_mut(leader, to).queued_bytes);
         match sent.max().filter(|sent| *sent > SENT_MAX) {
             Some(sent) => Err(Failure::new(format!("a follower was sent {sent} bytes"))),

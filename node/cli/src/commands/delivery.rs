@@ -61,7 +61,8 @@ pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failur
     };
     if asking.has_lagged(WARNING_LAG) {
         asking.terminal.note(
-            "warning: this answer is from a node that lags, so it may lack later changes; run pennon cluster status",
+            "warning: this answer is from a node that lags, so it may lack later changes; \
+             run pennon cluster status",
         );
     }
     let (headline, delivery) = &*response;
@@ -123,8 +124,14 @@ pub fn report(asking: &Asking, waited: Option<WriteDelivery>) -> Result<(), Fail
                 delivery.settled_in_ms.take_if(|_| waited.complete);
                 people(asking, &delivery)?;
                 asking.terminal.line(match waited.complete {
-                    true => "settled: every streaming client has the change, has said goodbye or reports STALE",
-                    false => "not settled within --timeout: a streaming client may still be FRESH without the change",
+                    true => {
+                        "settled: every streaming client has the change, \
+                        has said goodbye or reports STALE"
+                    }
+                    false => {
+                        "not settled within --timeout: a streaming client \
+                        may still be FRESH without the change"
+                    }
                 })?;
             }
             _ => people(asking, &waited.delivery)?,

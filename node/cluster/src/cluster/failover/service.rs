@@ -28,7 +28,7 @@ impl fmt::Display for Cause {
             Self::Exited => write!(f, "has exited or restarted"),
             Self::Unanswered(time) => write!(
                 f,
-                "has not answered this node's reads for {} s (check its peer port)",
+                "has not answered this node's reads for {} s (check its peer port, and its links for packet loss)",
                 time.as_secs()
             ),
             Self::Stalled(time) => write!(

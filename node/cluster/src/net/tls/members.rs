@@ -66,8 +66,9 @@ impl Connect for MemberApiConnect {
                 // Other errors come from a member that is stopping.
                 if why.kind() == io::ErrorKind::InvalidData {
                     identity.complain(format!(
-                        "cannot check whether the member at {address} is fresh: {why}; its certificate must name \
-                         that host, and have a CA in --peer-ca or --outbound-ca-file"
+                        "cannot check whether the member at {address} is fresh: {why}; \
+                         its certificate must name that host, \
+                         and have a CA in --peer-ca or --outbound-ca-file"
                     ));
                 }
             })?;
