@@ -34,7 +34,7 @@ impl Control {
                     Fault::FrozenVolume,
                 ],
             ),
-            Control::HastyElections => leader_fails(600, [Fault::Kill]),
+            Control::HastyElections => leader_fails(2_000, [Fault::Filter(Filter::Outbound)]),
             Control::Pending(_) => Parameters {
                 seconds: 25,
                 pause: Duration::from_millis(400),
