@@ -323,6 +323,12 @@ impl Admin {
         self.pool.staleness()
     }
 
+    /// Whether any response came from a node that had lost its leader.
+    #[doc(hidden)]
+    pub fn has_lagged(&self) -> bool {
+        self.staleness().is_some_and(|lag| lag > attempts::LAG_MAX)
+    }
+
     /// Trusts the certificates in this PEM text for `https://` nodes, in the place of those that the
     /// operating system trusts.
     ///

@@ -45,8 +45,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const ANSWER_TRUSTED_FOR: Duration = Duration::from_secs(1);
 /// The longest time for the readiness checks of all endpoints.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(4);
-/// A node that has lost its leader stays ready for its staleness bound, but a read there waits in vain.
-const CHECK_STALENESS_MAX: Duration = Duration::from_secs(2);
+/// A node that follows its leader lags by less. One that has lost it stays ready for its whole staleness bound.
+pub(super) const LAG_MAX: Duration = Duration::from_secs(2);
 
 /// The least time for another attempt.
 pub(super) const ATTEMPT_MIN: Duration = Duration::from_millis(100);
@@ -295,7 +295,7 @@ impl Pool {
                 timeout: (limits.timeout / 3).min(CHECK_TIME_MAX),
                 attempts_max: u32::try_from(self.len()).unwrap_or(u32::MAX),
                 allows_hedging: true,
-                staleness_max: Some(CHECK_STALENESS_MAX),
+                staleness_max: Some(LAG_MAX),
                 ..limits
             };
             let deadline = Instant::now() + limits.timeout;

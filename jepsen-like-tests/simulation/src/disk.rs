@@ -255,6 +255,10 @@ impl Disk for SimDisk {
         Duration::from_millis(ms * (1 + late.max(0).unsigned_abs()))
     }
 
+    fn charges_each_sync(&self) -> bool {
+        true
+    }
+
     fn is_frozen(&self) -> bool {
         self.speed.lock().is_frozen
     }

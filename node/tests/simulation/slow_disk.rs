@@ -31,9 +31,10 @@ async fn a_node_with_a_slow_disk_has_a_change_as_soon_as_others() {
 #[tokio::test(start_paused = true)]
 async fn a_cluster_forms_with_syncs_of_400_ms() {
     let disks = Vec::from_iter((0..3).map(|_| MemoryDisk::new()));
-    disks
-        .iter()
-        .for_each(|disk| disk.set_sync_time(Duration::from_millis(400)));
+    for disk in &disks {
+        disk.charge_each_sync();
+        disk.set_sync_time(Duration::from_millis(400));
+    }
     let cluster = Cluster::on(disks, RaftOptions::default()).await;
     let written = cluster
         .core(0)
@@ -101,6 +102,7 @@ async fn a_deposed_leader_whose_disk_hangs_sends_callers_to_the_next_node() {
 async fn all_slow() -> (Cluster, usize) {
     let (cluster, leader, core) = Cluster::upgraded().await;
     for disk in &cluster.disks {
+        disk.charge_each_sync();
         disk.set_sync_time(Duration::from_secs(2));
     }
     version_of(&core.write(flag_on(1), WITHIN).await.unwrap());

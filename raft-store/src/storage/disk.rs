@@ -82,11 +82,17 @@ pub trait Disk: Send + Sync + 'static {
     /// The names may or may not be durable; do not retry.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
 
-    /// How long the log waits for each sync of its next round, [`Flushing::Inline`](crate::log::Flushing): a disk on which
+    /// How long the log lets its next round wait, [`Flushing::Inline`](crate::log::Flushing): a disk on which
     /// everything is done at once, because time stands still meanwhile, can say what syncing would have
     /// taken. Nothing on a disk that takes its time itself.
     fn sync_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// Whether [`Disk::sync_time`] is the time of each sync, of which a round makes up to three.
+    #[doc(hidden)]
+    fn charges_each_sync(&self) -> bool {
+        false
     }
 
     /// Whether a simulated disk completes no write at present. See [`Disk::sync_time`].

@@ -318,8 +318,7 @@ async fn a_disk_that_takes_its_time_has_nothing_until_it_says_so() {
     let (done, vote_told) = answer();
     log.save_vote(vote(3), done);
     assert_eq!(log.read(0, 9, 1000).unwrap().len(), 1, "readable at once");
-    // The vote takes two syncs, and the entry one.
-    tokio::time::sleep(Duration::from_millis(29)).await;
+    tokio::time::sleep(Duration::from_millis(9)).await;
     assert!(entry_told.try_recv().is_err() && vote_told.try_recv().is_err());
     assert_eq!((left().last, left().vote), (None, None)); // I9
     tokio::time::sleep(Duration::from_millis(2)).await;

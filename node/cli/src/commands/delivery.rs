@@ -21,9 +21,6 @@ use crate::output::terminal::{
 };
 use crate::remote::connection::Asking;
 
-/// A busy node or an election explains less lag than this.
-const WARNING_LAG: Duration = Duration::from_secs(5);
-
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -59,7 +56,7 @@ pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failur
             (response, asking)
         }
     };
-    if asking.has_lagged(WARNING_LAG) {
+    if asking.admin.has_lagged() {
         asking.terminal.note(
             "warning: this answer is from a node that lags, so it may lack later changes; \
              run pennon cluster status",
@@ -325,8 +322,15 @@ fn row(laggard: &Laggard) -> Vec<Cell> {
         // A short-lived client can leave before its first receipt.
         or_dash((laggard.version != Version::ZERO).then(|| laggard.version.to_string())).into(),
         or_dash(laggard.last_seen.map(|time| seconds(time) + " ago")).into(),
-        or_dash(laggard.fresh_for.map(seconds)).into(),
+        or_dash(laggard.fresh_for.map(stale_in)).into(),
     ]
+}
+
+fn stale_in(time: Duration) -> String {
+    match time.is_zero() {
+        true => "already".to_owned(),
+        false => seconds(time),
+    }
 }
 
 fn seconds(time: Duration) -> String {

@@ -9,18 +9,10 @@ use pennon_client::api::Operation;
 use super::connection::Asking;
 use crate::failure::Failure;
 
-/// A node that follows its leader lags by less.
-const LAG_MAX: Duration = Duration::from_secs(2);
-
 /// The wait for the other URLs. A node itself waits a second for members that do not answer.
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Asking {
-    /// Whether an answer came from a node that lagged by more than this.
-    pub(crate) fn has_lagged(&self, by: Duration) -> bool {
-        self.admin.staleness().is_some_and(|lag| lag > by)
-    }
-
     /// Returns the answer of the first node, or if that lags, of the one that lags least; and a client for that node.
     pub(crate) async fn call_freshest<O: Operation>(
         &self,
@@ -28,7 +20,7 @@ impl Asking {
     ) -> Result<(Response<O::Response>, Asking), Failure> {
         let first = self.call(operation()).await;
         // A node that is cut off still answers at once, and would show a flag that was just disabled as enabled.
-        if self.has_lagged(LAG_MAX) && self.urls.len() > 1 {
+        if self.admin.has_lagged() && self.urls.len() > 1 {
             let asked = self.urls.iter().map(async |url| {
                 // A URL that fails has no fresher answer. If all fail, the first answer stands.
                 let admin = self.admin_for(url, self.token.as_deref()).ok()?;

@@ -225,13 +225,24 @@ impl RecoverCommand {
             }
         };
         terminal.line(old_nodes)?;
-        terminal.line(format!(
-            "  1. Start the node {} on {}, at an address that clients use.\n  \
-             2. Start the others with empty directories. Without autopilot, give them --learner \
+        let (name, data) = (&self.name, self.data.display());
+        let first_step =
+            format!("Start the node {name} on {data}, at an address that clients use.");
+        let mut steps = vec![first_step.as_str()];
+        if self.replace.is_some() {
+            steps.push(
+                "Start each other node once on its old data. It stops by itself, and pennon doctor \
+                 names the kill switches that only it had.",
+            );
+        }
+        steps.push(
+            "Start the others with empty directories. Without autopilot, give them --learner \
              and run pennon cluster add NAME.",
-            self.name,
-            self.data.display()
-        ))
+        );
+        for (number, step) in (1..).zip(steps) {
+            terminal.line(format!("  {number}. {step}"))?;
+        }
+        Ok(())
     }
 }
 

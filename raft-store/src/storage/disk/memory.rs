@@ -122,6 +122,7 @@ struct State {
     capacity: Option<u64>,
     out_of_files: bool,
     sync_time: Duration,
+    charges_each_sync: bool,
 }
 
 /// A disk in memory. Clones share it.
@@ -164,6 +165,7 @@ impl MemoryDisk {
             capacity: None,
             out_of_files: false,
             sync_time: Duration::ZERO,
+            charges_each_sync: false,
         };
         MemoryDisk {
             state: Arc::new(Mutex::new(state)),
@@ -217,6 +219,12 @@ impl MemoryDisk {
     /// Says how long syncing takes; see [`Disk::sync_time`].
     pub fn set_sync_time(&self, time: Duration) {
         self.lock().sync_time = time;
+    }
+
+    /// Charges that time for each sync instead of each round, as a real disk does.
+    #[doc(hidden)]
+    pub fn charge_each_sync(&self) {
+        self.lock().charges_each_sync = true;
     }
 
     /// Returns what all files that have a name hold together, in bytes.
@@ -699,6 +707,10 @@ impl Disk for MemoryDisk {
 
     fn sync_time(&self) -> Duration {
         self.lock().sync_time
+    }
+
+    fn charges_each_sync(&self) -> bool {
+        self.lock().charges_each_sync
     }
 
     fn free_bytes(&self) -> io::Result<Option<u64>> {

@@ -68,6 +68,11 @@ impl Files {
         self.disk.is_frozen()
     }
 
+    /// See [`Disk::charges_each_sync`].
+    pub(crate) fn charges_each_sync(&self) -> bool {
+        self.disk.charges_each_sync()
+    }
+
     /// See [`Disk::sync_time`].
     pub(crate) fn sync_time(&self) -> Duration {
         self.disk.sync_time()

@@ -267,7 +267,7 @@ impl Shared {
     async fn wait_for_syncs(&self, first: Duration) {
         tokio::time::sleep(first).await;
         let mut waited = 1;
-        while waited < self.lock().syncs_queued() {
+        while self.files.charges_each_sync() && waited < self.lock().syncs_queued() {
             tokio::time::sleep(self.files.sync_time()).await;
             waited += 1;
         }

@@ -260,7 +260,10 @@ fn voters(cluster: &Cluster) -> Option<Finding> {
         ),
     };
     let todo = match voters {
-        1 | 2 => "Three voters tolerate one failure: pennon cluster add NAME.",
+        1 | 2 => {
+            "Three voters tolerate one failure. Start another node, and without autopilot run: \
+             pennon cluster add NAME."
+        }
         _ => "Use an odd number of voters: pennon cluster add NAME, pennon cluster demote NAME.",
     };
     Some(Finding::new(State::Warning, "voters", text).todo(todo))

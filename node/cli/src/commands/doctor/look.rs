@@ -117,7 +117,7 @@ fn nobody(given: Vec<Given>) -> Seen {
 
 /// The address to ask about everything else: of the cluster that is found first, where a node knows of a leader; of
 /// several that do, one in the newest term, and ready if any is.
-fn base(given: &[Given]) -> Option<usize> {
+pub(super) fn base(given: &[Given]) -> Option<usize> {
     let nodes = || {
         given
             .iter()

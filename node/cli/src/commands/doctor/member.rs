@@ -131,8 +131,8 @@ fn whereabouts(
                     member.name
                 ),
                 _ => format!(
-                    "Start the node, or if it runs, check its network and firewall. If it is permanently lost, start a new node with \
-                     --learner, then: pennon cluster replace {} NEW",
+                    "Start the node, or if it runs, check its network and firewall. If it is permanently lost, start a new node. \
+                     Without autopilot, give it --learner, then: pennon cluster replace {} NEW",
                     member.name
                 ),
             };

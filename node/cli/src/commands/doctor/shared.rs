@@ -16,7 +16,7 @@ use crate::failure::{Exit, Failure};
 use crate::remote::connection::{Asking, decode};
 
 pub(super) const WEBHOOKS_UNCHECKED: &str =
-    "webhooks were not checked: it needs a quorum and an admin token";
+    "webhooks were not checked: reading them needs a quorum and an admin token";
 const POLICIES_UNCHECKED: &str =
     "policies were not checked: reading them needs a quorum and a writer or admin token";
 const EVENTS_UNCHECKED: &str =

@@ -95,6 +95,14 @@ fn well() -> Seen {
     }
 }
 
+#[test]
+fn a_ready_node_is_asked_rather_than_a_first_one_that_is_cut_off() {
+    let mut given = well().given;
+    assert_eq!(super::super::look::base(&given), Some(0));
+    given[0].place.node.as_mut().unwrap().ready = Ready::No("it is stale".to_owned());
+    assert_eq!(super::super::look::base(&given), Some(1));
+}
+
 fn refusal(status: impl Into<Option<u16>>, why: &str) -> Refusal {
     Refusal {
         status: status.into(),
