@@ -87,7 +87,16 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(30);
 fn tune(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
-    rustix::net::sockopt::set_tcp_user_timeout(stream, UNACKNOWLEDGED_MAX.as_millis() as u32)?;
+    {
+        use rustix::net::sockopt;
+        sockopt::set_tcp_user_timeout(stream, UNACKNOWLEDGED_MAX.as_millis() as u32)?;
+        // That timeout needs something sent. An idle connection that the other side gave up during a partition would
+        // stay open here forever, and enough of them would use up the listener's limit.
+        sockopt::set_socket_keepalive(stream, true)?;
+        // Three probes fit into the timeout, so one that is lost closes nothing.
+        sockopt::set_tcp_keepidle(stream, UNACKNOWLEDGED_MAX / 2)?;
+        sockopt::set_tcp_keepintvl(stream, UNACKNOWLEDGED_MAX / 6)?;
+    }
     Ok(())
 }
 
@@ -582,6 +591,9 @@ mod tests {
         tune(&stream).unwrap();
         let longest = rustix::net::sockopt::tcp_user_timeout(&stream).unwrap();
         assert_eq!(longest, 30_000);
+        assert!(rustix::net::sockopt::socket_keepalive(&stream).unwrap());
+        let idle = rustix::net::sockopt::tcp_keepidle(&stream).unwrap();
+        assert_eq!(idle, Duration::from_secs(15));
     }
 
     #[cfg(target_os = "linux")]
