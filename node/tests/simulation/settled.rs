@@ -180,6 +180,20 @@ async fn it_waits_for_the_clients_of_a_relay_that_has_stopped() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_process_that_said_goodbye_is_no_laggard_although_one_with_its_id_was_killed() {
+    let (cluster, ..) = Cluster::upgraded().await;
+    let _killed = client(&cluster, "n1").await;
+    cluster.network.cut("web", true);
+    pause(15).await;
+    let successor = builder(&cluster, "other-host", "n1").client_id("web");
+    successor.seed(2).connect().await.unwrap().close().await;
+    let receipt = disable(admin(&cluster, &NODES).with_ack_settled()).await;
+    assert!(receipt.complete);
+    assert_eq!(receipt.delivery.laggards.unwrap_or_default(), []);
+    assert_eq!(receipt.delivery.absent.unwrap().probably_exited, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn it_does_not_wait_for_clients_that_said_goodbye_or_only_poll() {
     for server in ["n1", "relay"] {
         let (mut cluster, ..) = Cluster::upgraded().await;

@@ -78,6 +78,14 @@ impl Census {
         }
     }
 
+    /// The clients that have said goodbye.
+    pub(crate) fn left(&self) -> BTreeSet<(&EnvironmentKey, &ClientKey)> {
+        self.clients()
+            .filter(|client| client.state == ClientState::Left)
+            .map(|client| (client.environment(), client.client_key()))
+            .collect()
+    }
+
     /// The clients that have said goodbye, or have never had a stream.
     pub(crate) fn left_or_only_polling(&self) -> BTreeSet<(&EnvironmentKey, &ClientKey)> {
         // A goodbye is final, but a missing member may know of a stream.

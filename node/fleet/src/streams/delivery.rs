@@ -204,10 +204,14 @@ impl Findings {
 
     /// Takes out the laggards that have said goodbye.
     pub fn remove_goodbyes(&mut self, census: &Census) {
-        let have_left = census.with_goodbyes(&self.laggard_ids());
+        // A member names each process. A relay names only ids, and any process with that id may be meant.
+        let by_process = self.unsettled.goodbyes(census);
+        let by_id = census.with_goodbyes(&self.laggard_ids());
         self.delivery.laggards.retain(|one| {
-            one.lag != Lag::Disconnected
-                || !have_left.contains(&(&one.environment, one.id.as_str()))
+            let (environment, id) = (&one.environment, one.id.as_str());
+            let has_left = by_process.get(&(environment, id, one.node.as_str())) == Some(&true)
+                || by_id.contains(&(environment, id));
+            one.lag != Lag::Disconnected || !has_left
         });
     }
 

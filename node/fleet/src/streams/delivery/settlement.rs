@@ -3,6 +3,8 @@
 //! Unlike [`Delivery::settled_ms`](super::Delivery::settled_ms), this leaves out the clients that only poll, run on
 //! demand or have said goodbye. Where a node or relay of an earlier release cannot tell them apart, they count.
 
+use std::collections::BTreeMap;
+
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::evaluators::evaluators;
@@ -36,8 +38,15 @@ impl Target<'_> {
 pub(super) struct Unsettled {
     /// The longest time among those that the roster cannot rule out.
     longest_ms: u64,
-    /// The named clients without a stream, each with its time. The roster knows which of them matter.
-    disconnected: Vec<(EnvironmentKey, ClientKey, u64)>,
+    /// The named clients without a stream. The roster knows which of them matter.
+    disconnected: Vec<Disconnected>,
+}
+
+struct Disconnected {
+    environment: EnvironmentKey,
+    key: ClientKey,
+    node: String,
+    fresh_ms: u64,
 }
 
 impl Unsettled {
@@ -79,8 +88,12 @@ impl Unsettled {
             if client.connected {
                 self.extend_to(fresh_ms);
             } else if fresh_ms > 0 {
-                let environment = target.environment.clone();
-                self.disconnected.push((environment, key, fresh_ms));
+                self.disconnected.push(Disconnected {
+                    environment: target.environment.clone(),
+                    key,
+                    node: client.node,
+                    fresh_ms,
+                });
             }
         }
     }
@@ -103,8 +116,23 @@ impl Unsettled {
 
     /// Whether the roster can shorten the wait.
     pub(super) fn needs_roster(&self) -> bool {
-        let mut times = self.disconnected.iter();
-        times.any(|(.., fresh_ms)| *fresh_ms > self.longest_ms)
+        let mut clients = self.disconnected.iter();
+        clients.any(|one| one.fresh_ms > self.longest_ms)
+    }
+
+    /// By environment, client id and member: whether all of the disconnected processes have said goodbye.
+    pub(super) fn goodbyes(
+        &self,
+        census: &Census,
+    ) -> BTreeMap<(&EnvironmentKey, &str, &str), bool> {
+        let left = census.left();
+        let mut have_left = BTreeMap::new();
+        for one in &self.disconnected {
+            let laggard = (&one.environment, one.key.id(), one.node.as_str());
+            *have_left.entry(laggard).or_insert(true) &=
+                left.contains(&(&one.environment, &one.key));
+        }
+        have_left
     }
 
     /// The milliseconds until none of them can be `FRESH`. Without a roster, every disconnected client counts.
@@ -113,7 +141,7 @@ impl Unsettled {
         let awaited = self
             .disconnected
             .iter()
-            .filter(|(environment, key, _)| !exempt.contains(&(environment, key)));
-        awaited.fold(self.longest_ms, |longest, (.., ms)| longest.max(*ms))
+            .filter(|one| !exempt.contains(&(&one.environment, &one.key)));
+        awaited.fold(self.longest_ms, |longest, one| longest.max(one.fresh_ms))
     }
 }
