@@ -323,10 +323,14 @@ impl Admin {
         self.pool.staleness()
     }
 
+    /// A node that follows its leader lags by less.
+    #[doc(hidden)]
+    pub const LAG_MAX: Duration = attempts::LAG_MAX;
+
     /// Whether any response came from a node that had lost its leader.
     #[doc(hidden)]
     pub fn has_lagged(&self) -> bool {
-        self.staleness().is_some_and(|lag| lag > attempts::LAG_MAX)
+        self.staleness().is_some_and(|lag| lag > Self::LAG_MAX)
     }
 
     /// Trusts the certificates in this PEM text for `https://` nodes, in the place of those that the

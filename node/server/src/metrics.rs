@@ -120,6 +120,7 @@ pub struct Metrics {
     pub(crate) propagation: Histogram,
     /// The part of the latest ones that was slow: each write takes a thousandth of the way to what it was.
     slow_writes: Value,
+    last_write_seconds: Value,
     /// By what they are for.
     certificates: Family<Labels<1>, Value>,
     failed_reloads: Family<Labels<1>, Value>,
@@ -133,6 +134,7 @@ impl Default for Metrics {
             log_writes: times(),
             propagation: times(),
             slow_writes: Value::default(),
+            last_write_seconds: Value::default(),
             certificates: Family::default(),
             failed_reloads: Family::default(),
         }
@@ -158,6 +160,7 @@ impl Metrics {
     /// Counts a write to the log, with its sync.
     pub(crate) fn log_written(&self, took: Duration) {
         self.log_writes.observe(took.as_secs_f64());
+        self.last_write_seconds.set(took.as_secs_f64());
         let slow = truth(took > WRITE_MAX);
         let part = self.slow_writes.get(); // Only the log's own thread changes it.
         self.slow_writes.set(part + (slow - part) / LATEST);
@@ -206,6 +209,11 @@ impl Metrics {
             "pennon_log_slow_writes_ratio",
             "Fraction of roughly the last 1,000 log writes that took more than 0.1 s",
             self.slow_writes.clone(),
+        );
+        page.0.register(
+            "pennon_log_last_write_seconds",
+            "Duration of the latest log write, with its sync",
+            self.last_write_seconds.clone(),
         );
         page.0.register(
             "pennon_certificate_expiry_timestamp_seconds",

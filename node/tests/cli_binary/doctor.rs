@@ -151,7 +151,10 @@ fn status_prefers_a_fresh_node_and_warns_without_one() {
         let said = pennon(status, &stale_url).prints("pay: enabled");
         said.err.contains("a node that lags").then_some(())
     });
+    let clients = "clients --env prod";
+    assert!(pennon(clients, &stale_url).err.contains("a node that lags"));
     let both = format!("{stale_url},{}", fresh.url);
+    assert_eq!(pennon(clients, &both).out, pennon(clients, &fresh.url).out);
     eventually("the fresh node's answers", || {
         let is_disabled = pennon(status, &both).out.contains("pay: disabled");
         let is_healthy = pennon("cluster status", &both).code == Some(0);

@@ -766,6 +766,7 @@ async fn prometheus_reads_what_a_node_counts_and_how_it_is() {
         "pennon_complains 0.0",
         "pennon_objects{kind=\"flag\"} 2.0",
         &format!("pennon_version {version}.0"),
+        "# TYPE pennon_log_last_write_seconds gauge",
         "# TYPE pennon_log_slow_writes_ratio gauge",
         "# TYPE pennon_node_info gauge",
         "# TYPE process_cpu_seconds_total counter",

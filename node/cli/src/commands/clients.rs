@@ -100,13 +100,14 @@ impl ClientsCommand {
         }
         let mut last = None;
         loop {
-            let list = ops::ListClients::new(env);
-            let found = asking.call(list).await?.into_inner();
+            let (found, answering) = asking.call_freshest(|| ops::ListClients::new(env)).await?;
+            let found = found.into_inner();
             let mut compared = found.clone();
             for client in compared.items.iter_mut().chain(&mut compared.others) {
                 client.last_seen_at = None;
             }
             if last.replace(compared) != last {
+                answering.warn_of_lag();
                 print_clients(asking, &found)?;
             }
             if !self.watch {

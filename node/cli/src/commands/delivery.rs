@@ -56,12 +56,7 @@ pub async fn status(command: StatusCommand, asking: Asking) -> Result<(), Failur
             (response, asking)
         }
     };
-    if asking.admin.has_lagged() {
-        asking.terminal.note(
-            "warning: this answer is from a node that lags, so it may lack later changes; \
-             run pennon cluster status",
-        );
-    }
+    asking.warn_of_lag();
     let (headline, delivery) = &*response;
     if asking.terminal.is_table() {
         asking.terminal.line(shown(headline))?;

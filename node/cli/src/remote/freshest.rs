@@ -13,6 +13,16 @@ use crate::failure::Failure;
 const OTHERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Asking {
+    /// Warns if an answer came from a node that lags.
+    pub(crate) fn warn_of_lag(&self) {
+        if self.admin.has_lagged() {
+            self.terminal.note(
+                "warning: this answer is from a node that lags, so it may lack later changes; \
+                 run pennon cluster status",
+            );
+        }
+    }
+
     /// Returns the answer of the first node, or if that lags, of the one that lags least; and a client for that node.
     pub(crate) async fn call_freshest<O: Operation>(
         &self,

@@ -79,6 +79,14 @@ fn address(given: &Given, first: Option<(&str, &str)>) -> Finding {
     }
     let name = node.numbers.about("node").unwrap_or("a node");
     if let (Some(_), None, Ready::No(why)) = (first, given.cluster_id(), &node.ready) {
+        // Only its metrics can show that it has no cluster.
+        if node.numbers.about("node").is_none() {
+            let text = format!("{url}: {name} responds but is not ready: {why}");
+            return Finding::new(State::Bad, CHECK, text).todo(
+                "Its metrics did not arrive either. Check its links, also for the \
+                 loss of large packets.",
+            );
+        }
         let text = format!("{url}: {name} responds but has not joined a cluster: {why}");
         return Finding::new(State::Bad, CHECK, text);
     }

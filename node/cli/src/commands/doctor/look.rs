@@ -116,7 +116,7 @@ fn nobody(given: Vec<Given>) -> Seen {
 }
 
 /// The address to ask about everything else: of the cluster that is found first, where a node knows of a leader; of
-/// several that do, one in the newest term, and ready if any is.
+/// several that do, one in the newest term, and ready and fresh if any is.
 pub(super) fn base(given: &[Given]) -> Option<usize> {
     let nodes = || {
         given
@@ -132,7 +132,9 @@ pub(super) fn base(given: &[Given]) -> Option<usize> {
         // A node that is cut off from its leader still names it, and would report its own lag as the cluster's.
         let node = one.place.node.as_ref();
         let is_ready = !node.is_ok_and(|node| matches!(node.ready, Ready::No(_)));
-        cluster.map(|cluster| (cluster.leader.is_some(), cluster.term, is_ready))
+        let lag = node.ok().and_then(Node::lag);
+        let is_fresh = lag.is_some_and(|lag| lag <= Admin::LAG_MAX);
+        cluster.map(|cluster| (cluster.leader.is_some(), cluster.term, is_ready, is_fresh))
     });
     best.or_else(|| nodes().next()).map(|(at, _)| at)
 }

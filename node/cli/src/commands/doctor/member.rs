@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use jiff::Timestamp;
-use pennon_client::admin::{Cluster, Member};
+use pennon_client::admin::{Admin, Cluster, Member};
 use pennon_editing::limits::WRITE_MAX;
 use pennon_editing::limits::is_everywhere;
 use pennon_editing::version::release;
@@ -24,6 +24,10 @@ const FREE_ENOUGH: f64 = 2.0;
 
 /// The part of the latest writes to the log that may be slow.
 const SLOW_PART_MAX: f64 = 0.01;
+
+/// A single write to the log that takes this long is reported.
+const VERY_SLOW_SECONDS: f64 = 1.0;
+const SLOW_DISK: &str = "Disk latency delays writes. Use a faster or dedicated disk.";
 
 /// Of the files and connections that a process may have open, more than this is worth a look.
 const FILES_PART_MAX: f64 = 0.8;
@@ -195,10 +199,10 @@ fn stranger(member: &Member, node: &Node, cluster: &Cluster) -> Option<Finding> 
 fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> Vec<Finding> {
     let numbers = &node.numbers;
     let found = [
-        ready(node),
+        ready(node).or_else(|| stale(node)),
         lag(member),
         disk(numbers),
-        writes(numbers),
+        writes(numbers).or_else(|| last_write(numbers)),
         hung_disk(numbers),
         files(numbers),
         connections(numbers),
@@ -241,6 +245,15 @@ fn ready(node: &Node) -> Option<Finding> {
     Some(found.todo("If this persists, see the cluster check and the node's log."))
 }
 
+fn stale(node: &Node) -> Option<Finding> {
+    let lag = node.lag().filter(|lag| *lag > Admin::LAG_MAX)?;
+    let lag = age(u64::try_from(lag.as_millis()).unwrap_or(u64::MAX));
+    let text = format!("has not caught up with a leader for {lag}, so it may lack later changes");
+    Some(Finding::new(State::Warning, "stale", text).todo(
+        "If this persists, check its links to the other nodes, also for the loss of large packets.",
+    ))
+}
+
 fn lag(member: Option<&Member>) -> Option<Finding> {
     let lag = member?.lag.filter(|lag| *lag > LAG_USUAL)?;
     let found = Finding::new(
@@ -280,8 +293,17 @@ fn writes(numbers: &Numbers) -> Option<Finding> {
         (slow * 100.0).ceil(),
         WRITE_MAX.as_secs_f64()
     );
-    let found = Finding::new(State::Warning, "log", text);
-    Some(found.todo("Disk latency delays writes. Use a faster or dedicated disk."))
+    Some(Finding::new(State::Warning, "log", text).todo(SLOW_DISK))
+}
+
+/// A cluster with few writes takes long to move the ratio of slow ones.
+fn last_write(numbers: &Numbers) -> Option<Finding> {
+    let seconds = numbers.get("pennon_log_last_write_seconds")?;
+    if seconds < VERY_SLOW_SECONDS {
+        return None;
+    }
+    let text = format!("its last log write took {seconds:.1} s");
+    Some(Finding::new(State::Warning, "log", text).todo(SLOW_DISK))
 }
 
 fn hung_disk(numbers: &Numbers) -> Option<Finding> {

@@ -67,6 +67,14 @@ pub(super) struct Node {
     pub(super) clock: Option<Clock>,
 }
 
+impl Node {
+    /// An upper bound on how far it is behind the cluster.
+    pub(super) fn lag(&self) -> Option<Duration> {
+        let seconds = self.numbers.get("pennon_staleness_seconds")?;
+        Duration::try_from_secs_f64(seconds).ok()
+    }
+}
+
 /// Whether a node should get traffic.
 #[derive(Debug, Default)]
 pub(super) enum Ready {

@@ -351,8 +351,8 @@ fn unconfirmed(core: &Core, why: &WriteError) -> Problem {
         )
     } else if core.reaches_majority() {
         format!(
-            "a majority of the voters answers, but no leader serves this node, {name}; {effect}. Try again with all \
-             nodes' URLs. If it keeps failing, follow docs/runbook.md#no-leader"
+            "a majority of the voters answers, but no leader serves this node, {name}; {effect}. Try again, and \
+             include any node URLs that you left out. If it keeps failing, follow docs/runbook.md#no-leader"
         )
     } else {
         // This node cannot tell a lost majority from its own broken link, so it does not advise a recovery.

@@ -18,7 +18,7 @@ fn page(n: u64) -> String {
         "pennon_node_info{{node=\"n{n}\",release=\"0.1.0\",cluster=\"c1\"}} 1\n\
          pennon_staleness_seconds 0.012\npennon_complains 0.0\n\
          pennon_disk_free_bytes 4294967296\npennon_disk_kept_bytes 268435456\n\
-         pennon_log_slow_writes_ratio 0.01\n\
+         pennon_log_slow_writes_ratio 0.01\npennon_log_last_write_seconds 0.9\n\
          process_open_fds 100.0\nprocess_max_fds 1024.0\n\
          pennon_certificate_expiry_timestamp_seconds{{for=\"clients\"}} {}\n",
         NOW + 400 * 86_400
@@ -101,6 +101,38 @@ fn a_ready_node_is_asked_rather_than_a_first_one_that_is_cut_off() {
     assert_eq!(super::super::look::base(&given), Some(0));
     given[0].place.node.as_mut().unwrap().ready = Ready::No("it is stale".to_owned());
     assert_eq!(super::super::look::base(&given), Some(1));
+}
+
+#[test]
+fn a_fresh_node_is_asked_rather_than_one_that_lags_or_cannot_send_its_metrics() {
+    for page in [page(1).replace("0.012", "8.0"), String::new()] {
+        let mut given = well().given;
+        given[0].place.node.as_mut().unwrap().numbers = Numbers::new(page);
+        assert_eq!(super::super::look::base(&given), Some(1));
+    }
+}
+
+#[test]
+fn missing_metrics_do_not_mean_that_a_node_has_no_cluster() {
+    let found = one_after(|seen| {
+        seen.given[1].cluster = Err(refusal(None, "timed out"));
+        let node = seen.given[1].place.node.as_mut().unwrap();
+        node.numbers = Numbers::default();
+        node.ready = Ready::No("it lags".to_owned());
+    });
+    assert_has(&found, &["address bad", "is not ready: it lags"]);
+}
+
+#[test]
+fn a_ready_node_that_has_lost_its_leader_is_named() {
+    let found = one_after(|seen| with_number(seen, "seconds 0.012", "seconds 14.1"));
+    assert_has(&found, &["stale warning n3", "14.1s"]);
+}
+
+#[test]
+fn one_very_slow_log_write_shows_at_once() {
+    let found = one_after(|seen| with_number(seen, "write_seconds 0.9", "write_seconds 2.0"));
+    assert_has(&found, &["log warning n3", "took 2.0 s"]);
 }
 
 fn refusal(status: impl Into<Option<u16>>, why: &str) -> Refusal {
