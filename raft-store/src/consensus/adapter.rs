@@ -219,8 +219,17 @@ impl RaftLogStorage<TypeConfig> for LogAdapter {
     }
 
     async fn purge(&mut self, upto: RaftLogId) -> Result<(), io::Error> {
-        self.durable(|store, done| store.purge(log_id(&upto), done))
-            .await
+        let upto = log_id(&upto);
+        let last = self.store.state().last;
+        // After a snapshot was installed, the log must begin behind it for good before anything builds on that.
+        if last.is_none_or(|last| last.index < upto.index) {
+            return self.durable(|store, done| store.purge(upto, done)).await;
+        }
+        // I16: the Raft core sends no heartbeat while it waits, and a purge takes four syncs, so on slow disks each one
+        // could depose the leader. Nothing depends on this one: a crash only leaves entries that the snapshot covers.
+        // A failure stops the log, which reports it and fails its next call.
+        self.store.purge(upto, Box::new(|_| {}));
+        Ok(())
     }
 }
 
@@ -237,7 +246,7 @@ mod tests {
     use crate::history::{HistoryOptions, MemoryHistory};
     use crate::model::command::ClusterId;
     use crate::storage::disk::{Disk, MemoryDisk, RealDisk};
-    use crate::storage::log::{Flushing, LogIdentity, LogOptions, SegmentLog};
+    use crate::storage::log::{Flushing, LogId, LogIdentity, LogOptions, SegmentLog};
     use crate::storage::snapshot_file::SnapshotStore;
 
     fn build(disk: Arc<dyn Disk>, flushing: Flushing) -> (LogAdapter, StateMachine) {
@@ -272,6 +281,33 @@ mod tests {
             LogAdapter::new(Arc::new(log), Blocking::Inline, campaigns),
             machine,
         )
+    }
+
+    /// How long a purge up to `index` holds the caller, on a slow disk whose log ends at index 2.
+    async fn time_of_purge(index: u64) -> std::time::Duration {
+        let disk = MemoryDisk::new();
+        let (mut log, _) = build(Arc::new(disk.clone()), Flushing::Inline);
+        let entries = (0..3).map(|index| LogEntry {
+            id: LogId { term: 1, index },
+            payload: vec![0].into(),
+        });
+        let append = |store: &dyn LogStore, done| store.append(entries.collect(), done);
+        log.durable(append).await.unwrap();
+        disk.set_sync_time(std::time::Duration::from_secs(2));
+        let (upto, began) = (LogId { term: 1, index }, Instant::now());
+        log.purge(raft_log_id(upto)).await.unwrap();
+        assert_eq!(log.store.state().purged, Some(upto));
+        began.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_purge_within_the_log_does_not_hold_up_heartbeats() {
+        assert!(time_of_purge(2).await.is_zero());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_purge_past_the_end_of_the_log_awaits_its_sync() {
+        assert_eq!(time_of_purge(3).await.as_secs(), 2);
     }
 
     struct OnDisk;
