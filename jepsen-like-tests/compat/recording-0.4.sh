@@ -62,7 +62,7 @@ start_relay() {
     "$release/bin/pennon" relay --name eu-1 --data relay --token-file tokens/relay --listen 127.0.0.1:0 2>relay.log &
     relay=$!
     eventually grep 'is listening' relay.log
-    relay_url=http://$(grep 'is listening' relay.log | grep -om1 '127[0-9.:]*')
+    relay_url=http://$(grep 'is listening' relay.log | grep -om1 '127\.0\.0\.1:[0-9]*')
     eventually curl -fsS "$relay_url/readyz?for=stream"
 }
 
