@@ -168,6 +168,10 @@ pub(crate) struct Seen {
     leaders: BTreeMap<u64, usize>,
     /// When each of them was first seen, in milliseconds.
     pub(crate) elections_ms: Vec<u64>,
+    /// The followers with a fault that have not led since it began.
+    pub(crate) untried_followers: BTreeSet<usize>,
+    /// The elections that one of those has won.
+    pub(crate) faulty_elections_ms: Vec<u64>,
     states: BTreeMap<u64, (Digest, usize)>,
     /// The nodes whose time of day has ever jumped.
     pub(crate) wrong_clocks: BTreeSet<usize>,
@@ -451,6 +455,9 @@ impl Cluster {
                     None => {
                         self.seen.leaders.insert(status.term, at);
                         self.seen.elections_ms.push(now_ms);
+                        if self.seen.untried_followers.remove(&at) {
+                            self.seen.faulty_elections_ms.push(now_ms);
+                        }
                         let mut state = self.universe.lock();
                         state.note(format_args!("n{at} leads term {}", status.term));
                         state.count("leaders", 1);

@@ -45,6 +45,8 @@ impl Faults {
     pub(crate) fn tick(&mut self, cluster: &mut Cluster, clients: &mut Clients, now_ms: u64) {
         while let Some(at) = self.going.iter().position(|going| going.end_ms <= now_ms) {
             let going = self.going.remove(at);
+            let untried = &mut cluster.seen.untried_followers;
+            untried.retain(|node| !going.hit.contains(node));
             self.finish(cluster, clients, now_ms, going);
         }
         while let Some(planned) = self.plan.pop_if(|planned| planned.at_ms <= now_ms) {
@@ -73,6 +75,9 @@ impl Faults {
         planned: Planned,
     ) {
         let hit = hit(cluster, &planned.target);
+        if matches!(planned.target, Target::Follower(_)) {
+            cluster.seen.untried_followers.extend(&hit);
+        }
         let links = links(cluster, &planned.fault, &hit, &self.clients);
         cluster
             .universe

@@ -234,7 +234,13 @@ impl World {
         };
         kill_switches.stop();
         for episode in &parameters.episodes {
-            let seen = kill_switches.seen_during(episode, &self.cluster.seen.elections_ms);
+            // A follower's fault may show only once it leads, as with the first large entry. So if the leader must go,
+            // each faulty follower may win once, and the time to settle counts from the first other election.
+            let mut elections_ms = self.cluster.seen.elections_ms.clone();
+            if !episode.keeps_leader {
+                elections_ms.retain(|ms| !self.cluster.seen.faulty_elections_ms.contains(ms));
+            }
+            let seen = kill_switches.seen_during(episode, &elections_ms);
             if episode.keeps_leader && !seen.elections.is_empty() {
                 wrong.push(format!("a sound leader was replaced during {}", seen.what));
             }

@@ -10,8 +10,9 @@ const MILLISECOND: u64 = 1_000_000;
 /// The bound with fast disks, in milliseconds.
 const BOUND_MS: u64 = 10_000;
 
-/// The syncs that the bound allows for. An election and its first write take about twelve in a row.
-const SYNCS_MAX: u64 = 20;
+/// The syncs that the bound allows for. The voters wait for six of their own writes, each of two syncs or more. An
+/// election then takes about twelve, and the kill switch waits behind other writes and may need a retry.
+const SYNCS_MAX: u64 = 40;
 
 /// How the guarantee can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
