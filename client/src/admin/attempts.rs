@@ -332,8 +332,7 @@ impl Pool {
         longest.mul_f64(locked(&self.rng).random())
     }
 
-    /// Makes one attempt. A single slow endpoint takes at most half of what is left of the time
-    /// while there are others.
+    /// Makes one attempt.
     async fn attempt(
         &self,
         n: usize,
@@ -345,8 +344,11 @@ impl Pool {
         let endpoint = &self.endpoints[n];
         let now = Instant::now();
         let left = deadline.saturating_duration_since(now);
-        let others = self.endpoints.len() > 1;
-        let until = now + if others { left / 2 } else { left };
+        // An endpoint that hangs must leave time for the others. They need not wait for a hedged write, and giving
+        // that up would not help: on slow disks, a repeat takes as long as the first attempt did.
+        let is_hedged_write = limits.allows_hedging && !outgoing.method.is_safe();
+        let leaves_time = self.endpoints.len() > 1 && !is_hedged_write;
+        let until = now + if leaves_time { left / 2 } else { left };
         let late = |what: &str| Error::timed_out(format!("{what} took too long")).at(endpoint);
 
         let mut connection = match self.take_idle(n) {

@@ -273,8 +273,8 @@ async fn a_node_has_time_to_say_why_and_that_is_what_is_told() {
     let error = during(admin.enable("prod", "dark"), async || {
         let request = next(&mut requests).await;
         assert_eq!(
-            request.headers["pennon-timeout"], "4500ms",
-            "half, less a tenth"
+            request.headers["pennon-timeout"], "9000ms",
+            "all, less a tenth"
         );
         request.problem(503, "no-quorum", "no leader");
     });
@@ -303,11 +303,11 @@ async fn a_write_waits_for_receipts_as_long_as_it_was_told_to() {
     let written = during(admin.disable("prod", "dark"), async || {
         let request = next(&mut requests).await;
         let key = key_of(&request);
-        tokio::time::sleep(Duration::from_millis(4500)).await;
+        tokio::time::sleep(Duration::from_secs(9)).await;
         request.json(200, &[], &delivered(false));
         let request = next(&mut requests).await;
         assert_eq!(key_of(&request), key, "the same write");
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_millis(200)).await;
         request.json(200, &[], &delivered(true));
     });
     let written = written.await.unwrap();
@@ -326,7 +326,7 @@ async fn a_write_waits_for_receipts_as_long_as_it_was_told_to() {
     let writing = async { (admin.disable("prod", "dark").await, begun.elapsed()) };
     let (written, took) = during(writing, async || {
         let request = next(&mut requests).await;
-        tokio::time::sleep(Duration::from_millis(4500)).await;
+        tokio::time::sleep(Duration::from_secs(9)).await;
         request.json(200, &[], &delivered(false));
         let patience = Duration::from_secs(10);
         while let Ok(Some(request)) = tokio::time::timeout(patience, requests.recv()).await {

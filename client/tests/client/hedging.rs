@@ -163,6 +163,18 @@ async fn a_write_succeeds_when_a_silent_leader_has_been_replaced() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_on_slow_disks_may_take_most_of_the_timeout() {
+    let (admin, _, mut requests) = three_nodes(Door::Open);
+    let (written, seconds) = timed(admin.disable("prod", "dark"), async || {
+        let first = next_at(&mut requests, "n1:1").await;
+        sleep(12 * SECOND).await;
+        first.json(200, FINAL, WRITTEN);
+    })
+    .await;
+    assert_eq!((written.is_ok(), seconds), (true, 12));
+}
+
+#[tokio::test(start_paused = true)]
 async fn quick_refusals_beside_a_silent_node_do_not_use_up_the_attempts() {
     let (admin, _, mut requests) = three_nodes(Door::Swallows);
     let elected_at = Instant::now() + 5 * SECOND;
