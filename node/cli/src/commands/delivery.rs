@@ -339,6 +339,12 @@ mod tests {
     use serde_json::{Value, json};
 
     #[test]
+    fn a_laggard_without_time_left_is_already_stale() {
+        let times = [0, 1_250].map(|ms| stale_in(Duration::from_millis(ms)));
+        assert_eq!(times, ["already", "1.2 s"]);
+    }
+
+    #[test]
     fn nodes_are_told_apart() {
         let node = |name: &str, answers: bool, applied: bool| json!({"name": name, "answers": answers, "applied": applied});
         let all = json!({"nodes": [node("n1", true, true), node("n2", true, false), node("n3", false, false)]});

@@ -310,9 +310,9 @@ async fn client_lists(asking: &Asking, token: &Object) -> Result<Vec<ClientList>
         };
     let lists = environments
         .iter()
-        .map(|env| asking.call(ops::ListClients::new(env)));
+        .map(|env| asking.call_freshest(move || ops::ListClients::new(env)));
     let lists = join_all(lists).await.into_iter();
-    lists.map(|list| Ok(list?.into_inner())).collect()
+    lists.map(|list| Ok(list?.0.into_inner())).collect()
 }
 
 /// Names the clients that use a token and have not exited.

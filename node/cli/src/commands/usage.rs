@@ -45,8 +45,8 @@ impl StaleArgs {
         };
         let (mut flags, mut unknown_because) = (BTreeMap::<_, FlagUsage>::new(), Vec::new());
         for key in environments {
-            let list = ops::ListUsage::new(&key).period(self.period());
-            let found = asking.call(list).await?.into_inner();
+            let list = || ops::ListUsage::new(&key).period(self.period());
+            let found = asking.call_freshest(list).await?.0.into_inner();
             unknown_because.extend(
                 found
                     .unknown_because
