@@ -137,6 +137,11 @@ impl Parameters {
             0 => start_ms,
             _ => start_ms + LEADER_CHANGE_MS,
         };
+        if scenario.sync_ms >= 1_000 {
+            // Each new segment takes several syncs. With a thousandth of the real size, the workload alone would
+            // then exceed what the log can take.
+            self.segment_bytes = self.segment_bytes.max(1 << 20);
+        }
         let until_ms = from_ms + bound_ms(scenario.sync_ms) + SETTLED_MS;
         self.episodes.push(Episode {
             what: format!(

@@ -10,9 +10,9 @@ const MILLISECOND: u64 = 1_000_000;
 /// The bound with fast disks, in milliseconds.
 const BOUND_MS: u64 = 10_000;
 
-/// The syncs that the bound allows for. The voters wait for six of their own writes, each of two syncs or more. An
-/// election then takes about twelve, and the kill switch waits behind other writes and may need a retry.
-const SYNCS_MAX: u64 = 40;
+/// The syncs that the bound allows for. The voters wait for six of their own writes, each of about three syncs.
+/// An election and the kill switch's own write then take about twelve.
+const SYNCS_MAX: u64 = 30;
 
 /// How the guarantee can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
