@@ -205,6 +205,25 @@ fn entries_after_a_truncate_replace_what_was_there() {
     );
 }
 
+#[tokio::test(start_paused = true)]
+async fn purges_that_queue_up_cost_as_much_as_their_last_one() {
+    let mut costs = Vec::new();
+    for first in [20, 1] {
+        let disk = MemoryDisk::new();
+        let log = open(&disk, &small()).unwrap();
+        wait(|done| log.append(entries(1, 0..40, 10), done)).unwrap();
+        let sync = std::time::Duration::from_secs(2);
+        disk.set_sync_time(sync);
+        let before = disk.operations();
+        (first..=20).for_each(|index| log.purge(id(1, index), Box::new(Result::unwrap)));
+        tokio::time::sleep(10 * sync).await;
+        costs.push(disk.operations() - before);
+        let reopened = open(&disk.crash_synced(), &small()).unwrap();
+        assert_eq!(told(&reopened).entries, entries(1, 21..40, 10));
+    }
+    assert_eq!(costs[0], costs[1]);
+}
+
 #[test]
 fn a_purge_unlinks_the_segments_below_it_and_keeps_the_rest() {
     let disk = MemoryDisk::new();

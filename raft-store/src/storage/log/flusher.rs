@@ -374,8 +374,17 @@ impl Round<'_> {
         if let Some(vote) = vote {
             self.writer.save_vote(vote)?;
         }
-        for work in works {
+        let last_purge = works
+            .iter()
+            .rposition(|work| matches!(work, Work::Purge(_)));
+        for (at, work) in works.into_iter().enumerate() {
             self.add(work)?;
+            // Dropping segments takes syncs of its own. If each purge paid for them, then on a slow leader more
+            // purges would queue up during a round than it had, and each round would be longer than the last.
+            if Some(at) == last_purge {
+                self.flush()?;
+                self.writer.drop_purged()?;
+            }
             self.finished += 1;
             if self.writer.body_len() >= self.shared.options.batch_bytes_max {
                 self.flush()?;
@@ -396,11 +405,7 @@ impl Round<'_> {
                 }
             }
             Work::Truncate(kept) => self.writer.truncate(kept),
-            Work::Purge(upto) => {
-                self.writer.purge(upto, self.committed);
-                self.flush()?;
-                self.writer.drop_purged()?;
-            }
+            Work::Purge(upto) => self.writer.purge(upto, self.committed),
             Work::Seal => {
                 self.flush()?;
                 if !self.writer.sealed() || !self.writer.has_committed(self.committed) {
