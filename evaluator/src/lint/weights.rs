@@ -2,7 +2,7 @@
 
 use super::{Warnings, rollout_pointer};
 use crate::document::{Policy, Rollout};
-use crate::operators::ranges::{Ranges, gcd, moved, rebalanced};
+use crate::operators::ranges::{Ranges, gcd, moved, rebalanced, rebalanced_in_proportion};
 use crate::{Code, FlagConfig, WEIGHT_SUM_MAX};
 
 pub(super) fn check(config: &FlagConfig, before: &Policy, after: &Policy, warnings: &mut Warnings) {
@@ -39,12 +39,20 @@ fn compare(old: &Rollout, new: &Rollout) -> Option<String> {
              keep it at {old_total}"
         ));
     }
-    let common = old_total / gcd(old_total, new_total) * new_total;
+    let mut common = old_total / gcd(old_total, new_total) * new_total;
+    let is_experiment = new.experiment.is_some();
+    if is_experiment && common < 100 && !new.bucketing.has_fixed_total() {
+        // A range must be long enough to be divided.
+        common *= 100;
+    }
     let (old, new) = (
         scaled(old, common / old_total),
         scaled(new, common / new_total),
     );
-    let best = rebalanced(&old, &new, None);
+    let best = match is_experiment {
+        true => rebalanced_in_proportion(&old, &new, None),
+        false => rebalanced(&old, &new, None),
+    };
     let (actual, least) = (moved(&old, &new), moved(&old, &best));
     let percent = |buckets: u64| (buckets as f64 * 1e4 / common as f64).round() / 100.0;
     let (actual, needless) = (percent(actual), percent(actual - least));

@@ -24,6 +24,27 @@ pub fn moved(old: &Ranges<'_>, new: &Ranges<'_>) -> u64 {
 /// The shares of `new`, laid out so that only shrinking variants lose buckets of `old`.
 /// Both must have the same total. A variant gives up its last buckets, but `rest` its first.
 pub fn rebalanced<'a>(old: &Ranges<'a>, new: &Ranges<'a>, rest: Option<&str>) -> Ranges<'a> {
+    reassigned(old, new, rest, take)
+}
+
+/// As [`rebalanced`], but the subjects that each variant loses join the growing ones in proportion. Otherwise an
+/// experiment's next phase would also compare what its earlier variants did to them.
+#[doc(hidden)]
+pub fn rebalanced_in_proportion<'a>(
+    old: &Ranges<'a>,
+    new: &Ranges<'a>,
+    rest: Option<&str>,
+) -> Ranges<'a> {
+    reassigned(old, new, rest, take_in_proportion)
+}
+
+/// `fill` removes so many buckets from those that the growing variants are owed.
+fn reassigned<'a>(
+    old: &Ranges<'a>,
+    new: &Ranges<'a>,
+    rest: Option<&str>,
+    fill: fn(&mut Ranges<'a>, u64) -> Ranges<'a>,
+) -> Ranges<'a> {
     let mut owed: BTreeMap<&str, u64> = BTreeMap::new();
     for (variant, length) in new {
         *owed.entry(variant).or_default() += length;
@@ -38,7 +59,7 @@ pub fn rebalanced<'a>(old: &Ranges<'a>, new: &Ranges<'a>, rest: Option<&str>) ->
     let mut growing: Ranges<'a> = owed.into_iter().rev().collect();
     let mut ranges = Vec::new();
     for ((variant, length), kept) in old.iter().zip(kept) {
-        let mut parts = take(&mut growing, length - kept);
+        let mut parts = fill(&mut growing, length - kept);
         parts.insert(
             if Some(*variant) == rest {
                 parts.len()
@@ -71,6 +92,21 @@ fn take<'a>(stack: &mut Ranges<'a>, mut length: u64) -> Ranges<'a> {
     taken
 }
 
+/// Removes `length` buckets from all ranges of a stack, in proportion to their lengths.
+fn take_in_proportion<'a>(stack: &mut Ranges<'a>, mut length: u64) -> Ranges<'a> {
+    let mut left: u64 = stack.iter().map(|(_, available)| available).sum();
+    let mut taken = Vec::new();
+    for (variant, available) in stack.iter_mut().rev().filter(|range| range.1 > 0) {
+        // Each takes its share of what is left, so the last one takes up the rounding.
+        let part = (u128::from(length) * u128::from(*available) / u128::from(left)) as u64;
+        taken.push((*variant, part));
+        left -= *available;
+        *available -= part;
+        length -= part;
+    }
+    taken
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -88,10 +124,11 @@ mod tests {
             let shares = |ranges: &Ranges<'_>| {
                 names.map(|name| ranges.iter().filter(|r| r.0 == name).map(|r| r.1).sum::<u64>())
             };
-            let best = rebalanced(&old, &new, None);
-            prop_assert_eq!(shares(&best), shares(&new));
-            let surplus = shares(&old).into_iter().zip(shares(&new)).map(|(a, b)| a.saturating_sub(b));
-            prop_assert_eq!(moved(&old, &best), surplus.sum::<u64>());
+            for best in [rebalanced(&old, &new, None), rebalanced_in_proportion(&old, &new, None)] {
+                prop_assert_eq!(shares(&best), shares(&new));
+                let surplus = shares(&old).into_iter().zip(shares(&new)).map(|(a, b)| a.saturating_sub(b));
+                prop_assert_eq!(moved(&old, &best), surplus.sum::<u64>());
+            }
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Flag, Rollout, Serve};
-use pennon_evaluator::ranges::{Ranges, gcd, moved, rebalanced};
+use pennon_evaluator::ranges::{Ranges, gcd, moved, rebalanced, rebalanced_in_proportion};
 use pennon_evaluator::{SUBJECT_KEY, WEIGHT_SUM_MAX};
 
 use super::{EditError, invalid};
@@ -127,7 +127,10 @@ impl Split {
             .last()
             .map(|last| last.0)
             .filter(|last| old.len() > 1 || *last == off);
-        let mut new = rebalanced(&old, &wanted, rest);
+        let mut new = match rollout.experiment {
+            Some(_) => rebalanced_in_proportion(&old, &wanted, rest),
+            None => rebalanced(&old, &wanted, rest),
+        };
         match (before.rollout(), &new[..]) {
             (Some(same), _) if new == old => {
                 rollout.weights.clone_from(&same.weights);
@@ -368,6 +371,25 @@ mod tests {
                 "{given} on {before:?}"
             );
         }
+    }
+
+    #[test]
+    fn in_an_experiment_the_subjects_of_a_dropped_variant_join_the_others_in_proportion() {
+        let variants = json!({"a": 1, "b": 2, "c": 3, "d": 4});
+        let flag = json!({"type": "number", "variants": variants, "off_variant": "a"});
+        let weights = ["a", "b", "c", "d"].map(|name| json!({"variant": name, "weight": 1}));
+        let before = json!({"rollout": {"weights": weights, "experiment": {"key": "x"}}});
+        let before = Serve::from_json(&before).unwrap();
+        let split = Split {
+            percentages: [("a".into(), 65.0), ("b".into(), 35.0)].into(),
+            bucket_by: None,
+        };
+        let after = split.apply(&before, &Flag::from_json(&flag).unwrap(), None);
+        let after = after.unwrap();
+        let mut ranges = after.ranges();
+        ranges.retain(|(_, length)| *length > 0);
+        let [kept, freed] = [[("a", 25), ("b", 25)], [("a", 20), ("b", 5)]];
+        assert_eq!(ranges, [kept, freed, freed].concat());
     }
 
     proptest! {
