@@ -428,11 +428,11 @@ async fn stored_results_outlive_their_events_and_eviction_is_reported() {
     let before = results(&api, "").await;
     assert_eq!(
         before["verdict"]["text"],
-        "Variant on is better than off on buy (+150.00%), but worse on errors."
+        "Variant on is better than off on buy (+150.00%). Variant on is worse than off on errors. No outcomes count for spend."
     );
     assert_eq!(
         before["verdict"]["screen_text"],
-        "Variant true is better than false on buy (+150.00%), but worse on errors."
+        "Variant true is better than false on buy (+150.00%). Variant true is worse than false on errors. No outcomes count for spend."
     );
     let cursor = api.get(&format!("{EVENTS}?limit=1")).await.json["next"].take();
     for _ in 0..2 {

@@ -1,6 +1,9 @@
-//! Notices outcomes that have stopped arriving, or that are misdated.
+//! Notices outcomes that have stopped arriving, that have a gap, or that are misdated.
 //!
 //! It reads only first exposures, so it finds the same in an environment that keeps no repeats.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
 
 use pennon_editing::time::in_words;
 
@@ -24,7 +27,8 @@ impl Phase<'_> {
         Arrivals {
             stalled: measures
                 .iter()
-                .filter_map(|one| self.stalled(*one))
+                .flat_map(|one| [self.stalled(*one), self.gap(*one)])
+                .flatten()
                 .collect(),
             misdated: measures
                 .iter()
@@ -47,7 +51,7 @@ impl Phase<'_> {
         if self.query.now_ms < last_ms + SILENCE_MIN_MS || last_ms >= measure.until_ms {
             return None;
         }
-        (self.expected_since(last_ms, measure) >= EXPECTED_MIN).then(|| {
+        (self.expected_in(last_ms..self.query.now_ms, measure) >= EXPECTED_MIN).then(|| {
             format!(
                 "the last outcome of {event} is from {}, although more were to be expected; \
                  if a job imports them, check it, and give it --complete-until",
@@ -56,11 +60,41 @@ impl Phase<'_> {
         })
     }
 
-    /// How many subjects should have had their first outcome after a time, if they take as long as the others did.
-    fn expected_since(&self, last_ms: u64, measure: Measure<'_>) -> f64 {
+    /// Finds days without an outcome before a later one, or before the watermark, which an empty import advances too.
+    fn gap(&self, measure: Measure<'_>) -> Option<String> {
+        let event = measure.event;
+        let mut days = BTreeMap::new();
+        let outcomes = self.index.outcomes(event).iter();
+        let times = outcomes.filter(|one| one.times > 0).map(|one| one.time_ms);
+        for time_ms in times.chain(self.query.watermarks.get(event).copied()) {
+            let (first_ms, last_ms) = days.entry(time_ms / DAY_MS).or_insert((time_ms, time_ms));
+            *first_ms = time_ms.min(*first_ms);
+            *last_ms = time_ms.max(*last_ms);
+        }
+        let neighbors = days.values().zip(days.values().skip(1));
+        let mut silences = neighbors.map(|((_, last_ms), (next_ms, _))| *last_ms..*next_ms);
+        // Outcomes may well stop while the flag is off.
+        let unpaused = |time_ms| self.query.unpaused_ms(time_ms);
+        let gap = silences.find(|silence| {
+            unpaused(silence.end) > unpaused(silence.start) + WEEKEND_MS
+                && Some(silence.start) >= self.first_ms
+                && silence.start < measure.until_ms
+                && self.expected_in(silence.clone(), measure) >= EXPECTED_MIN
+        })?;
+        Some(format!(
+            "there is no outcome of {event} from {} to {}, although some were to be expected; \
+             a gap can favor either variant, so import the missing ones",
+            in_words(gap.start),
+            in_words(gap.end)
+        ))
+    }
+
+    /// How many subjects should have had their first outcome in a silence, if they take as long as those before it did.
+    fn expected_in(&self, silence: Range<u64>, measure: Measure<'_>) -> f64 {
+        let last_ms = silence.start;
         let mut delays = vec![u64::MAX; self.subjects.len()];
         for (outcome, position) in self.outcomes(measure) {
-            if let Some(at) = position
+            if let Some(at) = position.filter(|_| outcome.time_ms <= last_ms)
                 && let Some(ms) = outcome.time_ms.checked_sub(self.subjects[at].first_ms)
             {
                 delays[at] = delays[at].min(ms);
@@ -69,8 +103,8 @@ impl Phase<'_> {
         let mut firsts = Vec::from_iter(self.subjects.iter().map(|one| one.first_ms));
         firsts.sort_unstable();
         let enrolled_by = |time_ms: u64| firsts.partition_point(|ms| *ms <= time_ms) as f64;
-        let until_ms = self.query.now_ms.min(measure.until_ms);
-        let is_long = self.query.now_ms > last_ms + WEEKEND_MS;
+        let until_ms = silence.end.min(measure.until_ms);
+        let is_long = silence.end > last_ms + WEEKEND_MS;
         let shares = delays
             .into_iter()
             .filter(|ms| *ms <= measure.closes_ms)

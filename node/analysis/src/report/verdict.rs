@@ -1,4 +1,4 @@
-//! The conclusion from the first metric.
+//! The conclusion from the first metric, and the harm that any metric shows.
 
 use pennon_client::api::{Comparison, ExperimentResults, Verdict};
 
@@ -10,6 +10,10 @@ const PAUSED_SHARE_MAX: f64 = 0.1;
 
 pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let mut verdict = conclude(report, results);
+    verdict.text += &proven_harm(results, &verdict);
+    if verdict.winner.is_some() {
+        verdict.text += &silent_metrics(report);
+    }
     verdict.text.insert_str(0, &alerts(results, &verdict));
     if report.is_exploratory {
         verdict.text.insert_str(0, "Exploratory. ");
@@ -29,6 +33,55 @@ pub(super) fn verdict(report: Report<'_>, results: &ExperimentResults) -> Verdic
     verdict
 }
 
+/// The metrics on which a variant's comparisons pass a test, if there are any.
+fn metrics_where(
+    results: &ExperimentResults,
+    variant: &str,
+    holds: impl Fn(&Comparison) -> bool,
+) -> Option<String> {
+    let comparisons = results.comparisons.iter();
+    let selected = comparisons.filter(|one| one.variant == variant && holds(one));
+    let metrics = Vec::from_iter(selected.map(|one| one.metric.as_str()));
+    (!metrics.is_empty()).then(|| metrics.join(", "))
+}
+
+/// With a wrong sample ratio, the groups may have differed from the start.
+fn is_proven_worse(results: &ExperimentResults, comparison: &Comparison) -> bool {
+    comparison.outcome == "worse" && !results.srm.mismatch
+}
+
+/// Each variant that is worse, with the metrics that the verdict has not named.
+fn proven_harm(results: &ExperimentResults, verdict: &Verdict) -> String {
+    let control = &results.control;
+    let has_control_won = verdict.winner.as_ref() == Some(control);
+    let is_told = |one: &Comparison| has_control_won && one.metric == results.comparisons[0].metric;
+    let sentences = results.variants.iter().filter_map(|arm| {
+        let variant = &arm.variant;
+        let metrics = metrics_where(results, variant, |one| {
+            is_proven_worse(results, one) && !is_told(one)
+        })?;
+        Some(format!(
+            " Variant {variant} is worse than {control} on {metrics}."
+        ))
+    });
+    sentences.collect()
+}
+
+/// A metric that is not tracked shows no harm, and would seem to agree with the winner.
+fn silent_metrics(report: Report<'_>) -> String {
+    let sums = report.sums();
+    let is_silent = |column: usize| sums.cohorts.iter().all(|one| one.sums[column][1] == 0.0);
+    let silent = sums
+        .metrics
+        .iter()
+        .enumerate()
+        .filter(|(column, _)| is_silent(*column));
+    match Vec::from_iter(silent.map(|(_, key)| key.as_str()))[..] {
+        [] => String::new(),
+        ref keys => format!(" No outcomes count for {}.", keys.join(", ")),
+    }
+}
+
 /// What is wrong already, unless the verdict says it.
 fn alerts(results: &ExperimentResults, verdict: &Verdict) -> String {
     let mut text = String::new();
@@ -39,14 +92,11 @@ fn alerts(results: &ExperimentResults, verdict: &Verdict) -> String {
     let control = &results.control;
     for arm in &results.variants {
         let variant = &arm.variant;
-        let has_won = verdict.winner.as_ref() == Some(variant);
-        let worse = results.comparisons.iter().filter(|one| {
-            let is_told =
-                verdict.winner.as_ref() == Some(control) || has_won && one.outcome == "worse";
-            one.variant == *variant && one.worse_so_far.is_some() && !is_told
-        });
-        let metrics = Vec::from_iter(worse.map(|one| one.metric.as_str())).join(", ");
-        if !metrics.is_empty() {
+        let is_told = |one: &Comparison| {
+            verdict.winner.as_ref() == Some(control) || is_proven_worse(results, one)
+        };
+        let is_news = |one: &Comparison| one.worse_so_far.is_some() && !is_told(one);
+        if let Some(metrics) = metrics_where(results, variant, is_news) {
             text += &format!(
                 "Warning: so far, variant {variant} is worse than {control} on {metrics}; it may be broken, or only slower. "
             );
@@ -81,7 +131,7 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         );
     }
     let control = &results.control;
-    let (primary, secondary) = results.comparisons.split_at(results.variants.len() - 1);
+    let primary = &results.comparisons[..results.variants.len() - 1];
     let all = |outcome| primary.iter().all(|one| one.outcome == outcome);
     if let Some(detail) = detail.as_ref().filter(|_| all("not_enough_data")) {
         let text = format!("Not enough data for {metric}: {detail}.");
@@ -118,17 +168,7 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
     let lift = best
         .lift()
         .map_or(String::new(), |lift| format!(" ({:+.2}%)", 100.0 * lift));
-    let harmed = secondary
-        .iter()
-        .filter(|one| one.variant == *variant && one.outcome == "worse");
-    let caveat = match Vec::from_iter(harmed.map(|one| one.metric.as_str()))
-        .join(", ")
-        .as_str()
-    {
-        "" => String::new(),
-        harmed => format!(", but worse on {harmed}"),
-    };
-    let text = format!("Variant {variant} is better than {control} on {metric}{lift}{caveat}.");
+    let text = format!("Variant {variant} is better than {control} on {metric}{lift}.");
     new("winner", Some(variant), text)
 }
 
