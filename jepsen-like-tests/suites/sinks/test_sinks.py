@@ -608,6 +608,37 @@ def test_results_and_guards_use_clickhouse_after_an_eviction(cluster):
     )
 
 
+def test_a_guard_in_clickhouse_sees_errors_that_come_after_a_step(cluster):
+    cluster.run(
+        "retention put buffer --force --ack applied --value", '{"events": 10000}'
+    )
+    cluster.run("flag create late")
+    cluster.run("metric create failed --kind conversion --direction decrease")
+    guards = [{"metric": "failed", "tolerate_absolute": 0.2}]
+    request = {"steps": [50, 75, 100], "every_seconds": 1, "guards": guards}
+    started = cluster.call("environments/buffer/flags/late:rollout", request)
+
+    def change():
+        return cluster.call(f"pending-changes/{started['pending']}")["value"]
+
+    until(lambda: change()["step"], 1)
+    key, subjects = f"rollout-{started['version']}", [f"late-{n}" for n in range(800)]
+    events = [
+        exposure(key, subject, ["off", "on"][n % 2], flag="late")
+        for n, subject in enumerate(subjects)
+    ]
+    send(cluster, "buffer", "late", events)
+    until(lambda: change()["step"], 2)
+    # Only ClickHouse knows from now on who had the variant.
+    evict(cluster, "late-filler")
+    local = cluster.json(f"experiment results {key} --env buffer --phase 1 --backend local")
+    assert [one["subjects"] for one in local["variants"]] == [0, 0]
+    failures = [{"subject_key": one, "metric": "failed"} for one in subjects[1::2]]
+    send(cluster, "buffer", "failed", failures)
+    until(lambda: change()["state"], "rolled_back")
+    assert "with true (400 subjects)" in change()["evidence"]["summary"]
+
+
 def test_expired_and_erased_rows_are_no_loss(cluster, backends):
     cluster.run(
         "retention put buffer --force --ack applied --value", '{"events": 10000}'

@@ -64,6 +64,8 @@ pub struct Query {
     pub cuped_ms: Option<u64>,
     /// A guard cannot wait for windows to close, and needs no account of the outcomes.
     pub is_for_guard: bool,
+    /// Whether a metric without a window also counts until `windows_end_ms`, and not only until the end of the phase.
+    pub outlasts_phase: bool,
     pub skips_browsers: bool,
     /// Whether to leave out the subjects of earlier phases.
     pub skips_earlier_subjects: bool,
@@ -88,15 +90,20 @@ impl Awaited {
     }
 
     pub fn explain(&self) -> String {
-        let Self {
-            environment, event, ..
-        } = self;
         format!(
-            "the results wait for the outcomes of {event}, which are complete only until {}; \
-             check the job that imports them, or if it is retired, \
-             run: pennon watermark delete '{}' --env {environment}",
+            "the results wait for the outcomes of {}, which are complete only until {}; {}",
+            self.event,
             in_words(self.complete_ms),
-            event.replace('\'', r"'\''")
+            self.remedy()
+        )
+    }
+
+    pub fn remedy(&self) -> String {
+        format!(
+            "check the job that imports them, or if it is retired, \
+             run: pennon watermark delete '{}' --env {}",
+            self.event.replace('\'', r"'\''"),
+            self.environment
         )
     }
 }
@@ -254,6 +261,11 @@ pub fn pauses(
     pauses
 }
 
+fn times_of(pauses: &[Pause]) -> Vec<Range<u64>> {
+    let times = |pause: &Pause| pause.since_ms..pause.until_ms.unwrap_or(NEVER_MS);
+    pauses.iter().map(times).collect()
+}
+
 /// The design of a phase. If it began below feature level 9, only the experiment's rules tell.
 pub fn design(
     view: &Machine,
@@ -298,7 +310,6 @@ impl Query {
             .or(phase.ended_ms)
             .unwrap_or(NEVER_MS);
         let next_ms = next.map_or(NEVER_MS, |next| next.started_ms);
-        let pauses = pauses(view, object, config, phase).into_iter();
         let design = design(view, object, config, at);
         Self {
             environment: object
@@ -317,9 +328,7 @@ impl Query {
             started_ms: phase.started_ms,
             first_started_ms: config.phases[0].started_ms,
             windows_end_ms: if config.one_time { next_ms } else { end_ms },
-            pauses: pauses
-                .map(|pause| pause.since_ms..pause.until_ms.unwrap_or(NEVER_MS))
-                .collect(),
+            pauses: times_of(&pauses(view, object, config, phase)),
             next_ms,
             now_ms,
             variants: phase.variants.clone(),
@@ -330,6 +339,7 @@ impl Query {
             denominators: BTreeMap::new(),
             cuped_ms: config.cuped_seconds.map(ms),
             is_for_guard: false,
+            outlasts_phase: false,
             skips_browsers: false,
             skips_earlier_subjects: false,
             selection: None,
@@ -338,6 +348,24 @@ impl Query {
                 .objects_of(Kind::Watermark, object.environment(), None)
                 .filter_map(|(id, _)| Some((id.key().to_owned(), view.watermark(id)?.time_ms())))
                 .collect(),
+        }
+    }
+
+    /// Selects a phase of a rollout, without metrics. A step takes the variant from nobody, so it closes no window.
+    pub fn for_guard(
+        view: &Machine,
+        object: &ObjectId,
+        config: &ExperimentConfig,
+        at: usize,
+        now_ms: u64,
+    ) -> Self {
+        let latest = Self::new(view, object, config, config.phases.len() - 1, now_ms);
+        Self {
+            windows_end_ms: latest.windows_end_ms,
+            pauses: times_of(&view.pauses(object).pauses),
+            is_for_guard: true,
+            outlasts_phase: true,
+            ..Self::new(view, object, config, at, now_ms)
         }
     }
 
@@ -405,6 +433,7 @@ impl Query {
     fn measure<'a>(&'a self, key: &'a str, metric: &'a Metric) -> Measure<'a> {
         let (closes_ms, until_ms) = match metric.window_seconds {
             Some(_) => (wait_ms(metric), self.windows_end_ms),
+            None if self.outlasts_phase => (NEVER_MS, self.windows_end_ms),
             None => (NEVER_MS, *self.times.end()),
         };
         let wait_ms = match self.is_for_guard {
@@ -412,8 +441,7 @@ impl Query {
             false => wait_ms(metric),
         };
         let event = metric.event(key);
-        // A rollback waits for no import.
-        let complete_ms = self.watermarks.get(event).filter(|_| !self.is_for_guard);
+        let complete_ms = self.watermarks.get(event);
         let known_ms = complete_ms.map_or(self.now_ms, |ms| self.now_ms.min(*ms));
         Measure {
             key,
@@ -473,7 +501,20 @@ impl Query {
 
     /// The earliest watermark that is before the last outcome that can count.
     pub fn awaited(&self) -> Option<Awaited> {
-        let behind = self.measures().into_iter().filter_map(|one| {
+        self.awaited_among(self.measures())
+    }
+
+    /// The same for the metric at this index.
+    pub fn awaited_by(&self, column: usize) -> Option<Awaited> {
+        let column = &self.columns()[column];
+        self.awaited_among([column.value].into_iter().chain(column.denominator))
+    }
+
+    fn awaited_among<'a>(
+        &self,
+        measures: impl IntoIterator<Item = Measure<'a>>,
+    ) -> Option<Awaited> {
+        let behind = measures.into_iter().filter_map(|one| {
             let complete_ms = *self.watermarks.get(one.event)?;
             (complete_ms < self.last_ms_of(one)).then_some((complete_ms, one.event))
         });
@@ -484,12 +525,13 @@ impl Query {
         })
     }
 
-    /// The same subjects as a guard reads them, with their open windows.
+    /// The same subjects as a guard looks for harm in them: with their open windows, and awaiting no import.
     #[must_use]
     pub fn so_far(&self) -> Self {
         let mut query = Self {
             is_for_guard: true,
             cuped_ms: None,
+            watermarks: BTreeMap::new(),
             ..self.clone()
         };
         query.design.breakdowns.clear();

@@ -10,17 +10,17 @@ use crate::access::Holder;
 use crate::guards::{admin, issue};
 use crate::support::{Api, flag, furnished};
 
-const PROD: &str = "/v1/environments/prod";
+pub(crate) const PROD: &str = "/v1/environments/prod";
 
 /// A rollout of the flag `f`.
-struct Rollout<'a> {
+pub(crate) struct Rollout<'a> {
     admin: &'a Holder<'a>,
-    path: String,
+    pub(crate) path: String,
     experiment: String,
     sent: usize,
 }
 
-async fn cluster() -> (Node, Api) {
+pub(crate) async fn cluster() -> (Node, Api) {
     let (node, api) = furnished().await;
     api.upgraded().await;
     let mut tagged = flag();
@@ -39,7 +39,7 @@ impl<'a> Rollout<'a> {
         Self::request(admin, metric, request).await
     }
 
-    async fn request(admin: &'a Holder<'a>, metric: Value, request: Value) -> Self {
+    pub(crate) async fn request(admin: &'a Holder<'a>, metric: Value, request: Value) -> Self {
         let put = json!([{"op": "put", "kind": "metric", "key": "m", "value": metric}]);
         admin.post("/v1/changes", put).await.ok();
         let started = admin
@@ -59,7 +59,7 @@ impl<'a> Rollout<'a> {
         rollout
     }
 
-    async fn until(&self, holds: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) async fn until(&self, holds: impl Fn(&Value) -> bool) -> Value {
         let began = tokio::time::Instant::now();
         loop {
             let change = self.admin.get(&self.path).await.json["value"].take();
@@ -71,7 +71,7 @@ impl<'a> Rollout<'a> {
         }
     }
 
-    async fn guard(&self) -> Value {
+    pub(crate) async fn guard(&self) -> Value {
         self.admin
             .get(&format!("{}/guards", self.path))
             .await
@@ -81,7 +81,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// Reports new subjects, each with its variant and perhaps an outcome. Returns the number of rejected events.
-    async fn send(
+    pub(crate) async fn send(
         &mut self,
         sender: &Holder<'_>,
         subjects: impl Iterator<Item = (&str, Option<f64>)>,
@@ -112,7 +112,7 @@ impl<'a> Rollout<'a> {
 }
 
 /// Pairs of subjects, of which every nth has the outcome 1; none with 0.
-fn pairs(
+pub(crate) fn pairs(
     count: usize,
     off_nth: usize,
     on_nth: usize,
@@ -121,11 +121,11 @@ fn pairs(
     (1..=count).flat_map(move |n| [("off", outcome(n, off_nth)), ("on", outcome(n, on_nth))])
 }
 
-fn is_held_at(step: u64) -> impl Fn(&Value) -> bool {
+pub(crate) fn is_held_at(step: u64) -> impl Fn(&Value) -> bool {
     move |change| change["step"] == step && change["held"].is_string()
 }
 
-fn is_rolled_back(change: &Value) -> bool {
+pub(crate) fn is_rolled_back(change: &Value) -> bool {
     change["state"] == "rolled_back"
 }
 

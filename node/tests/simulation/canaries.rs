@@ -63,21 +63,28 @@ impl Service {
         builder.connect().await.unwrap()
     }
 
+    async fn read_flags(&mut self, crashes: bool) {
+        for (at, host) in HOSTS.into_iter().enumerate().take(self.clients.len()) {
+            let subject = Subject::new("ada");
+            let [_, has_variant] =
+                ["healthy", "risky"].map(|flag| self.clients[at].is_enabled(flag, &subject));
+            if !has_variant {
+                continue;
+            }
+            if !self.exposed.contains(&host) {
+                self.exposed.push(host);
+            }
+            if crashes {
+                self.clients[at] = self.start(host).await;
+            }
+        }
+    }
+
     /// Runs until the timeline has this event, and returns its events so far.
     async fn run_until(&mut self, event: &str, crashes: bool) -> String {
         let mut events = String::new();
         for _ in 0..600 {
-            for (at, host) in HOSTS.into_iter().enumerate() {
-                if !self.clients[at].is_enabled("risky", &Subject::new("ada")) {
-                    continue;
-                }
-                if !self.exposed.contains(&host) {
-                    self.exposed.push(host);
-                }
-                if crashes {
-                    self.clients[at] = self.start(host).await;
-                }
-            }
+            self.read_flags(crashes).await;
             pause(2).await;
             let leader = self.cluster.leader().await;
             let change = self.cluster.get(leader, &self.rollout).await;
@@ -129,4 +136,61 @@ async fn a_canary_works_behind_a_relay() {
         assert_eq!(service.exposed.len(), 1);
         service.cluster.stop().await;
     }
+}
+
+/// Starts a second rollout, of a flag that the same processes read and that harms none of them.
+async fn start_healthy_rollout(service: &Service) -> String {
+    let flag = FLAG.parse::<Value>().unwrap();
+    let changes = json!([{"op": "put", "kind": "flag", "key": "healthy", "value": flag}]);
+    service.cluster.post(0, "/v1/changes", changes).await;
+    let ramp = json!({"steps": [100], "every_seconds": 70, "canary": 1});
+    let path = format!("{PRODUCTION}/flags/healthy:rollout");
+    let started = service.cluster.post(0, &path, ramp).await;
+    let key = started["pending"].as_str().unwrap();
+    format!("/v1/pending-changes/{key}")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_crashing_canary_does_not_fail_another_rollout() {
+    let mut service = Service::with_rollout().await;
+    let healthy = start_healthy_rollout(&service).await;
+    service.run_until("rolled_back", true).await;
+    service.rollout = healthy;
+    let events = service.run_until("confirmed step", false).await;
+    assert!(!events.contains("withdrawn"), "{events}");
+    service.cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_two_hosts_the_second_canary_waits_for_the_first() {
+    let mut service = Service::with_rollout().await;
+    for client in service.clients.split_off(2) {
+        client.close().await;
+    }
+    let both = [
+        start_healthy_rollout(&service).await,
+        service.rollout.clone(),
+    ];
+    let mut reasons = String::new();
+    for _ in 0..600 {
+        service.read_flags(false).await;
+        pause(2).await;
+        let mut changes = Vec::new();
+        for path in &both {
+            changes.push(service.cluster.get(0, path).await["value"].take());
+        }
+        let serving = changes
+            .iter()
+            .filter(|one| one["canary"]["is_serving"] == true);
+        assert!(serving.count() <= 1, "{changes:?}");
+        reasons.extend(changes.iter().filter_map(|one| one["held"].as_str()));
+        if changes.iter().all(|one| one["step"] == 2) {
+            assert!(
+                reasons.contains("the canary of rollout production-"),
+                "{reasons}"
+            );
+            return service.cluster.stop().await;
+        }
+    }
+    panic!("they did not both pass: {reasons}");
 }

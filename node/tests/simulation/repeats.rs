@@ -194,3 +194,43 @@ async fn results_are_equal_through_late_events_shared_devices_erasures_phases_an
         twins.cluster.stop().await;
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_stores_a_subject_once_per_step_and_day() {
+    const PRODUCTION: &str = "/v1/environments/production";
+    let (cluster, leader, _) = Cluster::upgraded().await;
+    let changes = json!([
+        change("flag", "tax", FLAG.parse().unwrap()),
+        change("metric", "signup", json!({"kind": "conversion"})),
+        change("retention", "production", json!({"repeats": false})),
+    ]);
+    cluster.post(leader, "/v1/changes", changes).await;
+    let ramp = json!({"steps": [1, 50, 100], "every_seconds": 3_600, "metric": "signup"});
+    let path = format!("{PRODUCTION}/flags/tax:rollout");
+    let started = cluster.post(leader, &path, ramp).await;
+    pause(1).await;
+    let experiment = format!("rollout-{}", started["version"]);
+    let mut sent = 0;
+    let mut post_twice = async || {
+        let mut accepted = Vec::new();
+        for _ in 0..2 {
+            sent += 1;
+            let events = Value::from_iter((0..50).map(|subject| {
+                json!({"id": format!("{sent}-{subject}"), "subject_key": subject.to_string(),
+                    "flag": "tax", "variant": "off", "experiment": experiment})
+            }));
+            let path = format!("{PRODUCTION}/events");
+            let taken = cluster.post(leader, &path, json!({"events": events})).await;
+            accepted.push(taken["accepted"].as_u64().unwrap());
+        }
+        accepted
+    };
+    assert_eq!(post_twice().await, [50, 0]);
+    cluster.set_clocks(24).await;
+    assert_eq!(post_twice().await, [50, 0], "another day");
+    let path = format!("{PRODUCTION}/flags/tax:advance");
+    cluster.call(leader, Method::POST, &path, None).await;
+    pause(1).await;
+    assert_eq!(post_twice().await, [50, 0], "another step");
+    cluster.stop().await;
+}

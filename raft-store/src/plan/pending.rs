@@ -321,6 +321,12 @@ impl Transition<'_> {
                 return self.apply();
             }
             (PendingAction::Hold(why), Active) => self.hold(why),
+            (PendingAction::AwaitImport(why), Active) => {
+                if !self.change.awaits_import() {
+                    self.record("awaiting_import", why.as_str());
+                }
+                self.change.held = Some(why);
+            }
             (PendingAction::Idle(Some(why)), Active) => {
                 self.change.is_idle = true;
                 self.hold(why);
@@ -375,7 +381,8 @@ impl Transition<'_> {
     }
 
     fn hold(&mut self, why: String) {
-        if self.change.held.is_none() {
+        // The limit of a hold counts from this event, and so leaves out the wait for an import.
+        if self.change.held.is_none() || self.change.awaits_import() {
             self.record("held", why.as_str());
         }
         self.change.held = Some(why);

@@ -157,12 +157,39 @@ fn a_stall_after_the_last_enrollment_is_reported_but_a_natural_end_is_not() {
 }
 
 #[test]
-fn a_guard_does_not_wait_for_a_watermark() {
+fn a_long_past_gap_is_reported_with_and_without_a_watermark() {
+    for (gap_days, has_watermark, is_reported) in [
+        (8..12, false, true),
+        (8..12, true, true),
+        (11..15, true, true),
+        (8..10, false, false),
+        (0..0, true, false),
+    ] {
+        let mut trial = trial(5);
+        for subject in 0..3_000 {
+            let first_ms = subject as u64 * 15 * DAY_MS / 3_000;
+            let time_ms = first_ms + [4 * DAY_MS, 2 * HOUR_MS][subject % 2];
+            trial.expose(subject, first_ms);
+            let day = time_ms / DAY_MS;
+            if subject / 2 % 5 < 2 && day < 15 && !gap_days.contains(&day) {
+                trial.track(subject, time_ms as i64, "buy", 1.0);
+            }
+        }
+        let watermark = has_watermark.then(|| ("buy".into(), START_MS + 15 * DAY_MS));
+        trial.query.watermarks.extend(watermark);
+        let results = look(&mut trial, 15 * DAY_MS);
+        let warns = warns(&results, "stalled-outcomes");
+        assert_eq!(warns, is_reported, "{gap_days:?} {has_watermark}");
+    }
+}
+
+#[test]
+fn the_search_for_harm_does_not_wait_for_a_watermark() {
     let mut trial = trial(1);
     (0..10).for_each(|subject| trial.expose(subject, HOUR_MS));
     trial.query.watermarks.insert("buy".into(), START_MS);
     assert_eq!(trial.results().variants[0].metrics[0].matured, Some(0));
-    trial.query.is_for_guard = true;
+    trial.query = trial.query.so_far();
     assert_eq!(trial.results().variants[0].metrics[0].matured, Some(5));
 }
 

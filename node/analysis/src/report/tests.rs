@@ -52,6 +52,7 @@ impl Trial {
             denominators: Default::default(),
             cuped_ms: None,
             is_for_guard: false,
+            outlasts_phase: false,
             skips_browsers: false,
             skips_earlier_subjects: false,
         };
@@ -884,4 +885,47 @@ fn a_later_phase_doubts_the_subject_keys_only_if_none_matches() {
         let warnings = trial.results().warnings.join(" ");
         assert_eq!(warnings.contains("subject keys"), is_doubted, "{warnings}");
     }
+}
+
+/// 500 subjects in each variant. Each metric has the percentages that convert in `off` and `on`.
+fn verdict_of(rates: &[(&str, [usize; 2])]) -> String {
+    let mut trial = conversion();
+    trial.query.metrics.clear();
+    let keys = Vec::from_iter(rates.iter().map(|(key, _)| (*key).to_owned()));
+    let find = |_: &str| Metric::parse(r#"{"kind": "conversion"}"#).ok();
+    trial.query.set_metrics(&keys, find).unwrap();
+    for subject in 0..1_000 {
+        trial.expose(subject, 0);
+        for (key, percents) in rates {
+            if subject / 2 % 100 < percents[subject % 2] {
+                trial.track(subject, 1, key, 1.0);
+            }
+        }
+    }
+    trial.results().verdict.text
+}
+
+#[test]
+fn every_verdict_names_proven_harm_once() {
+    for (first, begins) in [
+        ([30, 30], "No winner"),
+        ([30, 60], "Variant on is better"),
+        ([60, 30], "Keep off"),
+        ([0, 0], "Not enough data"),
+    ] {
+        let text = verdict_of(&[("buy", first), ("stay", [50, 20]), ("rate", [50, 20])]);
+        assert!(text.starts_with(begins), "{text}");
+        assert!(
+            text.ends_with(". Variant on is worse than off on stay, rate."),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn a_winner_names_a_metric_without_outcomes() {
+    let silent = ("stay", [0, 0]);
+    let text = verdict_of(&[("buy", [30, 60]), silent]);
+    assert!(text.ends_with("No outcomes count for stay."), "{text}");
+    assert!(!verdict_of(&[("buy", [30, 30]), silent]).contains("stay"));
 }

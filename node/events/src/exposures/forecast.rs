@@ -18,6 +18,14 @@ pub struct Forecast {
     pub arrivals: (u64, Duration),
     /// How long the experiment still needs its events.
     pub needed: Duration,
+    pub guards: Vec<GuardLoad>,
+}
+
+/// The exposures of a rollout's guard that the latest arrivals do not predict.
+#[derive(Clone, Copy)]
+pub struct GuardLoad {
+    pub per_second: f64,
+    pub lasts: Duration,
 }
 
 impl Forecast {
@@ -32,9 +40,25 @@ impl Forecast {
         events as f64 / span.max(span_min).as_secs_f64()
     }
 
+    /// Adds a guard that has stored so many exposures, at this rate. The latest arrivals average them over a longer time.
+    pub fn add_running_guard(&mut self, stored: u64, load: GuardLoad) {
+        let share = stored as f64 / self.arrivals.0.max(stored).max(1) as f64;
+        self.guards.push(GuardLoad {
+            per_second: (load.per_second - share * self.rate()).max(0.0),
+            ..load
+        });
+    }
+
+    /// The events that arrive within a time.
+    fn coming(&self, within: Duration) -> f64 {
+        let guards = self.guards.iter();
+        let of_guards = guards.map(|one| one.per_second * one.lasts.min(within).as_secs_f64());
+        self.rate() * within.as_secs_f64() + of_guards.sum::<f64>()
+    }
+
     /// The limit that keeps the events for long enough, if the current one does not.
-    fn events_needed(&self) -> Option<u64> {
-        let coming = self.rate() * self.needed.as_secs_f64();
+    pub fn events_needed(&self) -> Option<u64> {
+        let coming = self.coming(self.needed);
         if coming <= self.headroom.events as f64 {
             return None;
         }
@@ -53,16 +77,20 @@ impl Forecast {
         Some((seconds.div_ceil(DAY.as_secs()) + 1).min(3_650) as u32)
     }
 
-    pub fn warning(&self, view: &Machine, environment: &str) -> Option<String> {
+    /// `what` names the events that would be evicted.
+    pub fn warning(&self, view: &Machine, environment: &str, what: &str) -> Option<String> {
         let (events, days) = (self.events_needed(), self.days_needed());
         if events.is_none() && days.is_none() {
             return None;
         }
-        let by_size = self.headroom.events as f64 / self.rate();
-        let left = match by_size.min(self.headroom.time.as_secs_f64()) as u64 {
-            ..7_200 => "within two hours".into(),
-            seconds @ ..172_800 => format!("in about {} hours", seconds / 3_600),
-            seconds => format!("in about {} days", seconds / 86_400),
+        let times = (1..).map(Duration::from_hours);
+        let retained = times.take_while(|time| {
+            *time <= self.headroom.time && self.coming(*time) <= self.headroom.events as f64
+        });
+        let left = match retained.count() {
+            ..2 => "within two hours".into(),
+            hours @ ..48 => format!("in about {hours} hours"),
+            hours => format!("in about {} days", hours / 24),
         };
         let raise = put_command(view, environment, |value| {
             value.events = events.or(value.events);
@@ -72,7 +100,7 @@ impl Forecast {
             .and_then(|_| offer_first_exposures(view, environment, days))
             .unwrap_or_default();
         Some(format!(
-            "at the current rate, {environment} evicts this experiment's first events {left}, \
+            "{environment} evicts {what} {left}, \
              and it can then have no winner; {thin}add a ClickHouse sink, or raise the limit with: {raise}"
         ))
     }
@@ -108,6 +136,7 @@ mod tests {
             }),
             arrivals: (2 * events_per_day, 2 * DAY),
             needed: days * DAY,
+            guards: Vec::new(),
         }
     }
 

@@ -6,6 +6,9 @@
 use std::collections::BTreeMap;
 
 use pennon_analysis::query::SKEW_MS;
+use pennon_analysis::sums::DAY_MS;
+use pennon_editing::{managed, stored};
+use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::exposures::{Body, Event};
 use pennon_raft_store::machine::Machine;
@@ -20,6 +23,7 @@ const PREFIX: &str = "pennon.first:";
 struct PhaseStart {
     version: u64,
     time_ms: u64,
+    is_of_guard: bool,
 }
 
 /// Names the events of one request.
@@ -88,6 +92,10 @@ impl<'a> Repeats<'a> {
         self.buffer.clear();
         self.buffer
             .extend(numbers.map(u64::to_le_bytes).as_flattened());
+        // After a loss or an eviction, a guard goes on with the subjects that come later. It must see them again.
+        if phase.is_of_guard {
+            self.buffer.extend((event.time_ms / DAY_MS).to_le_bytes());
+        }
         let context = event.encoded_context().unwrap_or_default();
         for text in [
             flag.as_str(),
@@ -120,8 +128,8 @@ fn latest_phase(view: &Machine, environment: &str, experiment: &str) -> Option<P
     }
     let object = ObjectId::experiment(environment.parse().ok()?, experiment);
     let config = ExperimentConfig::parse(&view.object(&object)?.value).ok()?;
-    // A guard samples the subjects that return at each step, and after a loss.
-    if pennon_editing::managed::is_of_rollout(view, &object, &config) {
+    let is_of_guard = managed::is_of_rollout(view, &object, &config);
+    if is_of_guard && !has_phase_per_step(view, &object, &config) {
         return None;
     }
     let phase = config.phases.last()?;
@@ -132,5 +140,21 @@ fn latest_phase(view: &Machine, environment: &str, experiment: &str) -> Option<P
         } else {
             0
         },
+        is_of_guard,
     })
+}
+
+/// A guard samples the subjects that return at each step. The steps in a layer are one phase, and so are the attempts of a canary.
+fn has_phase_per_step(view: &Machine, experiment: &ObjectId, config: &ExperimentConfig) -> bool {
+    let Some(environment) = experiment.environment() else {
+        return false;
+    };
+    let policy = ObjectId::policy(environment.clone(), config.flag.as_str());
+    let mut rollouts = view.pending_on(&policy);
+    if rollouts.any(|(_, change)| change.experiment_name(true) == experiment.key()) {
+        return false;
+    }
+    let rules = stored::document::<Policy>(view, &policy).map_or(Vec::new(), |one| one.rules);
+    let mut used = rules.iter().filter_map(|rule| rule.experiment());
+    used.any(|one| one.key.as_str() == experiment.key() && one.layer.is_none())
 }

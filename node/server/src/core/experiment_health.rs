@@ -1,75 +1,16 @@
 //! What needs attention about an experiment, as far as that is known without summing its events.
 
-use std::time::Duration;
-
-use pennon_analysis::query::{self, AUTO_MAX_MS, Query};
-use pennon_analysis::sums::DAY_MS;
+use pennon_analysis::query::Query;
 use pennon_client::api::Finding;
-use pennon_cluster::clock::Clock;
 use pennon_editing::findings::Severity;
-use pennon_editing::{managed, stored};
-use pennon_evaluator::Code;
-use pennon_evaluator::lint::Warning;
-use pennon_events::exposures::forecast::Forecast;
+use pennon_editing::managed;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{ExperimentConfig, LATE_SECONDS};
+use pennon_raft_store::values::ExperimentConfig;
 
 use super::Core;
 
-/// How much longer a test without an end is assumed to enroll subjects.
-const RUNS_FOR_MS: u64 = 14 * DAY_MS;
-
 impl Core {
-    /// Warns if a running or starting experiment will lose events before its results are final.
-    pub(crate) fn eviction_forecast(
-        &self,
-        view: &Machine,
-        object: &ObjectId,
-        config: &ExperimentConfig,
-    ) -> Option<Warning> {
-        let environment = object.environment()?.as_str();
-        let phase = config.phases.last();
-        let is_over = phase.is_some_and(|phase| phase.sums.is_some() || phase.ended_ms.is_some());
-        if is_over
-            || self.sinks.has_clickhouse(environment)
-            || managed::is_of_rollout(view, object, config)
-        {
-            return None;
-        }
-        let now_ms = self.sharing.time_ms();
-        let started_ms = phase.map_or(now_ms, |phase| phase.started_ms);
-        let end_ms = match phase.map_or(config.until_ms, |phase| config.fixed_end_ms(phase)) {
-            Some(end_ms) => end_ms,
-            None if config.auto_end => started_ms + AUTO_MAX_MS,
-            None => {
-                let metrics = config
-                    .metrics
-                    .iter()
-                    .filter_map(|key| stored::metric(view, key));
-                now_ms
-                    + RUNS_FOR_MS
-                    + metrics
-                        .map(|metric| query::wait_ms(&metric))
-                        .max()
-                        .unwrap_or(0)
-            }
-        };
-        let late = Duration::from_secs(config.late_seconds.unwrap_or(LATE_SECONDS).into());
-        let takes_history = phase.is_some_and(|phase| phase.since_version == 0);
-        let since_ms = if takes_history { 0 } else { started_ms };
-        // The node's health reports a store that is not open.
-        let store = self.exposures().store().ok()?;
-        let now = self.sharing.clock.monotonic();
-        let forecast = Forecast {
-            budget: store.usage(environment).budget,
-            headroom: store.headroom(environment, object.key(), since_ms, now),
-            arrivals: store.recent_arrivals(environment, now).unwrap_or_default(),
-            needed: Duration::from_millis(end_ms.saturating_sub(now_ms)) + late,
-        };
-        Some(Code::ShortRetention.warning(forecast.warning(view, environment)?))
-    }
-
     pub(crate) fn experiment_findings(
         &self,
         view: &Machine,

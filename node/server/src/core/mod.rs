@@ -40,6 +40,7 @@ use crate::hub::{Hub, Streaming, Subscription};
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
+mod eviction;
 mod experiment_health;
 mod lost_kill_switches;
 mod peer_handler;

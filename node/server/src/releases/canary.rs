@@ -3,6 +3,7 @@
 mod fleet;
 mod host;
 mod judge;
+mod rivals;
 #[cfg(test)]
 mod simulation;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::level::CANARY_COVERAGE;
+use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
     Canary, CanaryAction, Evidence, PendingAction, PendingChange, PendingState, Ramp,
@@ -36,11 +38,16 @@ const REWRITE_MS: u64 = 10_000;
 const READERS_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// `None` unless the rollout has a canary and has started.
-async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<CanaryVerdict> {
+async fn judge_now(
+    core: &Core,
+    view: &Machine,
+    key: &str,
+    change: &PendingChange,
+) -> Option<CanaryVerdict> {
     let (ramp, canary) = change.rollout.as_ref().zip(change.canary.as_ref())?;
-    let (view, policy) = (core.view(), change.objects().next()?);
-    let is_enabled = document::<Policy>(&view, &policy).is_some_and(|policy| policy.enabled);
-    if !is_enabled || unreached(&view, &policy).is_some() {
+    let policy = change.objects().next()?;
+    let is_enabled = document::<Policy>(view, &policy).is_some_and(|policy| policy.enabled);
+    if !is_enabled || unreached(view, &policy).is_some() {
         return Some(CanaryVerdict::Unsure("no subject gets the flag".into()));
     }
     let environment = policy.environment()?;
@@ -72,6 +79,7 @@ async fn judge_now(core: &Core, key: &str, change: &PendingChange) -> Option<Can
         due_ms: change.due_ms,
         is_canary_step: change.is_at_canary(),
         fleet: &fleet,
+        rivals: &rivals::find(view, change, fleet.now_ms),
     };
     Some(match situation.judge() {
         CanaryVerdict::Act(CanaryAction::Cover {
@@ -129,13 +137,15 @@ pub(crate) async fn forecast(core: &Core, policy: &ObjectId, ramp: &Ramp) -> Opt
         is_canary_step: true,
         percentages_ms: now_ms,
         fleet: &fleet,
+        // It would wait for them, so they leave no reader untested.
+        rivals: &[],
     };
     situation.forecast()
 }
 
 /// The canary among the guards. It is read before every step, so that no step passes an exit that the watcher has not seen yet.
 pub(super) async fn read(core: &Core, key: &str, change: &PendingChange) -> Option<Reading> {
-    let (verdict, text) = match judge_now(core, key, change).await? {
+    let (verdict, text) = match judge_now(core, &core.view(), key, change).await? {
         CanaryVerdict::Quiet(text) => (GuardVerdict::Safe, text),
         CanaryVerdict::Untested(text) => (GuardVerdict::Skipped, text),
         CanaryVerdict::Running(text) => (GuardVerdict::Running, text),
@@ -168,10 +178,17 @@ pub(super) async fn watch(core: &Core, key: &Arc<str>) {
             .is_some_and(|ramp| ramp.canary.is_some())
         && entry.change.state.is_open()
     {
-        let verdict = judge_now(core, key, &entry.change).await;
+        let view = core.view();
+        let verdict = judge_now(core, &view, key, &entry.change).await;
         let may_rewrite = core.sharing.time_ms().abs_diff(entry.updated_ms) >= REWRITE_MS;
         if let Some(action) = verdict.and_then(|one| action_for(one, &entry.change, may_rewrite)) {
-            entry.act(core, action).await;
+            let preconditions = match action {
+                PendingAction::Canary(CanaryAction::Serve { .. } | CanaryAction::Cover { .. }) => {
+                    rivals::preconditions(&view, &entry.change)
+                }
+                _ => Vec::new(),
+            };
+            entry.act_if(core, action, preconditions).await;
         }
         sleep(ROUND).await;
     }

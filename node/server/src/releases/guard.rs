@@ -3,6 +3,9 @@
 pub(super) mod metric;
 mod query;
 mod samples;
+#[cfg(test)]
+mod simulation;
+mod watched;
 
 use std::pin::pin;
 use std::time::Duration;
@@ -27,6 +30,8 @@ pub(crate) enum GuardVerdict {
     Running,
     /// Data arrives, but is not enough yet.
     Waiting,
+    /// The evidence is due with the next import. That wait has no limit until the watermark is stale.
+    AwaitingImport,
     /// Nothing arrives. That is normal just after a step.
     NoData,
     /// Its source fails or answers in part.
@@ -44,7 +49,7 @@ impl GuardVerdict {
         match self {
             Self::Safe => "safe",
             Self::Skipped => "skipped",
-            Self::Running | Self::Waiting => "waiting",
+            Self::Running | Self::Waiting | Self::AwaitingImport => "waiting",
             Self::NoData => "no_data",
             Self::Blind | Self::Rejected => "blind",
             Self::Failing | Self::Harm => "regression",

@@ -146,6 +146,16 @@ impl Entry {
 
     /// Returns whether the leader decided. A step is written in the name of the author.
     pub(super) async fn act(&self, core: &Core, action: PendingAction) -> bool {
+        self.act_if(core, action, Vec::new()).await
+    }
+
+    /// The same, unless other objects have changed.
+    pub(super) async fn act_if(
+        &self,
+        core: &Core,
+        action: PendingAction,
+        preconditions: Vec<RequestedWrite>,
+    ) -> bool {
         let (change, mut reason) = (&self.change, format!("pending change {}", self.key));
         let (mut actor, mut expected) = (PendingChange::SCHEDULER, Expected::At(self.version));
         match (&action, change.authors.last()) {
@@ -186,7 +196,9 @@ impl Entry {
                 origin.set_from_files(from_files);
             }
         }
-        write(core, vec![action.into_write(&self.key, expected)], origin).await
+        let mut writes = vec![action.into_write(&self.key, expected)];
+        writes.extend(preconditions);
+        write(core, writes, origin).await
     }
 }
 

@@ -91,7 +91,7 @@ fn decide(
     readings: &[Reading],
     moment: Moment,
 ) -> Option<PendingAction> {
-    use GuardVerdict::{Blind, Harm, NoData, Rejected, Running, Safe, Skipped};
+    use GuardVerdict::{AwaitingImport, Blind, Harm, NoData, Rejected, Running, Safe, Skipped};
     let (is_started, every_ms) = (change.step > 0, u64::from(ramp.every_seconds) * 1_000);
     if let Some(why) = sentence(readings, |verdict| verdict == Harm && is_started) {
         return Some(PendingAction::RollBack(evidence(why, readings)));
@@ -138,6 +138,9 @@ fn decide(
     // Before the first step, the variant's series do not exist.
     let is_fine =
         |verdict| matches!(verdict, Safe | Skipped | Running) || verdict == NoData && !is_started;
+    let is_import_alone = !canary_waits
+        && idle.is_none()
+        && (readings.iter()).all(|one| one.verdict == AwaitingImport || is_fine(one.verdict));
     let held = match canary_waits {
         true => Some(change.held.clone()?),
         false => idle.or_else(|| sentence(readings, |verdict| !is_fine(verdict))),
@@ -151,6 +154,13 @@ fn decide(
             summary.map(|summary| evidence(summary, readings)),
         ));
     };
+    let wait: fn(String) -> PendingAction = match is_import_alone {
+        true => PendingAction::AwaitImport,
+        false => PendingAction::Hold,
+    };
+    if is_import_alone != change.awaits_import() {
+        return Some(wait(why));
+    }
     // A canary can be held from the start of its step, or from a resume.
     let held_ms = ["held", "step", "resumed"]
         .into_iter()
@@ -158,6 +168,7 @@ fn decide(
         .min();
     if let (Some(seconds), Some(held_ms), Some(_)) = (ramp.hold_max_seconds, held_ms, &change.held)
         && held_ms >= u64::from(seconds) * 1_000
+        && !is_import_alone
     {
         let limit = humantime::format_duration(Duration::from_secs(seconds.into()));
         return Some(PendingAction::RollBack(evidence(
@@ -165,7 +176,7 @@ fn decide(
             readings,
         )));
     }
-    is_news(&change.held, &held).then_some(PendingAction::Hold(why))
+    is_news(&change.held, &held).then(|| wait(why))
 }
 
 impl Moment {
@@ -317,7 +328,8 @@ mod tests {
     fn event(name: &str, at_ms: u64) -> PendingEvent {
         build!(PendingEvent {
             event: name.into(),
-            at_ms
+            at_ms,
+            version: at_ms
         })
     }
 
@@ -401,6 +413,23 @@ mod tests {
         assert_eq!(action(&change, &[Waiting], 3 * HOUR_MS - 1), "");
         assert_eq!(action(&change, &[Waiting], 3 * HOUR_MS), "RollBack");
         assert_eq!(action(&change, &[Safe], 3 * HOUR_MS), "Apply");
+    }
+
+    #[test]
+    fn the_wait_for_an_import_does_not_count_toward_the_limit_of_another_hold() {
+        let mut change = rollout(1);
+        assert_eq!(
+            action(&change, &[Safe, AwaitingImport], HOUR_MS),
+            "AwaitImport"
+        );
+        change.held = Some("g: why".into());
+        change.timeline.push(event("awaiting_import", HOUR_MS));
+        assert_eq!(action(&change, &[AwaitingImport], 9 * HOUR_MS), "");
+        let both = [AwaitingImport, Waiting];
+        assert_eq!(action(&change, &both, 9 * HOUR_MS), "Hold");
+        change.timeline.push(event("held", 9 * HOUR_MS));
+        assert_eq!(action(&change, &both, 10 * HOUR_MS), "");
+        assert_eq!(action(&change, &both, 11 * HOUR_MS), "RollBack");
     }
 
     #[test]

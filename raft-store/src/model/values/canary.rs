@@ -74,6 +74,15 @@ impl Canary {
     /// The most hosts at once, if each service has a canary.
     #[doc(hidden)]
     pub const SERVICES_MAX: u32 = 3_000;
+    /// The longest calm time. The exits of one deploy on one host are no further apart.
+    #[doc(hidden)]
+    pub const CALM_MAX_MS: u64 = 5 * 60_000;
+
+    /// For how long a service must be without a wave of exits, in a rollout with this interval.
+    #[doc(hidden)]
+    pub fn calm_ms(every_ms: u64) -> u64 {
+        every_ms.min(Self::CALM_MAX_MS)
+    }
 
     /// Begins a step. The canary step waits for its hosts first.
     pub fn begin_step(&mut self, is_canary_step: bool, now_ms: u64) {

@@ -48,7 +48,7 @@ pub struct PendingChange {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub grows_in_place: bool,
-    /// Whether such a rollout does not share the buckets of another split, because that would skew its percentages.
+    /// Whether such a rollout does not share the buckets of another split, because that would skew its percentages or its guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub has_own_salt: bool,
@@ -194,7 +194,7 @@ impl Obstacle {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct PendingEvent {
-    /// requested, scheduled, changed, approved, overridden, step, applied, held, blind, recovered, paused, resumed,
+    /// requested, scheduled, changed, approved, overridden, step, applied, held, awaiting_import, blind, recovered, paused, resumed,
     /// suspended, lapsed, cancelled, rolled_back, receipt, served, confirmed or withdrawn.
     pub event: String,
     /// The leader's time, in Unix milliseconds.
@@ -274,6 +274,9 @@ pub enum PendingAction {
     /// Gives a change that has not started another time, in Unix milliseconds.
     #[doc(hidden)]
     Move(Author, u64),
+    /// As `Hold`, while the guards lack nothing but an import.
+    #[doc(hidden)]
+    AwaitImport(String),
 }
 
 impl PendingAction {
@@ -450,6 +453,27 @@ impl PendingChange {
     /// The latest event with this name.
     pub fn latest(&self, event: &str) -> Option<&PendingEvent> {
         self.timeline.iter().rfind(|one| one.event == event)
+    }
+
+    /// Whether it is held only for an import.
+    #[doc(hidden)]
+    pub fn awaits_import(&self) -> bool {
+        let version = |event| self.latest(event).map(|event| event.version);
+        self.held.is_some() && version("awaiting_import") > version("held")
+    }
+
+    /// The hosts that no other canary may take. After a withdrawal, they stay its own until the attempt is judged.
+    #[doc(hidden)]
+    pub fn claimed_hosts(&self, now_ms: u64) -> &[String] {
+        let Some(canary) = self.canary.as_ref().filter(|_| self.is_at_canary()) else {
+            return &[];
+        };
+        // The claim of a withdrawn attempt ends by time alone. So one that waits for hosts holds none, and two of those
+        // cannot wait for each other.
+        let every_seconds = self.rollout.as_ref().map_or(0, |ramp| ramp.every_seconds);
+        let calm_ms = Canary::calm_ms(u64::from(every_seconds) * 1_000);
+        let is_claimed = canary.is_serving || now_ms < canary.withdrawn_ms + calm_ms;
+        if is_claimed { &canary.hosts } else { &[] }
     }
 
     /// What keeps it from going ahead, and why.

@@ -49,8 +49,11 @@ impl Transition<'_> {
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
             self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
+            // With inherited buckets, whatever an earlier attempt did to its subjects would count against this one.
+            let is_comparison = !ramp.metrics().is_empty();
             self.change.has_own_salt = self.change.grows_in_place
-                && salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true);
+                && (is_comparison
+                    || salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true));
         }
         self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {

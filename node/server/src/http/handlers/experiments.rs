@@ -227,6 +227,20 @@ impl Request {
         }))
     }
 
+    /// Whether an experiment with this key has had subjects, on any flag. The key is the default salt.
+    fn has_earlier_subjects(&self) -> Result<bool, Problem> {
+        let environment = self.read.key.as_str();
+        // The node's health reports a store that is not open.
+        Ok(self.call.core()?.exposures().store().is_ok_and(|store| {
+            let mut counts = store.counts(environment, None);
+            counts.extend(store.evicted(environment).counts);
+            let mut keys = counts
+                .iter()
+                .map(|(counted, _)| counted.experiment.as_deref());
+            keys.any(|key| key == Some(self.object.key()))
+        }))
+    }
+
     /// Refuses an end by which no subject can mature, and otherwise says until when they can enroll.
     fn check_end(
         &self,
@@ -346,6 +360,13 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
         edit.note(warning);
     }
     config.excludes_history = is_new && request.was_key_used(&config).await?;
+    if is_new && body.salt.is_none() && request.has_earlier_subjects()? {
+        edit.note(Code::Note.warning(format!(
+            "an earlier experiment had the key {}, and with the same weights its subjects keep their variants, \
+             and whatever those did to them; to draw anew, choose another key or a new --salt",
+            request.object.key()
+        )));
+    }
     request.commit(&config, &edit, is_new).await
 }
 

@@ -150,6 +150,7 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     let mut notes = try_queries(&call, &ramp).await?;
     let untested = crate::releases::canary::forecast(call.core()?, &object, &ramp).await;
     notes.extend(untested.map(|text| Code::Rollout.warning(text)));
+    notes.extend(call.core()?.evictions_by(&object, &ramp).await);
     let change = build!(PendingChange {
         writes: vec![PendingWrite::new(&object, PendingOp::Rollout, Value::Null)],
         rollout: Some(ramp)

@@ -4,12 +4,10 @@ use std::collections::BTreeMap;
 
 use pennon_fleet::exits::{Lifetimes, Process};
 use pennon_fleet::protocol::readers::{ProcessReads, Reader};
+use pennon_raft_store::values::Canary;
 
 use super::host::Host;
 
-/// A service is calm after this time without a wave, or after the interval if that is shorter. The exits of one deploy on
-/// one host are no further apart.
-pub(super) const CALM_MAX_MS: u64 = 5 * 60_000;
 /// A wave is at least two hosts of a service, and this share of them.
 const WAVE_ONE_IN: usize = 10;
 /// What runs for longer is a job only if it is idle most of the time.
@@ -29,7 +27,7 @@ impl Fleet {
     pub(super) fn new(now_ms: u64, tracked_ms: u64, every_ms: u64) -> Self {
         Self {
             now_ms,
-            calm_ms: every_ms.min(CALM_MAX_MS),
+            calm_ms: Canary::calm_ms(every_ms),
             tracked_ms,
             services: BTreeMap::new(),
         }

@@ -6,8 +6,9 @@ use pennon_fleet::exits::{Process, RECONNECT_MS};
 use pennon_fleet::protocol::readers::ProcessReads;
 use pennon_fleet::protocol::sessions::Presence;
 use pennon_fleet::usage::REPORT_DELAY_MS;
+use pennon_raft_store::values::Canary;
 
-use super::fleet::{CALM_MAX_MS, Fleet};
+use super::fleet::Fleet;
 
 /// A host is up without a break if each worker is replaced within this time.
 const REPLACEMENT_MS: u64 = 20_000;
@@ -229,7 +230,8 @@ impl Host {
 fn has_occasions<'a>(mut exits: impl Iterator<Item = &'a Process>, count: usize) -> bool {
     let mut occasions = std::iter::successors(exits.next(), |earlier| {
         exits.find(|exit| {
-            exit.started_ms >= earlier.seen_ms || exit.seen_ms > earlier.seen_ms + CALM_MAX_MS
+            exit.started_ms >= earlier.seen_ms
+                || exit.seen_ms > earlier.seen_ms + Canary::CALM_MAX_MS
         })
     });
     occasions.nth(count - 1).is_some()

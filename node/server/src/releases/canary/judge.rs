@@ -15,6 +15,7 @@ use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Hosts};
 use super::host::{FULL_LIFE, Host, RESTART_MIN_MS};
+use super::rivals::Rival;
 
 const MINUTE_MS: u64 = 60_000;
 /// A long step takes restarts for a routine after this time, because the roster may have lost the earlier ones.
@@ -48,6 +49,7 @@ pub(super) struct Situation<'a> {
     /// When the first step after the canary began.
     pub(super) percentages_ms: u64,
     pub(super) fleet: &'a Fleet,
+    pub(super) rivals: &'a [Rival],
 }
 
 fn wait(why: impl Into<String>) -> CanaryVerdict {
@@ -88,12 +90,26 @@ impl Situation<'_> {
         self.fleet.now_ms.saturating_sub(ms)
     }
 
+    /// Whether another canary's variant may explain what happens on a host.
+    fn had_rival(&self, name: &String) -> bool {
+        self.rivals.iter().any(|rival| rival.exposed.contains(name))
+    }
+
+    /// The hosts of a service that have had no canary's variant, and so show what is usual.
+    fn controls<'h>(&self, hosts: &'h Hosts) -> impl Iterator<Item = &'h Host> + Clone {
+        let others = hosts
+            .iter()
+            .filter(|(name, _)| !self.canary.exposed.contains(name) && !self.had_rival(name));
+        others.map(|(_, host)| host)
+    }
+
     /// Whether a service replaces its workers as a routine. Its hosts count by their uptime, because new ones show nothing yet.
     fn is_recycling(&self, hosts: &Hosts) -> bool {
         let mut uptimes_ms = [0, 0];
         for (name, host) in hosts {
-            // Exits that the variant may have caused are no routine.
-            let at_ms = match self.is_canary_step && !self.canary.hosts.contains(name) {
+            // Exits that a variant may have caused are no routine.
+            let has_variant = self.canary.hosts.contains(name) || self.had_rival(name);
+            let at_ms = match self.is_canary_step && !has_variant {
                 true => self.fleet.now_ms,
                 false => self.canary.since_ms.max(self.ago(RECYCLING_MEMORY_MS)),
             };
@@ -233,13 +249,9 @@ impl Situation<'_> {
             && host.reads.times.read_ms <= self.canary.withdrawn_ms
     }
 
-    /// The hosts of a service that have had time to report, and have never had the variant.
+    /// The controls of a service that have had time to report.
     fn unexposed<'h>(&self, hosts: &'h Hosts) -> Vec<&'h Host> {
-        let others = hosts
-            .iter()
-            .filter(|(name, _)| !self.canary.exposed.contains(name));
-        others
-            .map(|(_, host)| host)
+        self.controls(hosts)
             .filter(|host| host.is_up() && host.up_since_ms() <= self.ago(2 * REPORT_DELAY_MS))
             .collect()
     }
@@ -437,7 +449,9 @@ impl Situation<'_> {
             return Some("traffic is low, and the host may only have been removed".into());
         }
         let from_ms = withdrawn_ms.saturating_sub(self.fleet.calm_ms);
-        let others = hosts.iter().filter(|(name, _)| !own.contains(name));
+        let others = hosts
+            .iter()
+            .filter(|(name, _)| !own.contains(name) && !self.had_rival(name));
         let hit = self.fleet.wave(others.map(|(_, host)| host), from_ms)?;
         Some(format!(
             "processes of {service} ended on {} besides",

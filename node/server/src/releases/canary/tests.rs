@@ -1,3 +1,5 @@
+mod beside;
+
 use pennon_fleet::exits::Process;
 use pennon_fleet::protocol::readers::{HostReads, ProcessReads, Reader};
 use pennon_fleet::protocol::sessions::Presence::{self, Closed, Left, Polling, Streaming};
@@ -5,6 +7,7 @@ use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::Fleet;
 use super::judge::{CanaryVerdict, Situation};
+use super::rivals::Rival;
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -38,6 +41,16 @@ fn judge_with(
 
 /// `report` gives what the process of each row has reported last, with the number of reads in each minute until then.
 fn judge_reports(
+    canary: &Canary,
+    is_canary_step: bool,
+    rows: &[Row],
+    report: impl Fn(&Row) -> Option<(HostReads, u64)>,
+) -> CanaryVerdict {
+    judge_beside(&[], canary, is_canary_step, rows, report)
+}
+
+fn judge_beside(
+    rivals: &[Rival],
     canary: &Canary,
     is_canary_step: bool,
     rows: &[Row],
@@ -79,6 +92,7 @@ fn judge_reports(
             due_ms: DUE,
             is_canary_step,
             fleet: &fleet,
+            rivals,
         };
         match situation.judge() {
             CanaryVerdict::Act(watch @ CanaryAction::Watch(_)) => {

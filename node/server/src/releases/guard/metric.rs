@@ -209,6 +209,22 @@ impl Terms {
         }
     }
 
+    /// Decides on all subjects, or on those whose outcomes have `arrived` if an import is behind. Also returns which.
+    pub(super) fn decide_on_arrived<'o>(
+        &self,
+        latest: &'o Observed,
+        arrived: Option<&'o Observed>,
+    ) -> (Finding, &'o Observed) {
+        let finding = self.decide(latest);
+        match arrived {
+            // A missing outcome looks like a subject without an error, so it can hide harm but not feign it.
+            Some(arrived) if finding.verdict() != GuardVerdict::Harm => {
+                (self.decide(arrived), arrived)
+            }
+            _ => (finding, latest),
+        }
+    }
+
     /// What is known and what is missing. `names` are those of the control and the variant.
     pub(super) fn explain(
         &self,

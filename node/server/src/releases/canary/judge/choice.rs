@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::CanaryAction;
 
-use super::{CanaryVerdict, Host, Hosts, Situation, listed, wait};
+use super::{CanaryVerdict, Host, Hosts, Rival, Situation, listed, wait};
 
 /// A report within this time of a start may have only the reads of the startup.
 pub(super) const STARTUP_MS: u64 = 20_000;
@@ -38,7 +38,9 @@ pub(super) enum HostObstacle {
     StartupReads,
     Mistyped,
     MayHang,
+    Silent,
     New,
+    Taken,
 }
 
 impl HostObstacle {
@@ -54,7 +56,9 @@ impl HostObstacle {
             Self::StartupReads => "has read the flag only at startup",
             Self::Mistyped => "reads the wrong type",
             Self::MayHang => "has not read the flag since it had the variant",
+            Self::Silent => "has stopped reading the flag",
             Self::New => "has not been up for long enough",
+            Self::Taken => "another rollout has a canary there",
         }
     }
 }
@@ -115,6 +119,7 @@ impl Situation<'_> {
             }
             _ if is_ambiguous(name) => HostObstacle::AmbiguousName,
             _ if self.may_hang(name, host) => HostObstacle::MayHang,
+            _ if self.is_silent(name, host) => HostObstacle::Silent,
             _ if host.is_mistyped() && !was_canary => HostObstacle::Mistyped,
             _ if reads_after_startup && has_settled(calm_from_ms) => return None,
             _ if reads_after_startup || !has_settled(self.ago(STARTUP_MS + REPORT_DELAY_MS)) => {
@@ -123,6 +128,19 @@ impl Situation<'_> {
             _ if host.is_reader() => HostObstacle::StartupReads,
             _ => HostObstacle::NoReads,
         })
+    }
+
+    /// Whether a host fell silent before it had this variant, as after another canary's hang.
+    fn is_silent(&self, name: &str, host: &Host) -> bool {
+        self.canary.exposed.iter().all(|one| one != name)
+            && host.is_silent_at(self.fleet.now_ms, &[])
+    }
+
+    fn is_taken(&self, name: &str) -> bool {
+        // Canaries from before 0.7.0 may share a host already.
+        let is_own = self.canary.is_serving && self.canary.hosts.iter().any(|one| one == name);
+        let mut claimed = self.rivals.iter().flat_map(|rival| &rival.claimed);
+        !is_own && claimed.any(|one| one == name)
     }
 
     /// The earlier canaries come first, and then the oldest hosts, because autoscalers remove the newest.
@@ -137,6 +155,7 @@ impl Situation<'_> {
             });
             let hosts = hosts.into_iter().map(|(name, host)| match is_job {
                 true => (name.as_str(), Some(HostObstacle::Job)),
+                false if self.is_taken(name) => (name.as_str(), Some(HostObstacle::Taken)),
                 false => (name.as_str(), self.obstacle(name, host, recycles)),
             });
             all.insert(service, hosts.collect());
@@ -144,7 +163,7 @@ impl Situation<'_> {
         all
     }
 
-    /// Whether every reading service with several hosts keeps a working one without the variant.
+    /// Whether every reading service with several hosts keeps a working one without any canary.
     fn spares_one(&self, chosen: &BTreeSet<&str>) -> bool {
         let mut readers = self
             .fleet
@@ -155,7 +174,10 @@ impl Situation<'_> {
             let up = Vec::from_iter(hosts.iter().filter(|(_, host)| host.is_up()));
             up.len() < 2
                 || up.iter().any(|(name, host)| {
-                    !chosen.contains(name.as_str()) && !self.may_hang(name, host)
+                    !chosen.contains(name.as_str())
+                        && !self.is_taken(name)
+                        && !self.may_hang(name, host)
+                        && !self.is_silent(name, host)
                 })
         })
     }
@@ -221,15 +243,53 @@ impl Situation<'_> {
         self.canary.attempts > 0 && self.canary.tested.is_none()
     }
 
-    /// Names the services that were just deployed, if waiting for them lets the canary test more than `covered`.
+    /// Says what to wait for, if that lets the canary test more services than `covered`.
     fn awaited(&self, candidates: &Candidates<'_>, covered: &BTreeSet<&str>) -> Option<String> {
+        let Some(names) = self.gained_later(candidates, covered) else {
+            return self.awaited_rivals(covered);
+        };
+        Some(format!(
+            "waiting for {names}, whose hosts have not been up for long enough"
+        ))
+    }
+
+    /// The further services that it can test once the hosts that were just deployed have settled.
+    fn gained_later(
+        &self,
+        candidates: &Candidates<'_>,
+        covered: &BTreeSet<&str>,
+    ) -> Option<String> {
         let later = self.choose(candidates, &[HostObstacle::New]).services;
         if self.keeps_choice() || later.len() <= covered.len() {
             return None;
         }
-        let names = listed(later.difference(covered).copied());
+        Some(listed(later.difference(covered).copied()))
+    }
+
+    fn awaited_rivals(&self, covered: &BTreeSet<&str>) -> Option<String> {
+        // A canary that holds hosts waits only for earlier rollouts, so no circle of waits can form.
+        let rivals = self.rivals.iter().filter(|one| !one.claimed.is_empty());
+        let (awaited, others): (Vec<Rival>, _) = rivals
+            .cloned()
+            .partition(|rival| rival.is_earlier || !self.canary.is_serving);
+        let has_host = |name: &String| {
+            self.fleet
+                .services
+                .values()
+                .any(|hosts| hosts.contains_key(name))
+        };
+        let rival = awaited
+            .iter()
+            .find(|one| one.claimed.iter().any(has_host))?;
+        let afterwards = Situation {
+            rivals: &others,
+            ..*self
+        };
+        let names = afterwards.gained_later(&afterwards.candidates(), covered)?;
         Some(format!(
-            "waiting for {names}, whose hosts have not been up for long enough"
+            "waiting for the canary of rollout {} on {}, because {names} has no further host to spare",
+            rival.key,
+            listed(rival.claimed.iter().map(String::as_str))
         ))
     }
 
@@ -326,6 +386,9 @@ impl Situation<'_> {
             let reason = match closest {
                 None | Some(HostObstacle::New) if !self.is_canary_step => "had no canary",
                 Some(obstacle) => obstacle.text(),
+                None if hosts.iter().any(|(name, _)| self.is_taken(name)) => {
+                    HostObstacle::Taken.text()
+                }
                 None if self.count.is_some() => {
                     "the number of hosts is too low; a canary in each service would test it"
                 }

@@ -36,10 +36,7 @@ impl Situation<'_> {
     pub(super) fn has_crashed(&self, hosts: &Hosts, canary: &Host) -> bool {
         let withdrawn_ms = self.canary.withdrawn_ms;
         let from_ms = self.canary.since_ms.saturating_sub(BASELINE_MS);
-        let peers = hosts
-            .iter()
-            .filter(|(name, _)| !self.canary.exposed.contains(name));
-        let peers = peers.map(|(_, host)| host);
+        let peers = self.controls(hosts);
         // Jobs, and hosts that an autoscaler removed long before, explain no exit.
         let has_other_exits = self.is_recycling(hosts)
             || peers
@@ -74,10 +71,7 @@ impl Situation<'_> {
         let since_ms = self.canary.since_ms;
         let now_ms = self.fleet.now_ms;
         let own = self.fleet.lifetimes([canary]);
-        let peers = hosts
-            .iter()
-            .filter(|(name, _)| !self.canary.exposed.contains(name));
-        let peers = self.fleet.lifetimes(peers.map(|(_, host)| host));
+        let peers = self.fleet.lifetimes(self.controls(hosts));
         Exits::BOTH.into_iter().any(|kind| {
             let past = own.rate_before(kind, self.past_end_ms(canary));
             let is_early = |exit: &&Process| {

@@ -127,6 +127,7 @@ impl Rollout {
             is_canary_step: self.step == 0,
             percentages_ms: self.percentages_ms,
             fleet,
+            rivals: &[],
         };
         let verdict = situation.judge();
         if self.log.last().is_none_or(|(_, last)| *last != verdict) {
