@@ -72,6 +72,8 @@ async fn a_step_awaits_the_import_beyond_its_hold_limit() {
         "{change}"
     );
     assert!(change["blind"].is_null(), "{change}");
+    let metrics = admin.get("/metrics").await.text;
+    assert!(metrics.contains(r#"pennon_pending_changes_stuck{state="held"} 0"#));
 
     import(&admin, Duration::ZERO).await;
     rollout.until(|change| change["step"] == 2).await;

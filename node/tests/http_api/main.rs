@@ -52,6 +52,7 @@ mod reviews;
 mod rollouts;
 mod server_only;
 mod settings;
+mod stop_verdicts;
 mod stream;
 mod support;
 mod surface;

@@ -929,3 +929,11 @@ fn a_winner_names_a_metric_without_outcomes() {
     assert!(text.ends_with("No outcomes count for stay."), "{text}");
     assert!(!verdict_of(&[("buy", [30, 30]), silent]).contains("stay"));
 }
+
+#[test]
+fn a_phase_without_its_control_says_so() {
+    let mut trial = conversion();
+    trial.config.control = "dropped".into();
+    let text = trial.results().verdict.text;
+    assert!(text.contains("the control dropped is not served"), "{text}");
+}

@@ -131,6 +131,12 @@ fn conclude(report: Report<'_>, results: &ExperimentResults) -> Verdict {
         );
     }
     let control = &results.control;
+    if !report.phase.variants.contains(&report.config.control) {
+        let text = format!(
+            "Not enough data: the control {control} is not served, so there is nothing to compare with. Give it a share."
+        );
+        return new("not_enough_data", None, text);
+    }
     let primary = &results.comparisons[..results.variants.len() - 1];
     let all = |outcome| primary.iter().all(|one| one.outcome == outcome);
     if let Some(detail) = detail.as_ref().filter(|_| all("not_enough_data")) {

@@ -197,7 +197,8 @@ impl Split {
         Ok(ranges)
     }
 
-    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion.
+    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion. They
+    /// also share what a variant of an experiment loses.
     fn complete<'a>(
         &'a self,
         serve: &'a Serve,
@@ -229,8 +230,12 @@ impl Split {
         let can_grow = |name: &&str| !flag.is_caller_default(name) || others.contains_key(name);
         let unnamed = known.into_iter().filter(|name| !all.contains_key(name));
         let unnamed = Vec::from_iter(unnamed.filter(can_grow));
+        // The off variant is usually an experiment's control, which must not be the only one to get subjects with a past.
+        let is_experiment = serve.rollout().is_some_and(|one| one.experiment.is_some());
+        let is_shared = is_experiment && rest > had && others.len() > 1;
         let buffer = unnamed
             .iter()
+            .filter(|_| !is_shared)
             .find(|name| rest_variant(serve, flag) == **name || unnamed.len() == 1);
         match buffer.map(|name| (*name, rest - had + others.get(name).unwrap_or(&0.0))) {
             _ if rest.abs() < 1e-6 => {}
@@ -380,16 +385,31 @@ mod tests {
         let weights = ["a", "b", "c", "d"].map(|name| json!({"variant": name, "weight": 1}));
         let before = json!({"rollout": {"weights": weights, "experiment": {"key": "x"}}});
         let before = Serve::from_json(&before).unwrap();
-        let split = Split {
-            percentages: [("a".into(), 65.0), ("b".into(), 35.0)].into(),
-            bucket_by: None,
-        };
-        let after = split.apply(&before, &Flag::from_json(&flag).unwrap(), None);
-        let after = after.unwrap();
-        let mut ranges = after.ranges();
-        ranges.retain(|(_, length)| *length > 0);
-        let [kept, freed] = [[("a", 25), ("b", 25)], [("a", 20), ("b", 5)]];
-        assert_eq!(ranges, [kept, freed, freed].concat());
+        let flag = Flag::from_json(&flag).unwrap();
+        let [a, b, c] = ["a", "b", "c"].map(|name| move |length| (name, length));
+        for (given, expected) in [
+            (
+                json!({"a": 65, "b": 35}),
+                vec![a(25), b(25), a(20), b(5), a(20), b(5)],
+            ),
+            (
+                json!({"c": 0, "d": 0}),
+                vec![a(50), b(50), a(25), b(25), a(25), b(25)],
+            ),
+            (
+                json!({"d": 1}),
+                vec![a(25), b(25), c(25), a(8), b(8), c(8), ("d", 1)],
+            ),
+        ] {
+            let split = Split {
+                percentages: serde_json::from_value(given).unwrap(),
+                bucket_by: None,
+            };
+            let after = split.apply(&before, &flag, None).unwrap();
+            let mut ranges = after.ranges();
+            ranges.retain(|(_, length)| *length > 0);
+            assert_eq!(ranges, expected);
+        }
     }
 
     proptest! {

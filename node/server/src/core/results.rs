@@ -6,9 +6,10 @@ use std::time::Duration;
 use pennon_analysis::erased::Erased;
 use pennon_analysis::index::Index;
 use pennon_analysis::local;
-use pennon_analysis::query::{Query, Selection, final_ms};
+use pennon_analysis::query::{self, Query, Selection, final_ms};
+use pennon_analysis::report::Report;
 use pennon_analysis::sums::{Summed, is_after_eviction, time};
-
+use pennon_client::api::ExperimentResults;
 use pennon_events::exposures::ExposureError;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
@@ -23,6 +24,7 @@ use super::Core;
 const PATIENCE_MS: u64 = 86_400_000;
 /// How long ClickHouse may take for all phases of an experiment.
 pub(crate) const SUMS_MAX: Duration = Duration::from_secs(900);
+const REASON_LEN_MAX: usize = 1_000;
 
 /// Where sums come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -257,6 +259,50 @@ impl Core {
         }
         Ok(config)
     }
+
+    /// The results that readers get once the sums of the phase at index `at` are stored.
+    pub(crate) async fn stored_results(
+        &self,
+        experiment: Experiment<'_>,
+        at: usize,
+    ) -> Result<ExperimentResults, SumsError> {
+        let Experiment {
+            view,
+            object,
+            config,
+            ..
+        } = experiment;
+        let phase = &config.phases[at];
+        let summed = match phase.final_sums() {
+            Some(sums) => sums.clone().into(),
+            None => self.phase_sums(experiment, at, None).await?.1,
+        };
+        let report = Report {
+            config,
+            phase,
+            design: &query::design(view, object, config, at),
+            summed: &summed,
+            pauses: &query::pauses(view, object, config, phase),
+            is_exploratory: false,
+            now_ms: self.sharing.time_ms(),
+        };
+        Ok(report.results())
+    }
+}
+
+/// The reason of a write that stores sums, which takes their verdict to the history and the webhooks.
+pub(crate) fn verdict_reason(
+    occasion: &str,
+    config: &ExperimentConfig,
+    results: &ExperimentResults,
+) -> String {
+    let phase = match config.phases.len() {
+        1 => String::new(),
+        _ => format!(" (phase {})", results.phase),
+    };
+    let mut reason = format!("{occasion}{phase}: {}", results.verdict.text);
+    reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+    reason
 }
 
 fn subjects(sums: &PhaseSums) -> u64 {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use pennon_analysis::query::{self, Query, final_ms, possible_ends_ms, test_end_ms};
+use pennon_analysis::query::{Query, final_ms, possible_ends_ms, test_end_ms};
 use pennon_analysis::report::Report;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
@@ -18,12 +18,11 @@ use tokio::time::{Instant, sleep};
 
 use super::scheduler::{origin, write};
 use crate::core::Core;
-use crate::core::results::{Experiment, SUMS_MAX, SumsError};
+use crate::core::results::{Experiment, SUMS_MAX, SumsError, verdict_reason};
 
 const TICK: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_secs(5);
 const RETRY_MS: u64 = 30_000;
-const REASON_LEN_MAX: usize = 1_000;
 
 /// What the leader remembers of an experiment.
 #[derive(Default)]
@@ -231,49 +230,11 @@ async fn with_due_sums(
         Some(_) => "results at the stop",
         None => "results at the end of the test",
     };
-    let phase = match next.phases.len() {
-        1 => String::new(),
-        _ => format!(" (phase {})", next.phases[at].number),
+    let experiment = Experiment {
+        config: &next,
+        ..experiment
     };
-    let verdict = stored_verdict(
-        core,
-        Experiment {
-            config: &next,
-            ..experiment
-        },
-        at,
-    )
-    .await?;
-    let mut reason = format!("{occasion}{phase}: {verdict}");
-    reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+    let results = core.stored_results(experiment, at).await?;
+    let reason = verdict_reason(occasion, &next, &results);
     Ok((next, reason))
-}
-
-/// The verdict that readers get once the sums of the phase at index `at` are stored.
-async fn stored_verdict(
-    core: &Core,
-    experiment: Experiment<'_>,
-    at: usize,
-) -> Result<String, SumsError> {
-    let Experiment {
-        view,
-        object,
-        config,
-        ..
-    } = experiment;
-    let phase = &config.phases[at];
-    let summed = match phase.final_sums() {
-        Some(sums) => sums.clone().into(),
-        None => core.phase_sums(experiment, at, None).await?.1,
-    };
-    let report = Report {
-        config,
-        phase,
-        design: &query::design(view, object, config, at),
-        summed: &summed,
-        pauses: &query::pauses(view, object, config, phase),
-        is_exploratory: false,
-        now_ms: core.sharing.time_ms(),
-    };
-    Ok(report.results().verdict.text)
 }

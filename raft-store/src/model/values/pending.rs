@@ -483,6 +483,8 @@ impl PendingChange {
             state if let (true, Some(why)) = (state.is_open(), &self.blind) => {
                 Some((Obstacle::Blind, why))
             }
+            // It goes ahead by itself, and becomes an ordinary hold if the import stays away.
+            PendingState::Active if self.awaits_import() => None,
             PendingState::Active => Some((Obstacle::Held, self.held.as_ref()?)),
             PendingState::Suspended => {
                 Some((Obstacle::Suspended, &self.latest("suspended")?.detail))

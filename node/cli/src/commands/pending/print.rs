@@ -44,6 +44,9 @@ fn status(change: &PendingChange) -> String {
         (PendingState::Active, Some(_)) if change.step == 0 => {
             "waiting before its first step".into()
         }
+        (PendingState::Active, _) if change.awaits_import() => {
+            format!("awaiting an import{reached}")
+        }
         (PendingState::Active, Some(_)) => format!("waiting{reached}"),
         (PendingState::Active, _) if change.is_at_canary() => format!("running{reached}"),
         (PendingState::Active, _) if change.is_at_last_step() => {

@@ -51,6 +51,8 @@ pub(crate) struct Call {
     pub(crate) switch: Option<Switch>,
     pub(crate) breakage: Option<pennon_cluster::net::Breakage>,
     pub(crate) place: Option<Arc<pennon_cluster::net::places::Place>>,
+    /// What the history records for its write, unless the caller gives a reason.
+    pub(crate) default_reason: std::sync::OnceLock<String>,
     started: Duration,
 }
 
@@ -95,6 +97,7 @@ impl Call {
             switch: None,
             breakage: None,
             place: None,
+            default_reason: Default::default(),
             started,
         })
     }

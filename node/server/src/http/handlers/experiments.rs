@@ -26,7 +26,7 @@ use tokio::time::Instant;
 pub(crate) use self::results::results;
 use super::write::{self, Submitted};
 use super::{ingest, pending};
-use crate::core::results::{Backend, Experiment, SumsError};
+use crate::core::results::{Backend, Experiment, SumsError, verdict_reason};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -211,6 +211,32 @@ impl Request {
         }
     }
 
+    /// Whether more windows of the latest phase will be complete once an import has brought their outcomes.
+    fn awaits_outcomes(&self, config: &ExperimentConfig) -> bool {
+        let at = config.phases.len() - 1;
+        let query = query::Query::of(&self.read.view, &self.object, config, at, 0);
+        !query.is_ok_and(|query| query.awaited().is_none())
+    }
+
+    /// The results of the latest phase if it ends now.
+    async fn results_at_stop(
+        &self,
+        config: &ExperimentConfig,
+    ) -> Result<Option<api::ExperimentResults>, Problem> {
+        let core = self.call.core()?;
+        let mut ended = config.clone();
+        let Some(phase) = ended.phases.last_mut() else {
+            return Ok(None);
+        };
+        phase.ended_ms.get_or_insert(core.sharing.time_ms());
+        let experiment = self.experiment(&ended, STOP_WAIT)?;
+        // A stop must not fail for want of its verdict. Reading the results reports the cause.
+        let results = core
+            .stored_results(experiment, ended.phases.len() - 1)
+            .await;
+        Ok(results.ok())
+    }
+
     /// Whether an earlier experiment with this key may have left exposures.
     async fn was_key_used(&self, config: &ExperimentConfig) -> Result<bool, Problem> {
         let (core, view, environment) =
@@ -362,8 +388,8 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     config.excludes_history = is_new && request.was_key_used(&config).await?;
     if is_new && body.salt.is_none() && request.has_earlier_subjects()? {
         edit.note(Code::Note.warning(format!(
-            "an earlier experiment had the key {}, and with the same weights its subjects keep their variants, \
-             and whatever those did to them; to draw anew, choose another key or a new --salt",
+            "earlier exposures have the key {}; they do not count, but with the same weights their subjects keep \
+             their variants, and whatever those did to them; to draw anew, choose another key or a new --salt",
             request.object.key()
         )));
     }
@@ -490,14 +516,23 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
     if let Some((sums, phase)) = latest.zip(config.phases.last())
         && config.is_running()
         && !was_decided
-// More windows are complete once their outcomes have arrived.
-&& query::Query::of(&request.read.view, &request.object, &config, config.phases.len() - 1, 0).is_ok_and(|query| query.awaited().is_none())
+        && !request.awaits_outcomes(&config)
         && !pending::is_deferred(&request.call)
         && !config.one_time
         && request.read.view.level() >= ANALYSIS
         && let Some(warning) = never_matured(sums, phase.design.unit.as_deref())
     {
         edit.note(warning);
+    }
+    if let Some(results) = request.results_at_stop(&config).await? {
+        if results.comparisons.iter().any(|one| one.outcome == "worse") {
+            edit.note(Code::Note.warning(results.verdict.text.clone()));
+        }
+        // A stop that waits gets its verdict when it is applied.
+        if config.is_running() && !pending::is_deferred(&request.call) {
+            let reason = || verdict_reason("results at the stop", &config, &results);
+            request.call.default_reason.get_or_init(reason);
+        }
     }
     request
         .commit(&config, &edit, ship || config.is_running())

@@ -465,7 +465,8 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         None if is_override(call) => {
             return Err(Problem::parameter("reason", "is required for an override"));
         }
-        reason => reason.map(String::from),
+        Some(reason) => Some(reason.into()),
+        None => call.default_reason.get().cloned(),
     };
     let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());
     origin.request = request_id(call)?;
