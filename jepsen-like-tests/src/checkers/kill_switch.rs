@@ -11,8 +11,8 @@ const MILLISECOND: u64 = 1_000_000;
 const BOUND_MS: u64 = 10_000;
 
 /// The syncs that the bound allows for. The voters wait for six of their own writes, each of about three syncs.
-/// An election and the kill switch's own write then take about twelve.
-const SYNCS_MAX: u64 = 30;
+/// An election and the kill switch's own write then take about twelve. A first election that is lost adds about ten.
+const SYNCS_MAX: u64 = 40;
 
 /// How the guarantee can be broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

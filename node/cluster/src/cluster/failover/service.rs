@@ -25,7 +25,7 @@ pub(super) enum Cause {
 impl fmt::Display for Cause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Exited => write!(f, "has exited or restarted"),
+            Self::Exited => write!(f, "has exited, restarted or stepped down"),
             Self::Unanswered(time) => write!(
                 f,
                 "has not answered this node's reads for {} s (check its peer port, and its links for packet loss)",
