@@ -7,7 +7,7 @@ use crate::rollouts::{PROD, cluster};
 #[tokio::test(start_paused = true)]
 async fn a_ship_names_proven_harm_in_its_review_and_in_the_history() {
     const HARM: &str = "Variant on is worse than off on crash.";
-    for (query, is_in_history) in [("", true), ("?reason=deadline", false)] {
+    for query in ["", "?reason=deadline", "?approval=request"] {
         let (node, api) = cluster().await;
         api.create("/v1/metrics/buy", json!({"kind": "conversion"}))
             .await;
@@ -39,10 +39,13 @@ async fn a_ship_names_proven_harm_in_its_review_and_in_the_history() {
             .post(&format!("{path}:ship?dry_run=true"), ship.clone())
             .await;
         assert!(review.text.contains(HARM), "{}", review.text);
-        api.post(&format!("{path}:ship{query}"), ship).await.ok();
-        let latest = api.get("/v1/audit?limit=1").await.text;
-        assert_eq!(latest.contains(HARM), is_in_history, "{latest}");
-        assert_eq!(latest.contains("deadline"), !is_in_history, "{latest}");
+        let shipped = api.post(&format!("{path}:ship{query}"), ship).await;
+        let told = match query {
+            "?approval=request" => shipped.json["change"]["reason"].to_string(),
+            _ => api.get("/v1/audit?limit=1").await.text,
+        };
+        assert!(told.contains(HARM), "{told} after {}", shipped.text);
+        assert_eq!(told.contains("deadline; "), query.contains("deadline"));
         node.shutdown().await;
     }
 }

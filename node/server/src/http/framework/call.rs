@@ -51,8 +51,8 @@ pub(crate) struct Call {
     pub(crate) switch: Option<Switch>,
     pub(crate) breakage: Option<pennon_cluster::net::Breakage>,
     pub(crate) place: Option<Arc<pennon_cluster::net::places::Place>>,
-    /// What the history records for its write, unless the caller gives a reason.
-    pub(crate) default_reason: std::sync::OnceLock<String>,
+    /// What the history records for its write, after the caller's reason.
+    pub(crate) remark: std::sync::OnceLock<String>,
     started: Duration,
 }
 
@@ -97,7 +97,7 @@ impl Call {
             switch: None,
             breakage: None,
             place: None,
-            default_reason: Default::default(),
+            remark: Default::default(),
             started,
         })
     }

@@ -528,11 +528,13 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         if results.comparisons.iter().any(|one| one.outcome == "worse") {
             edit.note(Code::Note.warning(results.verdict.text.clone()));
         }
-        // A stop that waits gets its verdict when it is applied.
-        if config.is_running() && !pending::is_deferred(&request.call) {
-            let reason = || verdict_reason("results at the stop", &config, &results);
-            request.call.default_reason.get_or_init(reason);
-        }
+        // An approver reads it in the request's reason. A stop that waits gets another verdict when it is applied.
+        let occasion = match config.is_running() && !pending::is_deferred(&request.call) {
+            true => "results at the stop",
+            false => "results when requested",
+        };
+        let remark = || verdict_reason(occasion, &config, &results);
+        request.call.remark.get_or_init(remark);
     }
     request
         .commit(&config, &edit, ship || config.is_running())

@@ -460,14 +460,17 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
     if let Some(reason) = reason {
         check_text("reason", reason, REASON_LEN_MAX)?;
     }
-    let reason = match reason {
-        Some(reason) if is_override(call) => Some(format!("{reason} (approval override)")),
-        None if is_override(call) => {
-            return Err(Problem::parameter("reason", "is required for an override"));
-        }
-        Some(reason) => Some(reason.into()),
-        None => call.default_reason.get().cloned(),
+    if reason.is_none() && is_override(call) {
+        return Err(Problem::parameter("reason", "is required for an override"));
+    }
+    let mut reason = match (reason, call.remark.get()) {
+        (Some(reason), Some(remark)) => Some(format!("{reason}; {remark}")),
+        (reason, remark) => reason.map(String::from).or(remark.cloned()),
     };
+    if let Some(reason) = &mut reason {
+        reason.truncate(reason.floor_char_boundary(REASON_LEN_MAX));
+        reason.extend(is_override(call).then_some(" (approval override)"));
+    }
     let mut origin = Origin::new(&name_of(&call.caller, actor)?, reason.as_deref());
     origin.request = request_id(call)?;
     if let Some(from_files) = call.header(FROM_FILES)? {

@@ -308,19 +308,23 @@ impl<'a> Watched<'a> {
         if matches!(reading.verdict, GuardVerdict::Safe | GuardVerdict::Harm) {
             return;
         }
-        reading.text = format!(
-            "the next import of {} is awaited, because its outcomes are complete only until {}; {}",
-            awaited.event,
-            in_words(awaited.complete_ms),
-            reading.text
-        );
+        let event = &awaited.event;
+        let until = in_words(awaited.complete_ms);
         // Without the import's lag, the step would have had until its hold limit to gather evidence. Once the import
         // covers all of that time, what is lacking is traffic.
         let hold_ms = u64::from(self.ramp.hold_max_seconds.unwrap_or(0)) * 1_000;
-        if awaited.is_stale(self.now_ms) {
-            reading.text += &format!("; {}", awaited.remedy());
-        } else if awaited.complete_ms < self.change.due_ms + hold_ms {
-            reading.verdict = GuardVerdict::AwaitingImport;
+        let is_stale = awaited.is_stale(self.now_ms);
+        if !is_stale && awaited.complete_ms >= self.change.due_ms + hold_ms {
+            reading.text += &format!("; this counts the import of {event} up to {until}");
+            return;
+        }
+        reading.text = format!(
+            "the next import of {event} is awaited, because its outcomes are complete only until {until}; {}",
+            reading.text
+        );
+        match is_stale {
+            true => reading.text += &format!("; {}", awaited.remedy()),
+            false => reading.verdict = GuardVerdict::AwaitingImport,
         }
     }
 
