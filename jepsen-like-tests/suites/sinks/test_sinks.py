@@ -631,7 +631,9 @@ def test_a_guard_in_clickhouse_sees_errors_that_come_after_a_step(cluster):
     until(lambda: change()["step"], 2)
     # Only ClickHouse knows from now on who had the variant.
     evict(cluster, "late-filler")
-    local = cluster.json(f"experiment results {key} --env buffer --phase 1 --backend local")
+    local = cluster.json(
+        f"experiment results {key} --env buffer --phase 1 --backend local"
+    )
     assert [one["subjects"] for one in local["variants"]] == [0, 0]
     failures = [{"subject_key": one, "metric": "failed"} for one in subjects[1::2]]
     send(cluster, "buffer", "failed", failures)

@@ -49,7 +49,8 @@ async fn errors_after_a_step_count_for_the_subjects_from_before_it() {
         rollout.until(is_held_at(2)).await;
 
         let failures = Value::from_iter((1..=400).map(|n| {
-            json!({"id": format!("late-{n}"), "subject_key": format!("s{}", 2 * n), "metric": "m"})
+            let key = format!("s{}", 2 * n);
+            json!({"id": format!("late-{n}"), "subject_key": key, "metric": "m"})
         }));
         let path = format!("{PROD}/events");
         admin.post(&path, json!({"events": failures})).await.ok();

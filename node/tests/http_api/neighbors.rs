@@ -22,7 +22,8 @@ async fn start_experiment(admin: &Holder<'_>) {
         .await
         .ok();
     let events = Value::from_iter((0..1_000).map(|n| {
-        json!({"id": format!("x{n}"), "subject_key": format!("x{n}"), "flag": "g", "variant": "on", "experiment": "x"})
+        let key = format!("x{n}");
+        json!({"id": key, "subject_key": key, "flag": "g", "variant": "on", "experiment": "x"})
     }));
     admin
         .post(&format!("{PROD}/events"), json!({"events": events}))

@@ -24,7 +24,9 @@ async fn a_ship_names_proven_harm_in_its_review_and_in_the_history() {
         for n in 0..400 {
             let key = n.to_string();
             let (variant, crashes_every) = [("off", 20), ("on", 2)][n % 2];
-            events.push(json!({"id": key, "subject_key": key, "flag": "f", "variant": variant, "experiment": "x"}));
+            events.push(json!({
+                "id": key, "subject_key": key, "flag": "f", "variant": variant, "experiment": "x",
+            }));
             for (metric, every) in [("buy", 3), ("crash", crashes_every)] {
                 let outcome = json!({"id": key, "subject_key": key, "metric": metric});
                 events.extend((n / 2 % every == 0).then_some(outcome));

@@ -388,8 +388,9 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     config.excludes_history = is_new && request.was_key_used(&config).await?;
     if is_new && body.salt.is_none() && request.has_earlier_subjects()? {
         edit.note(Code::Note.warning(format!(
-            "earlier exposures have the key {}; they do not count, but with the same weights their subjects keep \
-             their variants, and whatever those did to them; to draw anew, choose another key or a new --salt",
+            "earlier exposures have the key {}; they do not count, but with the same \
+             weights their subjects keep their variants, and whatever those did to them; \
+             to draw anew, choose another key or a new --salt",
             request.object.key()
         )));
     }
