@@ -197,8 +197,7 @@ impl Split {
         Ok(ranges)
     }
 
-    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion. They
-    /// also share what a variant of an experiment loses.
+    /// All percentages. The [`rest_variant`] takes up the difference if it can; else the others do, in proportion.
     fn complete<'a>(
         &'a self,
         serve: &'a Serve,
@@ -230,12 +229,8 @@ impl Split {
         let can_grow = |name: &&str| !flag.is_caller_default(name) || others.contains_key(name);
         let unnamed = known.into_iter().filter(|name| !all.contains_key(name));
         let unnamed = Vec::from_iter(unnamed.filter(can_grow));
-        // The off variant is usually an experiment's control, which must not be the only one to get subjects with a past.
-        let is_experiment = serve.rollout().is_some_and(|one| one.experiment.is_some());
-        let is_shared = is_experiment && rest > had && others.len() > 1;
         let buffer = unnamed
             .iter()
-            .filter(|_| !is_shared)
             .find(|name| rest_variant(serve, flag) == **name || unnamed.len() == 1);
         match buffer.map(|name| (*name, rest - had + others.get(name).unwrap_or(&0.0))) {
             _ if rest.abs() < 1e-6 => {}
@@ -393,11 +388,11 @@ mod tests {
                 vec![a(25), b(25), a(20), b(5), a(20), b(5)],
             ),
             (
-                json!({"c": 0, "d": 0}),
+                json!({"a": 50, "b": 50}),
                 vec![a(50), b(50), a(25), b(25), a(25), b(25)],
             ),
             (
-                json!({"d": 1}),
+                json!({"a": 33, "b": 33, "c": 33, "d": 1}),
                 vec![a(25), b(25), c(25), a(8), b(8), c(8), ("d", 1)],
             ),
         ] {
