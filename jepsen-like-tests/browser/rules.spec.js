@@ -105,17 +105,33 @@ test('a pilot that is widened to the default keeps its organizations', async ({ 
   expect(after).toContain('off');
 });
 
-test('a paused rule resumes with the same buckets', async ({ page, ui, cluster }) => {
-  const rule = { when: GERMANS, serve: split(25) };
-  await edit(ui, cluster, rule);
-  await ui.pick('Pause rule', 'Rule actions');
-  await ui.save();
-  await page.reload();
-  await ui.sees('serve 100% false, split by org');
-  await ui.pick('Resume rule', 'Rule actions');
-  await ui.sees('25% true');
-  await ui.save();
-  expect(await savedRules(cluster)).toEqual([rule]);
+test('a blocking rule that comes too late is moved up from its review', async ({ page, ui, cluster }) => {
+  const paid = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: ON };
+  await cluster.write(policy([paid, { when: GERMANS, serve: ON }]));
+  await ui.open('flags/checkout/targeting');
+  await page.getByLabel('Serve').nth(1).selectOption('false');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog .movers')).toContainText('keep it');
+  await ui.inspect('unreached');
+  await ui.click('Move rule 2 to position 1');
+  await expect(page.locator('dialog .movers')).not.toContainText('keep it');
+  await ui.confirm('Save');
+  expect(await savedRules(cluster)).toEqual([{ when: GERMANS, serve: { variant: 'off' } }, paid]);
+});
+
+test('a member who is scheduled to join can be scheduled to leave', async ({ ui, cluster }) => {
+  await cluster.write(put('segment', 'trial', {}));
+  const join = { op: 'members', kind: 'segment', environment: 'staging', key: 'trial', value: { action: 'add', ids: ['acme'] } };
+  await cluster.call('changes?at=2099-01-01T00:00:00Z', [join]);
+  await ui.open('segments/trial');
+  await ui.choose('Action', 'Remove');
+  await ui.fill('Subject keys', 'acme');
+  await ui.click('Review and save');
+  await ui.fill('Apply later', '2099-02-01T00:00');
+  await ui.click('Schedule change');
+  await ui.sees('The change is not applied yet');
+  const { items } = await cluster.call('pending-changes');
+  expect(items.map(({ value }) => value.writes[0].value.action).sort()).toEqual(['add', 'remove']);
 });
 
 for (const [name, own] of [['is added', []], ['replaces its counterpart', [{ when: GERMANS, serve: split(10, { salt: 'theirs' }) }]]]) {

@@ -116,7 +116,7 @@ const TIME_OF_DAY: &[(&str, &str)] = &[
         "checks it against the voters",
     ),
     (
-        "node/cli/src/commands/pending/print.rs",
+        "node/cli/src/commands/pending_output.rs",
         "says whether a change is overdue",
     ),
     ("node/server/src/http/handlers/preview.rs", "the same"),

@@ -74,9 +74,7 @@ pub use self::rule_shares::RuleShare;
 #[doc(hidden)]
 pub use self::value_schemas::unchecked_formats;
 #[doc(hidden)]
-pub use self::{
-    approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at, rebuilt::uncompiled,
-};
+pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
 pub use crate::model::compat::{
     APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
 };

@@ -56,6 +56,8 @@ api_types! {
         dependents?: Vec<String>,
         /// What its default serves. Without a policy, what enabling the flag would serve.
         default: String,
+        /// If `detailed`: the attributes that all its splits hash, unless that is the subject key. A new split needs them too.
+        bucket_by?: Vec<String>,
         /// If `detailed`, and its policy was created by a disable: the version of that. A draft treats it as no policy.
         placeholder_version?: u64,
         /// With `compare_with`: the policy, then each segment that differs. `-` marks the other environment.

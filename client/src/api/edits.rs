@@ -15,8 +15,8 @@ api_types! {
     /// One edit. Each operation takes only some of the fields.
     #[serde(deny_unknown_fields)]
     struct TargetingEdit {
-        /// `add_rule`, `change_rule`, `move_rule`, `remove_rule`, `set_percentages`, `target`, `remove_targets`, `require`
-        /// or `remove_prerequisite`.
+        /// `add_rule`, `change_rule`, `move_rule`, `remove_rule`, `set_percentages`, `target`, `remove_targets`, `require`,
+        /// `remove_prerequisite`, `copy_rule`, or `restore_default`, which schedules a return to today's default.
         op: String,
         /// The id of a rule, or its position from 1. Without it, `set_percentages` changes the default.
         rule?: String,
@@ -26,6 +26,10 @@ api_types! {
         when?: Vec<Value>,
         /// Instead of `when` in `change_rule`: clauses that each replace the one on their attribute, or are added.
         conditions?: Vec<Value>,
+        /// Instead of `when` in `change_rule`: clauses that are added, and replace none.
+        and?: Vec<Value>,
+        /// The environment from which `copy_rule` takes its `rule`. It replaces one with the same id or clauses, or is added.
+        from?: String,
         /// The variant of a rule or of targeted subjects. A boolean flag also takes `"true"` and `"false"`.
         variant?: String,
         /// Instead of `variant`: percentages by variant. The off variant takes up the difference to 100.
@@ -94,6 +98,14 @@ impl TargetingEdit {
         Self {
             position: Some(position),
             ..Self::of("move_rule", Some(rule))
+        }
+    }
+
+    /// Copies a rule of the same flag from another environment.
+    pub fn copy_rule(from: &str, rule: &str) -> Self {
+        Self {
+            from: Some(from.into()),
+            ..Self::of("copy_rule", Some(rule))
         }
     }
 

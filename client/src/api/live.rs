@@ -19,8 +19,10 @@ api_types! {
         reason?: String,
         /// For how long reads have been counted.
         seconds: u64,
-        /// The changed flags and their dependents; at most 100.
+        /// The changed flags and their dependents; at most 1,000, of which reads are counted for at most 100.
         flags: Vec<LiveFlag>,
+        /// The number of further flags. No reads are counted for them, and none has a larger `general_percent`.
+        more_flags?: usize,
         /// The nodes whose counts are missing.
         missing_members: Vec<String>,
     }
@@ -35,6 +37,10 @@ api_types! {
         general_percent?: f64,
         /// Whether rules on attributes may exempt subjects from that.
         has_rules?: bool,
+        /// Why no reads are counted for this flag, although the review runs. Its `usage` is then `unknown`.
+        unjudged?: String,
+        /// When a new rule begins to match because of `$now`, in RFC 3339. Only `future=true` counts that rule.
+        starts_at?: String,
         /// Of a flag that is new here: the variant without the feature, which probably equals the callers' default.
         initial_variant?: String,
         /// The services that have read it within a day, or during the review.

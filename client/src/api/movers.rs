@@ -23,10 +23,42 @@ api_types! {
         title: String,
         /// Losses come first. Empty if no change was found.
         groups: Vec<MovedGroup>,
+        /// The new rules and targets that fail to reach some of their subjects.
+        unreached?: Vec<UnreachedSubjects>,
         /// Other flags in this environment with the same groups, if there are many. A note names them too.
         same_in?: Vec<String>,
         /// Further sentences.
         notes: Vec<String>,
+    }
+
+    /// The subjects of a new rule, or newly targeted ones, for whom another part of the policy decides.
+    struct UnreachedSubjects {
+        /// The rule's position after the change, from 1. Omitted for targets.
+        rule?: usize,
+        /// The same in words.
+        title: String,
+        /// By what decides for them.
+        groups: Vec<UnreachedGroup>,
+        /// The position at which the rule comes before those rules.
+        move_to?: usize,
+        /// The CLI commands that let it reach them, once the change is applied.
+        commands: Vec<String>,
+    }
+
+    /// The subjects who get the same variant from the same part of a policy.
+    struct UnreachedGroup {
+        /// What they get after the change. Null is the caller's default.
+        variant: Option<String>,
+        /// The same in words.
+        result: String,
+        /// Of the subjects with the example's attributes, their share in words. Of a list, their number.
+        share: String,
+        /// What decides for them.
+        by: String,
+        /// One of them, as an evaluation request.
+        subject: Value,
+        /// The same in words.
+        example: String,
     }
 
     /// The subjects who go from one rule and variant to another.

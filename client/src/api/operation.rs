@@ -65,6 +65,12 @@ impl<O: Operation> DryRun<O> {
         self.0.set("live", Some(true));
         self
     }
+
+    /// Has the live review count new rules that wait for `$now` as if their time had come.
+    pub fn future(mut self, future: bool) -> Self {
+        self.0.set("future", future.then_some(true));
+        self
+    }
 }
 
 impl<O: Operation> Operation for DryRun<O> {

@@ -228,7 +228,7 @@ operations! {
         new(pending: &str) -> PendingReview;
     /// Starts or continues the live review of a pending change.
     ReviewPendingLive "reviewPendingLive": Read Get "/v1/pending-changes/{pending}/live"
-        new(pending: &str) -> LiveReview;
+        new(pending: &str) -> LiveReview { future: bool };
     /// Shows what the guards of a rollout see now.
     ReadGuards "readGuards": Read Get "/v1/pending-changes/{pending}/guards"
         new(pending: &str) -> GuardStatuses;

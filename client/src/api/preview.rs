@@ -36,6 +36,10 @@ api_types! {
         undo_to?: UndoToEdit,
         /// Evaluation requests to run before and after.
         subjects?: Vec<Value> [length(max = 100)],
+        /// The time for which the change set will be scheduled, in RFC 3339. It is reviewed as that pending change.
+        at?: String,
+        /// Whether it will be posted as a request for approval.
+        request_approval?: bool,
     }
 
     /// Edits of one flag's targeting.
@@ -47,7 +51,7 @@ api_types! {
         flag: String,
         /// They are applied in order.
         edits: Vec<super::TargetingEdit> [length(min = 1, max = 100)],
-        /// The time for which the change set will be scheduled, in RFC 3339. The edits then follow the changes before it.
+        /// As `at` of the request. The edits then follow the changes that are scheduled before that time.
         at?: String,
     }
 
@@ -188,6 +192,8 @@ api_types! {
         remaining?: Vec<String>,
         /// Of `undo_since` with `partial`: true if it leaves out changes that are no longer retained.
         incomplete?: bool,
+        /// True if nothing would change now, but the edit may follow a scheduled change of its object if it is given `at`.
+        needs_time?: bool,
         /// Whether the caller's roles allow it. If not, a warning says why.
         allowed?: bool,
         /// Whether it needs an approval or an override.

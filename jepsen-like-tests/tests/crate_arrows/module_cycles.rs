@@ -237,6 +237,21 @@ fn top_level_modules_form_no_cycle() {
     assert!(found.is_empty(), "module cycles: {found:#?}");
 }
 
+#[test]
+fn the_commands_of_the_cli_form_no_cycle() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let commands = root.join("node/cli/src/commands");
+    // The folder is read as if it were a crate of its own.
+    let graph = dependencies(&|file| {
+        let text = std::fs::read_to_string(commands.join(file.replace("lib.rs", "mod.rs"))).ok()?;
+        let text = text.replace("pub(in crate::commands::", "pub(in ");
+        let text = text.replace("crate::", "other::");
+        Some(text.replace("other::commands::", "crate::"))
+    });
+    assert!(graph.values().flatten().count() >= 20, "{graph:?}");
+    assert_eq!(cycles(&graph), [""; 0]);
+}
+
 /// The cycles of a crate in which `a` uses `b`, `b` uses `c`, and `c::d` holds `code`.
 fn cycles_with(code: &str) -> Vec<String> {
     let files = BTreeMap::from([

@@ -81,6 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         history: Box::new(|_, _| Ok(None)),
         caller: Caller::Operator,
         now_ms: 0,
+        deferral: Default::default(),
         subjects: Vec::new(),
         sample_size: 10_000,
         work_left: 0.into(),

@@ -15,6 +15,7 @@ use pennon_raft_store::values::{KillSwitch, LostKillSwitch, Obstacle, PendingCha
 
 pub use self::webhooks::{webhook_problems, webhooks};
 use crate::kinds::KINDS;
+use crate::lapses;
 use crate::lint::{Objects, Write};
 use crate::present::words::counted;
 use crate::time::in_words;
@@ -148,8 +149,9 @@ pub fn events(all: &[(&str, EventStatus)]) -> Vec<Finding> {
     )
 }
 
-/// The pending changes that do not go ahead by themselves.
+/// The pending changes that do not go ahead by themselves. With `view`, a lapsed one gets the command that repeats it.
 pub fn releases(
+    view: Option<&Machine>,
     mut all: Vec<(&str, PendingChange)>,
     environment: Option<&str>,
     now_ms: u64,
@@ -170,18 +172,27 @@ pub fn releases(
                 Severity::Warning,
                 format!("Resume or cancel it: pennon pending resume {key}"),
             ),
+            Obstacle::Lapsed if let Some(view) = view => {
+                let remedy = lapses::remedy(view, key, change, now_ms);
+                (
+                    Severity::Warning,
+                    format!("{remedy}. To dismiss this: pennon pending cancel {key}"),
+                )
+            }
             Obstacle::Lapsed => (
                 Severity::Warning,
                 format!("Request it again if it is needed, then: pennon pending cancel {key}"),
             ),
             _ => (Severity::Warning, format!("See: pennon pending get {key}")),
         };
-        let text = format!(
+        let mut text = format!(
             "{key} ({}) is {}: {why}",
             change.summary(),
             obstacle.as_str()
         );
-
+        if let (Obstacle::Lapsed, Some(view)) = (obstacle, view) {
+            text += &format!(". {}", lapses::consequence(view, change));
+        }
         let mut finding = severity.finding("releases", text).with_remedy(remedy);
         finding.pending = Some(key.to_string());
         Some(finding)

@@ -15,7 +15,7 @@ use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 
 use crate::managed::{self, Owner, Owners};
 use crate::present::words;
-use crate::{served, stored};
+use crate::{served, splits, stored};
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 100;
@@ -169,6 +169,11 @@ impl<'a> Write<'a> {
                 previous.as_ref(),
                 &policy,
             ));
+            found.extend(
+                previous
+                    .as_ref()
+                    .and_then(|previous| splits::of_write(previous, &policy)),
+            );
         }
         found.extend(previous.and_then(|previous| self.of_variants(scope, &previous, &policy)));
         Some(found)

@@ -2,6 +2,7 @@
 
 mod evidence;
 pub mod gate;
+mod launches;
 mod needs;
 
 use std::cmp::Reverse;
@@ -17,13 +18,16 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
+use self::launches::Launch;
 use crate::caller::Caller;
 use crate::movers::{self, GeneralShare, LoadedSnapshots, Versions, WORK_MAX};
 use crate::present::{diff, words};
 use crate::stored::{self, reachable, uses};
 
 pub const DURATION_MAX: std::time::Duration = std::time::Duration::from_secs(15 * 60);
+/// Reads are counted for so many flags, and further ones are listed up to `LISTED_MAX`.
 const FLAGS_MAX: usize = 100;
+const LISTED_MAX: usize = 1_000;
 /// Of the changed states. A kill switch may follow them on a stream.
 pub const BYTES_MAX: usize = 256 << 10;
 
@@ -119,6 +123,8 @@ pub enum Unavailable {
     TooManyFlags(usize),
     #[error("the changed flags and segments take {} KiB; the maximum is {} KiB", .0.div_ceil(1024), BYTES_MAX >> 10)]
     TooLarge(usize),
+    #[error("its rules are not valid without the times that they wait for")]
+    InvalidFuture,
 }
 
 pub struct FlagPlan {
@@ -133,26 +139,36 @@ pub struct FlagPlan {
     pub labels: [BTreeMap<&'static str, &'static str>; 2],
     /// False if it is affected only through a flag that is off afterwards.
     pub is_gated: bool,
+    /// Why the proposal leaves it out.
+    pub unjudged: Option<Unavailable>,
+    /// When a new rule that it has or uses begins to match.
+    pub starts_ms: Option<u64>,
     /// By attribute, the new or changed rule that needs it.
     pub needs: BTreeMap<String, needs::AttributeNeed>,
 }
 
 /// The live review of a change in one environment.
 pub struct LivePlan {
+    /// The part of the change that clients can evaluate.
     pub proposal: Proposal,
+    /// The id of a proposal of the whole change, as it is written.
+    change_id: String,
     pub unavailable: Option<Unavailable>,
     pub flags: Vec<FlagPlan>,
+    /// The number of unjudged flags that `flags` has no room for.
+    pub more_flags: usize,
     /// The diffs, for the log.
     pub description: String,
 }
 
 /// Identifies a change and its inputs in all environments.
 pub fn fingerprint(plans: &[LivePlan]) -> String {
-    let ids = String::from_iter(plans.iter().map(|plan| &*plan.proposal.id));
+    let ids = String::from_iter(plans.iter().map(|plan| &*plan.change_id));
     format!("{:016x}", xxh3_64(ids.as_bytes()))
 }
 
 /// A change that the planner has accepted.
+#[derive(Clone, Copy)]
 pub(crate) struct PlannedChange<'a> {
     pub(crate) before: &'a Machine,
     pub(crate) after: &'a Machine,
@@ -161,11 +177,70 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) now_ms: u64,
     /// Whether it is a pending change, of which approvers can know.
     pub(crate) is_stored: bool,
+    /// Whether new rules that wait for `$now` count as if their time had come, as a scheduled change does.
+    pub(crate) counts_future: bool,
 }
 
 impl PlannedChange<'_> {
-    /// Of several changes to one state, the last counts.
     pub(crate) fn plans(&self, compiled: Vec<CompiledChange>) -> Vec<LivePlan> {
+        let launches = launches::find([self.before, self.after], &compiled, self.now_ms);
+        let mut plans = self.plans_of(compiled.clone());
+        if self.counts_future && !launches.is_empty() {
+            let started = launches
+                .iter()
+                .map(|(object, launch)| (object.clone(), launch.started.clone()));
+            self.count_as_started(&mut plans, started, &compiled);
+        }
+        for Launch {
+            change, starts_ms, ..
+        } in launches.values()
+        {
+            let environment = &change.environment;
+            let users = reachable(vec![change.key.clone()], |key| self.users(environment, key));
+            let here = plans
+                .iter_mut()
+                .filter(|plan| plan.proposal.environment == *environment);
+            for flag in here.flat_map(|plan| &mut plan.flags) {
+                if StateKey::new(StateKind::Flag, &flag.key).is_ok_and(|key| users.contains(&key)) {
+                    flag.starts_ms =
+                        Some(flag.starts_ms.map_or(*starts_ms, |ms| ms.min(*starts_ms)));
+                }
+            }
+        }
+        plans
+    }
+
+    /// Replaces the plans with those for these values. What is written stays the same, and so does its fingerprint.
+    fn count_as_started(
+        &self,
+        plans: &mut [LivePlan],
+        values: impl Iterator<Item = (ObjectId, Value)>,
+        compiled: &[CompiledChange],
+    ) {
+        let Some((after, more)) = stored::with_values(self.after, values, self.now_ms) else {
+            plans
+                .iter_mut()
+                .for_each(|plan| plan.unavailable = Some(Unavailable::InvalidFuture));
+            return;
+        };
+        let started = PlannedChange {
+            after: &after,
+            ..*self
+        };
+        for mut future in started.plans_of([compiled, &more].concat()) {
+            let environment = &future.proposal.environment;
+            if let Some(plan) = plans
+                .iter_mut()
+                .find(|plan| plan.proposal.environment == *environment)
+            {
+                future.change_id = std::mem::take(&mut plan.change_id);
+                *plan = future;
+            }
+        }
+    }
+
+    /// Of several changes to one state, the last counts.
+    fn plans_of(&self, compiled: Vec<CompiledChange>) -> Vec<LivePlan> {
         let mut environments = BTreeMap::<_, BTreeMap<_, _>>::new();
         for change in compiled {
             let [old, mut new] = [self.before, self.after].map(|view| meaning(view, &change));
@@ -183,18 +258,30 @@ impl PlannedChange<'_> {
             environments.entry(environment.clone()).or_default();
         }
         let plans = environments.into_iter().map(|(environment, changes)| {
-            self.plan(
-                self.proposal(environment, changes.into_values().collect()),
-                &hidden,
-            )
+            let flags = self.reached_flags(&environment, changes.keys().cloned());
+            let whole = self.proposal(environment, changes.into_values().collect(), flags);
+            self.plan(whole, &hidden)
         });
         plans.filter(|plan| !plan.flags.is_empty()).collect()
     }
 
-    fn proposal(&self, environment: EnvironmentKey, changes: Vec<CompiledChange>) -> Proposal {
-        let changed = changes.iter().map(|change| change.key.clone());
-        let mut flags = reachable(changed.collect(), |key| self.users(&environment, key));
+    /// The flags among these states, and those that use one.
+    fn reached_flags(
+        &self,
+        environment: &EnvironmentKey,
+        keys: impl Iterator<Item = StateKey>,
+    ) -> BTreeSet<StateKey> {
+        let mut flags = reachable(keys.collect(), |key| self.users(environment, key));
         flags.retain(|key| key.kind() == StateKind::Flag);
+        flags
+    }
+
+    fn proposal(
+        &self,
+        environment: EnvironmentKey,
+        changes: Vec<CompiledChange>,
+        flags: BTreeSet<StateKey>,
+    ) -> Proposal {
         let inputs = reachable(flags.iter().cloned().collect(), |key| {
             [self.before, self.after]
                 .map(|view| uses(view, &environment, key))
@@ -247,10 +334,6 @@ impl PlannedChange<'_> {
                 .is_some()
         };
         let hidden = Vec::from_iter(hidden.iter().copied().filter(is_served).map(String::from));
-        let unavailable = self
-            .check(&proposal)
-            .err()
-            .or(hidden.first().map(|_| Unavailable::HidesFlag));
         let changed = || proposal.changes.iter().map(|change| change.key.clone());
         let without_disabled = |mut keys: Vec<StateKey>| {
             keys.retain(|key| !self.ends_off(environment, key));
@@ -269,24 +352,40 @@ impl PlannedChange<'_> {
         let mut flags = proposal.flags.clone();
         flags.extend(
             hidden
-                .into_iter()
-                .filter(|flag| !proposal.flags.contains(flag)),
+                .iter()
+                .filter(|flag| !proposal.flags.contains(flag))
+                .cloned(),
         );
         let shares = self.general_shares(environment, &gated);
+        let rank = |key: &String| {
+            let share = shares.get(key).map(|share| (share.percent * 1e3) as u64);
+            (!gated.contains(key), Reverse(share))
+        };
+        let unjudged = self.unjudged(&proposal, &hidden, rank);
         // If the list is cut, a gate must still see the largest move.
-        if flags.len() > FLAGS_MAX {
-            flags.sort_by_key(|key| {
-                Reverse(shares.get(key).map(|share| (share.percent * 1e3) as u64))
-            });
-        }
+        flags.sort_by_key(|key| {
+            (
+                unjudged.contains_key(key),
+                unjudged.contains_key(key).then(|| rank(key)),
+            )
+        });
+        let more_flags = flags.len().saturating_sub(LISTED_MAX);
+        flags.truncate(LISTED_MAX);
         flags.sort_by_key(|key| !gated.contains(key));
+        let mut unavailable = self.check(&proposal).err();
+        if flags.iter().all(|key| unjudged.contains_key(key)) {
+            unavailable = unavailable.or(unjudged.values().next().copied());
+        }
+        let counted = self.without(&proposal, &unjudged);
         let attributes = std::cell::OnceCell::new();
-        let flags = flags.into_iter().take(FLAGS_MAX).map(|key| FlagPlan {
+        let flags = flags.into_iter().map(|key| FlagPlan {
             is_new: !is_served(&key.as_str()),
             is_retired: served_flag(self.after, environment, &key).is_none(),
             general: shares.get(&key).copied(),
             initial_variant: self.initial_variant(environment, &key),
             is_gated: gated.contains(&key),
+            unjudged: unjudged.get(&key).copied(),
+            starts_ms: None,
             labels: [self.before, self.after].map(|view| {
                 let flag = stored::document(view, &ObjectId::flag(key.as_str()));
                 ["on", "off"]
@@ -296,9 +395,11 @@ impl PlannedChange<'_> {
             needs: needs::added([self.before, self.after], environment, &key, &attributes),
             key,
         });
-        let objects = changed()
+        let objects = counted
+            .changes
+            .iter()
             .filter(|_| unavailable.is_none())
-            .flat_map(|key| objects_of(environment, &key));
+            .flat_map(|change| objects_of(environment, &change.key));
         let diffs = objects.filter_map(|object| {
             let [old, new] = [self.before, self.after].map(|view| stored::value(view, &object));
             (old != new).then(|| {
@@ -314,8 +415,89 @@ impl PlannedChange<'_> {
             flags: flags.collect(),
             description: Vec::from_iter(diffs).join(". "),
             unavailable,
-            proposal,
+            more_flags,
+            change_id: proposal.id.clone(),
+            proposal: counted,
         }
+    }
+
+    /// The flags for which no reads can be counted, each with the reason. Of too many, those with the highest rank go.
+    fn unjudged<R: Ord>(
+        &self,
+        whole: &Proposal,
+        hidden: &[String],
+        rank: impl Fn(&String) -> (bool, R),
+    ) -> BTreeMap<String, Unavailable> {
+        let mut unjudged = BTreeMap::from_iter(
+            hidden
+                .iter()
+                .map(|flag| (flag.clone(), Unavailable::HidesFlag)),
+        );
+        let size = |change: &CompiledChange| change.state.as_ref().map_or(0, |state| state.len());
+        let too_large = Unavailable::TooLarge(whole.changes.iter().map(size).sum());
+        // Edited flags come first, and then the smallest segments, so that one large segment costs only its users.
+        let mut changes = Vec::from_iter(&whole.changes);
+        changes.sort_by_key(|change| (change.key.kind() != StateKind::Flag, size(change)));
+        let mut bytes = 0;
+        let mut left_out = Vec::new();
+        for change in changes {
+            match bytes + size(change) {
+                sum @ ..=BYTES_MAX => bytes = sum,
+                _ => left_out.push(change.key.clone()),
+            }
+        }
+        for flag in self.reached_flags(&whole.environment, left_out.into_iter()) {
+            unjudged.entry(flag.key().into()).or_insert(too_large);
+        }
+        let edited = BTreeSet::from_iter(
+            whole
+                .changes
+                .iter()
+                .filter_map(|change| change.key.as_flag())
+                .map(|key| key.to_string()),
+        );
+        let mut rest = Vec::from_iter(
+            whole
+                .flags
+                .iter()
+                .filter(|flag| !unjudged.contains_key(*flag)),
+        );
+        rest.sort_by_cached_key(|flag| {
+            let (is_ungated, share) = rank(flag);
+            (is_ungated, !edited.contains(*flag), share)
+        });
+        let too_many = Unavailable::TooManyFlags(whole.flags.len());
+        unjudged.extend(
+            rest.into_iter()
+                .skip(FLAGS_MAX)
+                .map(|flag| (flag.clone(), too_many)),
+        );
+        unjudged
+    }
+
+    /// The proposal for the other flags, with only the changes that they need.
+    fn without(&self, whole: &Proposal, unjudged: &BTreeMap<String, Unavailable>) -> Proposal {
+        if unjudged.is_empty() {
+            return whole.clone();
+        }
+        let judged = whole
+            .flags
+            .iter()
+            .filter(|flag| !unjudged.contains_key(*flag));
+        let judged =
+            BTreeSet::from_iter(judged.flat_map(|flag| StateKey::new(StateKind::Flag, flag)));
+        let needed = reachable(judged.iter().cloned().collect(), |key| {
+            uses(self.after, &whole.environment, key)
+        });
+        let changes = whole
+            .changes
+            .iter()
+            .filter(|change| needed.contains(&change.key));
+        self.proposal(
+            whole.environment.clone(),
+            changes.cloned().collect(),
+            judged,
+        )
     }
 
     fn general_shares(
@@ -375,14 +557,7 @@ impl PlannedChange<'_> {
         {
             return Err(Unavailable::NotRequested);
         }
-        if proposal.flags.len() > FLAGS_MAX {
-            return Err(Unavailable::TooManyFlags(proposal.flags.len()));
-        }
-        let states = proposal.changes.iter().flat_map(|change| &change.state);
-        match states.map(|state| state.len()).sum() {
-            ..=BYTES_MAX => Ok(()),
-            bytes => Err(Unavailable::TooLarge(bytes)),
-        }
+        Ok(())
     }
 
     /// For the project that each changed object has, and for the one that it would have.

@@ -5,36 +5,46 @@
 
 mod candidates;
 mod comparison;
+mod counts;
 mod example;
 mod input;
+mod lists;
 pub(crate) mod readers;
 mod rows;
 mod search;
+mod unreached;
 mod versions;
 
+use std::collections::BTreeSet;
+
 use pennon_client::api::FlagMovers;
+use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, Snapshot, StateKey};
 
-use self::comparison::{Comparison, TestSubject};
+pub(crate) use self::candidates::bound_ms;
+use self::comparison::{Comparison, EVALUATIONS_MIN, TestSubject};
 use self::rows::Direction;
+use self::unreached::Compared;
 pub(crate) use self::versions::Versions;
 use crate::present::words;
 
 /// The work for one request, in units of one clause for one subject. It is no time, so that reviews are repeatable.
 pub const WORK_MAX: u64 = 40_000_000;
-/// Even the smallest share of that evaluates so many subjects.
-const EVALUATIONS_MIN: u64 = 100;
 
 /// Gives any version of an environment that is loaded already, so that a review can share its states.
 pub type LoadedSnapshots = Box<dyn Fn(&EnvironmentKey) -> Option<Snapshot> + Send>;
 
 /// What was found for one flag.
+#[derive(Default)]
 pub(crate) struct Examined {
     /// As it is, and as if it were on. If no change was found, there is one without groups.
     pub(crate) entries: Vec<FlagMovers>,
+    pub(crate) warnings: Vec<Warning>,
     pub(crate) work: u64,
     /// Whether it got fewer test subjects than it needs.
     pub(crate) is_abridged: bool,
+    /// The attributes whose lists were not intersected.
+    skipped_lists: BTreeSet<String>,
 }
 
 /// `is_new` says that the flag had no targeting before, so that nobody would have got it.
@@ -44,18 +54,13 @@ pub(crate) fn examine(
     is_new: bool,
     work_max: u64,
 ) -> Examined {
-    let mut examined = Examined {
-        entries: Vec::new(),
-        work: 0,
-        is_abridged: false,
-    };
+    let mut examined = Examined::default();
     let disabled = versions.disabled(key);
     let work_max = if disabled.is_empty() {
         work_max
     } else {
         work_max / 2
     };
-    let actual = examined.compare(versions, key, versions.snapshots.each_ref(), work_max);
     let names = Vec::from_iter(
         disabled
             .iter()
@@ -66,60 +71,89 @@ pub(crate) fn examine(
         names.join(" and "),
         if names.len() > 1 { "are" } else { "is" }
     );
-    if !disabled.is_empty()
-        && let [Some(before), Some(after)] = [0, 1].map(|side| versions.enabled(side, &disabled))
-    {
+    let compare = |snapshots| Comparison::new(versions, key, snapshots).with_overlaps(work_max);
+    let as_it_is = compare(versions.snapshots.each_ref());
+    // Whom a rule misses shows only while the flag is on.
+    let if_on = disabled.is_empty().then_some(&disabled);
+    let mut actual = examined.compare(&as_it_is, if_on, work_max);
+    let mut later = None;
+    let enabled =
+        (!disabled.is_empty()).then(|| [0, 1].map(|side| versions.enabled(side, &disabled)));
+    if let Some([Some(before), Some(after)]) = &enabled {
         let before = if is_new && disabled.contains(key) {
             &versions.snapshots[1]
         } else {
-            &before
+            before
         };
-        let mut later = examined.compare(versions, key, [before, &after], work_max);
-        later.title += &format!(", {condition}");
-        later.if_enabled = true;
-        examined
-            .entries
-            .extend((!later.groups.is_empty()).then_some(later));
-    }
-    if !actual.groups.is_empty() {
-        examined.entries.insert(0, actual);
-    } else if examined.entries.is_empty() {
-        let mut unchanged = actual;
-        unchanged.title += ": no change found";
-        if !disabled.is_empty() {
-            unchanged.title += &format!(", even {condition}");
+        let mut entry = examined.compare(&compare([before, after]), Some(&disabled), work_max);
+        if entry.groups.is_empty() {
+            actual.unreached = entry.unreached;
+            actual.notes.extend(entry.notes);
+        } else {
+            entry.title += &format!(", {condition}");
+            entry.if_enabled = true;
+            later = Some(entry);
         }
-        unchanged.notes.extend(needless_targeting(versions, key));
-        examined.entries.push(unchanged);
+    }
+    if actual.groups.is_empty() && later.is_none() {
+        actual.title += ": no change found";
+        if !disabled.is_empty() {
+            actual.title += &format!(", even {condition}");
+        }
+        actual.notes.extend(needless_targeting(versions, key));
+    }
+    if !actual.groups.is_empty() || later.is_none() {
+        examined.entries.push(actual);
+    }
+    examined.entries.extend(later);
+    for attribute in &examined.skipped_lists {
+        examined.entries[0].notes.push(format!(
+            "the lists of {} are too long to compare, so values in several may be missed",
+            words::name(attribute)
+        ));
     }
     examined
 }
 
 impl Examined {
+    /// With `enabled`, the flags that the comparison has turned on, it also finds whom new rules fail to reach.
     fn compare(
         &mut self,
-        versions: &Versions<'_>,
-        key: &StateKey,
-        snapshots: [&Snapshot; 2],
+        comparison: &Comparison<'_>,
+        enabled: Option<&BTreeSet<StateKey>>,
         work_max: u64,
     ) -> FlagMovers {
-        let comparison = Comparison::new(versions, key, snapshots);
-        let evaluations_max = (work_max / comparison.work_per_subject()).max(EVALUATIONS_MIN);
-        let found = search::movers(&comparison, evaluations_max);
+        let evaluations_max = comparison.evaluations_within(work_max);
+        let mut found = search::groups(comparison, evaluations_max);
+        found.retain(|group, _| comparison.moves(group));
+        let destinations = found.keys().map(|[_, after]| after.place).collect();
         let count = found.len();
-        let groups = rows::of(&comparison, found, evaluations_max);
-        self.work += comparison.evaluations.get() * comparison.work_per_subject();
-        self.is_abridged |= evaluations_max / 2 < search::subjects_wanted(&comparison);
+        let groups = rows::of(comparison, found, evaluations_max);
         let hidden = count - groups.len();
-        build!(FlagMovers {
-            environment: versions.environment.to_string(),
-            flag: key.key().into(),
-            title: format!("{} in {}", key.key(), versions.environment),
+        let environment = comparison.versions.environment;
+        let mut entry = build!(FlagMovers {
+            environment: environment.to_string(),
+            flag: comparison.key.key().into(),
+            title: format!("{} in {environment}", comparison.key.key()),
             groups,
             notes: Vec::from_iter(
                 (hidden > 0).then(|| format!("and {}", words::counted(hidden, "more group")))
             )
-        })
+        });
+        if let Some(disabled) = enabled {
+            let compared = Compared {
+                comparison,
+                disabled,
+                destinations,
+            };
+            let unreached = self.unreached(&compared, work_max / 2);
+            entry.notes.extend(unreached.notes);
+            entry.unreached = Some(unreached.subjects).filter(|all| !all.is_empty());
+        }
+        self.work += comparison.work();
+        self.is_abridged |= evaluations_max / 2 < search::subjects_wanted(comparison);
+        self.skipped_lists.extend(comparison.skipped_lists());
+        entry
     }
 }
 

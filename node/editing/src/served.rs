@@ -92,20 +92,13 @@ fn keeping_live(
     let (live, _) = unnamed.max_by(|a, b| a.1.total_cmp(&b.1))?;
     let percent = share(serve, live) + share(serve, off) - share(earlier, off);
     let argument = format!("{live}={}", words::rounded(percent));
-    let is_plain = argument
-        .chars()
-        .all(|c| c.is_ascii_alphanumeric() || "=._-".contains(c));
     Some(format!(
         ". To keep {} for those subjects, then run: pennon flag rollout {} --env {}{} {}",
         words::name(live),
         object.key(),
         object.environment()?,
         at.map_or(String::new(), |at| format!(" --rule {}", at + 1)),
-        if is_plain {
-            argument
-        } else {
-            format!("'{}'", argument.replace('\'', r"'\''"))
-        },
+        crate::shell::argument(&argument),
     ))
 }
 

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
-use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::command::{CompiledChange, Expected, Kind, ObjectId, Origin, Verdict};
+use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{Metric, StoredValue};
 use serde_json::Value;
 
@@ -167,4 +169,33 @@ pub(crate) fn reachable(
         }
     }
     found
+}
+
+/// A copy of a state with other values, and what was compiled for them. `None` if the planner refuses them.
+pub(crate) fn with_values(
+    view: &Machine,
+    values: impl IntoIterator<Item = (ObjectId, Value)>,
+    now_ms: u64,
+) -> Option<(Machine, Vec<CompiledChange>)> {
+    let put = |(object, value): (ObjectId, Value)| {
+        RequestedWrite::new(
+            object,
+            Operation::Put(value.to_string().into()),
+            Expected::Any,
+        )
+    };
+    let mut request = Request::new(
+        values.into_iter().map(put).collect(),
+        Origin::new("review", None),
+    );
+    // Nothing is stored, so no approval is needed.
+    request.overrides_approval = view.level() >= RELEASES;
+    let mut draft = Draft::on(view).unbounded().at(now_ms);
+    let Planned::Batched(item, _) = draft.plan_request(&request) else {
+        return None;
+    };
+    match item.verdict {
+        Verdict::Commit { compiled, .. } => Some((draft.machine().clone(), compiled)),
+        Verdict::Refuse(_) => None,
+    }
 }

@@ -78,7 +78,9 @@ impl ChangeSet<'_> {
         let after = outcome.and_then(|outcome| outcome.after);
         let mut found = self.kill_switches(outcome);
         found.extend(writes.iter().flat_map(|write| self.rolled_back(write)));
-        found.extend(after.into_iter().flat_map(|after| self.recorded(after)));
+        // Whether a flag will be off already at the turn of a pending change is not known yet.
+        let now = after.filter(|_| self.pending.is_none());
+        found.extend(now.into_iter().flat_map(|after| self.recorded(after)));
         if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
             found.extend(self.withheld(outcome, after));
             let retired = lint::retired(before, writes).into_iter();
@@ -395,7 +397,8 @@ impl ChangeSet<'_> {
             .iter()
             .filter(|write| consequences::can_break(before, write));
         let breaking = Vec::from_iter(breaking.map(|write| write.object.clone()));
-        if !breaking.is_empty() && after.unfinished().next().is_some() {
+        // The review of a pending change names its conflicts with the others itself.
+        if self.pending.is_none() && !breaking.is_empty() && after.unfinished().next().is_some() {
             found.extend(consequences::broken(after, caller, &breaking));
         }
         found

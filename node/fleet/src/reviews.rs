@@ -97,7 +97,14 @@ impl Reviews {
         let gathered = gathered.with_roster(&census, environment);
         let evidence = Evidence::new(view, environment, &census, &gathered, &counts);
         for (flag, planned) in review.flags.iter_mut().zip(&plan.flags) {
-            evidence.fill(flag, planned);
+            let Some(why) = planned.unjudged else {
+                evidence.fill(flag, planned);
+                continue;
+            };
+            flag.unjudged = Some(why.to_string());
+            // A CLI of 0.6.0 knows only these two, and its gate fails on the first.
+            flag.usage = Some("unknown".into());
+            flag.summary = Some(format!("not judged, because {why}"));
         }
         review
     }
@@ -110,15 +117,22 @@ fn without_counts(plan: &LivePlan, state: &str, reason: Option<String>) -> api::
             gated: flag.is_gated,
             general_percent: flag.general.map(|share| share.percent),
             has_rules: flag.general.map(|share| share.has_rules),
-            initial_variant: flag.initial_variant.clone()
+            initial_variant: flag.initial_variant.clone(),
+            starts_at: flag.starts_ms.map(rfc3339)
         })
     });
     build!(api::LiveEnvironment {
         environment: plan.proposal.environment.to_string(),
         state: state.into(),
         reason,
-        flags: flags.collect()
+        flags: flags.collect(),
+        more_flags: (plan.more_flags > 0).then_some(plan.more_flags)
     })
+}
+
+fn rfc3339(unix_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(unix_ms as i64);
+    time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
 /// Chooses the streams of each large service, wherever they are connected.

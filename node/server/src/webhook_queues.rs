@@ -11,7 +11,6 @@ mod file;
 pub(crate) mod queue;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -72,8 +71,9 @@ enum PeerCall {
 pub(crate) enum CommandError {
     #[error("no leader is ready to change the webhook's queue; try again")]
     NoLeader,
-    #[error("the leader runs a release without webhook queues; finish the upgrade first")]
-    OldLeader,
+    /// No node sends it. It keeps the position of the next variant on the wire.
+    #[error("the leader has no webhook queues")]
+    Retired,
     #[error("the leader did not respond; check the webhook's status before you try again")]
     Unknown,
 }
@@ -84,8 +84,6 @@ pub(crate) struct WebhookQueues {
     records: Mutex<BTreeMap<QueueId, Record>>,
     /// The revisions on disk. Its lock orders the writes.
     saved: tokio::sync::Mutex<BTreeMap<QueueId, Revision>>,
-    /// Whether the leader that answered last has no queues.
-    had_old_leader: AtomicBool,
 }
 
 impl QueueId {
@@ -132,7 +130,6 @@ impl WebhookQueues {
             disk,
             records: Mutex::new(records),
             saved: saved.into(),
-            had_old_leader: AtomicBool::new(false),
         }
     }
 
@@ -160,16 +157,8 @@ impl WebhookQueues {
         self.local(id)
     }
 
-    /// Whether the leader runs a release that does not share its failures, so that this node's copies say nothing of them.
-    pub(crate) fn has_old_leader(&self) -> bool {
-        self.leading_term().is_none() && self.had_old_leader.load(Ordering::Relaxed)
-    }
-
-    /// The health of every webhook by key, from this node's copies. None while that is unknown.
+    /// The health of every webhook by key, from this node's copies.
     pub(crate) fn health(&self) -> Vec<(String, QueueHealth)> {
-        if self.has_old_leader() {
-            return Vec::new();
-        }
         let now_ms = self.sharing.time_ms();
         let ids = QueueId::all(&self.sharing.raft.view()).into_iter();
         ids.map(|id| (id.key.clone(), self.local(&id).health(now_ms)))
@@ -240,9 +229,10 @@ impl WebhookQueues {
         let call = PeerCall::Command(id.clone(), command);
         match self.call(&leader.member, &call, within).await {
             Ok(result) => result,
-            Err(PeerError::NoSuchCall) => Err(CommandError::OldLeader),
             Err(PeerError::Unanswered(_)) => Err(CommandError::Unknown),
-            Err(PeerError::NotSent(_) | PeerError::Stranger(_)) => Err(CommandError::NoLeader),
+            Err(PeerError::NotSent(_) | PeerError::Stranger(_) | PeerError::NoSuchCall) => {
+                Err(CommandError::NoLeader)
+            }
         }
     }
 
@@ -325,12 +315,8 @@ impl WebhookQueues {
         let Leader::There(leader) = self.sharing.raft.leader() else {
             return;
         };
-        let is_old = match self.copy_from(&leader.member, id).await {
-            Ok(()) => false,
-            Err(PeerError::NoSuchCall) => true,
-            Err(_) => return,
-        };
-        self.had_old_leader.store(is_old, Ordering::Relaxed);
+        // Without an answer, this node keeps its copy, and asks again in the next round.
+        let _ = self.copy_from(&leader.member, id).await;
     }
 
     /// Copies the leader's queues, forgets those of deleted webhooks, and saves the changes.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pennon_client::admin::NewToken;
+use pennon_client::api::LiveReview;
 use pennon_editing::live::gate::Gate;
 use serde_json::{Value, json};
 use tokio::time::sleep;
@@ -45,12 +46,7 @@ fn is(reply: Reply, expected: &str) {
 
 async fn objections(api: &Api, changes: Value) -> String {
     let review = serde_json::from_value(api.post(LIVE, changes).await.json["live"].take()).unwrap();
-    let gate = Gate {
-        moved_percent_max: 5.0,
-        reads_min: 2,
-        ignored: &[],
-    };
-    gate.objections(&review)
+    GATE.objections(&review)
         .into_iter()
         .map(|one| one.text)
         .collect()
@@ -124,7 +120,15 @@ async fn its_size_number_and_duration_are_bounded_and_it_writes_nothing() {
             put("policy", &key, serving("on")),
         ]
     });
-    is(api.post(LIVE, flags.collect()).await, "101 flags");
+    let many = api.post(LIVE, flags.collect()).await;
+    assert_eq!(
+        many.text
+            .matches("\"unjudged\":\"the change affects 101 flags")
+            .count(),
+        1
+    );
+    // Its lease ends, so that it is not one of the eight.
+    sleep(Duration::from_secs(10)).await;
     for count in 1..=9 {
         is(
             api.post(LIVE, members(count)).await,
@@ -304,4 +308,114 @@ async fn an_edit_that_can_move_nobody_needs_no_reads() {
         .ok();
     policy["value"] = json!({"enabled": false, "default": {"variant": "on"}});
     assert_eq!(objections(&api, json!([policy])).await, "");
+}
+
+fn when(attribute: &str, op: &str, value: &str) -> Value {
+    let mut policy = serving("on");
+    let when = json!([{"attribute": attribute, "op": op, "values": [value]}]);
+    policy["rules"] = json!([{"when": when, "serve": {"variant": "off"}}]);
+    put("policy", "a", policy)
+}
+
+/// The review after a free user has read `a` ten times.
+async fn with_reads(api: &Api, query: &str, changes: &Value) -> LiveReview {
+    let path = format!("{LIVE}{query}");
+    api.post(&path, changes.clone()).await;
+    for _ in 0..10 {
+        let subject = json!({"subject_key": "ada", "attributes": {"plan": "free"}});
+        api.post(&format!("{PROD}/evaluate/a"), subject).await.ok();
+    }
+    let mut reply = api.post(&path, changes.clone()).await;
+    serde_json::from_value(reply.json["live"].take()).unwrap()
+}
+
+const GATE: Gate<'_> = Gate {
+    moved_percent_max: 5.0,
+    reads_min: 2,
+    ignored: &[],
+    rare_attributes: &[],
+};
+
+#[tokio::test(start_paused = true)]
+async fn a_flag_that_cannot_be_reviewed_does_not_excuse_the_others() {
+    let other = |key: &str| {
+        let mut policy = for_segment();
+        policy["key"] = key.into();
+        [put("flag", key, flag()), policy]
+    };
+    let vip = |count| {
+        let keys = Vec::from_iter((0..count).map(|n| format!("{n:0100}")));
+        put("segment", "vip", json!({"included": keys}))
+    };
+    let mut hidden = flag();
+    hidden["server_only"] = true.into();
+    for (users, obstacle, reason) in [
+        (1, vip(3_000), "the maximum is 256"),
+        (1, put("flag", "user-0", hidden), "hides a flag"),
+        (101, vip(1), "102 flags"),
+    ] {
+        let (_node, api) = furnished().await;
+        api.upgraded().await;
+        let users = (0..users).flat_map(|n| other(&format!("user-{n}")));
+        api.post("/v1/changes", users.chain([vip(0)]).collect())
+            .await
+            .ok();
+        let changes = json!([obstacle, when("plan", "in", "free")]);
+        let review = with_reads(&api, "", &changes).await;
+        let stops = Vec::from_iter(GATE.evidence(&review).into_iter().map(|one| one.text));
+        assert!(
+            stops[0].starts_with("a in prod: unnamed caller has 100%"),
+            "{stops:?}"
+        );
+        let strict = GATE.objections(&review);
+        assert!(
+            strict.iter().any(|one| one.text.contains(reason)),
+            "{strict:?}"
+        );
+        // On this, the gate of a CLI of 0.6.0 fails.
+        let mut flags = review.environments[0].flags.iter();
+        let unjudged = flags.find(|flag| flag.unjudged.is_some()).unwrap();
+        assert_eq!(unjudged.usage.as_deref(), Some("unknown"));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_fingerprint_covers_what_is_not_judged() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let mut fingerprints = Vec::new();
+    for count in [3_000, 3_001] {
+        let keys = Vec::from_iter((0..count).map(|n| format!("{n:0100}")));
+        let mut user = for_segment();
+        user["key"] = "b/x:y".into();
+        let changes = json!([
+            put("segment", "vip", json!({"included": keys})),
+            user,
+            edit()[0]
+        ]);
+        fingerprints.push(with_reads(&api, "", &changes).await.fingerprint);
+    }
+    assert_ne!(fingerprints[0], fingerprints[1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_launch_by_the_clock_is_named_and_gated_on_request() {
+    let (_node, api) = furnished().await;
+    api.upgraded().await;
+    let mut launch = when("$now", "after", "2099-11-28T00:00:00Z");
+    let free = json!({"attribute": "plan", "op": "in", "values": ["free"]});
+    launch["value"]["rules"][0]["when"]
+        .as_array_mut()
+        .unwrap()
+        .push(free);
+    let changes = json!([launch]);
+    let now = with_reads(&api, "", &changes).await;
+    let future = with_reads(&api, "&future=true", &changes).await;
+    for (review, stops) in [(&now, 0), (&future, 1)] {
+        let starts_at = review.environments[0].flags[0].starts_at.as_deref();
+        assert_eq!(starts_at, Some("2099-11-28T00:00:00Z"));
+        assert_eq!(GATE.evidence(review).len(), stops);
+    }
+    let reviewed = format!("/v1/changes?reviewed={}", future.fingerprint);
+    api.post(&reviewed, changes).await.ok();
 }

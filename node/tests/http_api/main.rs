@@ -60,3 +60,4 @@ mod typed_edits;
 mod values;
 mod verdicts;
 mod warnings;
+mod write_paths;

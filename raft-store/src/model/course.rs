@@ -23,6 +23,8 @@ pub(crate) struct Course<'a> {
     /// See [`PendingChange::grows_in_place`](super::values::PendingChange::grows_in_place).
     pub(crate) grows_in_place: bool,
     pub(crate) has_own_salt: bool,
+    /// See [`PendingChange::keeps_attribute`](super::values::PendingChange::keeps_attribute).
+    pub(crate) keeps_attribute: bool,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
@@ -30,7 +32,12 @@ pub(crate) struct Course<'a> {
 }
 
 /// Sets the fields of a rollout that follow from the flag and its policy.
-pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> Result<(), Fault> {
+pub(crate) fn prepare(
+    ramp: &mut Ramp,
+    flag: &Flag,
+    policy: Option<&Policy>,
+    keeps_attribute: bool,
+) -> Result<(), Fault> {
     ramp.from_percent = None;
     if ramp.canary.is_some() && !ramp.is_canary_step(0) {
         ramp.steps.insert(0, 0.0);
@@ -53,11 +60,11 @@ pub(crate) fn prepare(ramp: &mut Ramp, flag: &Flag, policy: Option<&Policy>) -> 
     let served = match (enabled, place) {
         (Some(policy), Some(at)) => {
             ramp.rule = Some(policy.rules[at].name(at));
-            return continue_split(ramp, flag, policy, place);
+            return continue_split(ramp, flag, policy, place, keeps_attribute);
         }
         (Some(policy), None) => match policy.default.variant() {
             Some(variant) => variant,
-            None => return continue_split(ramp, flag, policy, None),
+            None => return continue_split(ramp, flag, policy, None, keeps_attribute),
         },
         (None, _) => &flag.off_variant,
     };
@@ -131,14 +138,17 @@ fn continue_split(
     flag: &Flag,
     policy: &Policy,
     place: Option<usize>,
+    keeps_attribute: bool,
 ) -> Result<(), Fault> {
+    let rule = place.map(|at| &policy.rules[at]);
+    let serve = rule.map_or(&policy.default, |rule| &rule.serve);
+    // Such a split, as a finished rollout leaves it, only remembers its attribute. Other buckets move nobody.
+    let is_undivided = keeps_attribute && serve.percentages().len() == 1;
     require(
-        ramp.canary.is_none(),
+        ramp.canary.is_none() || is_undivided && rule.is_none(),
         "/canary",
         "the flag already has a split, which reaches every host; serve one variant to all subjects first",
     )?;
-    let rule = place.map(|at| &policy.rules[at]);
-    let serve = rule.map_or(&policy.default, |rule| &rule.serve);
     let split = serve.rollout().filter(|_| rule.is_none_or(is_split));
     let split = split.ok_or_else(|| Fault::new("/rule", "must be a percentage split"))?;
     require(
@@ -173,6 +183,12 @@ fn continue_split(
         )?;
     }
     ramp.from_percent = Some(f64::from(parts(percent)) / 100.0);
+    let attribute = split.bucketing.attribute();
+    require(
+        is_undivided || ramp.bucket_by.as_ref().is_none_or(|by| by == attribute),
+        "/bucket_by",
+        format!("the split buckets by {attribute}, and another attribute would move subjects"),
+    )?;
     check_continuation(ramp, split, percent)
 }
 
@@ -185,12 +201,6 @@ fn check_continuation(ramp: &Ramp, split: &Rollout, percent: f64) -> Result<(), 
             f64::from(parts(percent)) / 100.0,
             ramp.variant
         ),
-    )?;
-    let attribute = split.bucketing.attribute();
-    require(
-        ramp.bucket_by.as_ref().is_none_or(|by| by == attribute),
-        "/bucket_by",
-        format!("the split buckets by {attribute}, and another attribute would move subjects"),
     )?;
     let buckets = total(&split.ranges());
     let is_whole = |step: &f64| (u64::from(parts(*step)) * buckets).is_multiple_of(PARTS.into());
@@ -300,9 +310,21 @@ impl Course<'_> {
         let ramp = self.ramp;
         let mut new = Rollout::new([(&*ramp.variant, parts), (&*ramp.control, PARTS - parts)]);
         new.bucketing.salt = Some(format!("experiment={name}"));
-        let attribute = ramp.bucket_by.iter().filter(|by| *by != SUBJECT_KEY);
-        new.bucketing.bucket_by = attribute.cloned().collect();
+        new.bucketing.bucket_by = match (ramp.bucket_by.as_deref(), self.continued()) {
+            (None, Some(split)) => split.bucketing.bucket_by.clone(),
+            (None | Some(SUBJECT_KEY), _) => Vec::new(),
+            (Some(attribute), _) => vec![attribute.into()],
+        };
         new
+    }
+
+    /// Whether it takes the buckets of the split that it continues. At 0% they hold nobody, so a guard's comparison and
+    /// another attribute get new ones.
+    fn takes_buckets_of(&self, continued: &Rollout) -> bool {
+        let attribute = self.ramp.bucket_by.as_deref();
+        let needs_others =
+            self.has_own_salt || attribute.is_some_and(|by| by != continued.bucketing.attribute());
+        !(self.keeps_attribute && self.ramp.from_percent == Some(0.0) && needs_others)
     }
 
     /// The buckets of another split in the policy, so that subjects who pass between the two keep the variant (E2).
@@ -355,7 +377,9 @@ impl Course<'_> {
         let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
         let earlier = match self.continued() {
             None if self.grows_in_place && !self.has_own_salt => self.inherited(),
-            continued => continued.cloned(),
+            continued => continued
+                .filter(|split| self.takes_buckets_of(split))
+                .cloned(),
         };
         let is_new = earlier.is_none();
         let mut split = earlier.unwrap_or_else(|| self.new_split(&self.name, parts));
@@ -385,6 +409,20 @@ impl Course<'_> {
         split
     }
 
+    /// What it serves at 100%. A split by an attribute stays one, so that lowering it later divides no organization.
+    fn finished(&self, step: usize) -> Serve {
+        let variant = &self.ramp.variant;
+        let reached = self.split(step);
+        if !self.keeps_attribute || reached.bucketing.attribute() == SUBJECT_KEY {
+            return Serve::Variant(variant.clone());
+        }
+        // With no other variant and no fallback, a subject without the attribute gets this one too.
+        let weight = reached.weights.iter().map(|share| share.weight).sum();
+        let mut split = Rollout::new([(&**variant, weight)]);
+        split.bucketing = reached.bucketing;
+        split.into()
+    }
+
     /// The rule and the default that it owns at a step, counted from 0.
     fn owned(&self, step: usize) -> (Option<Rule>, Option<Serve>) {
         if self.ramp.is_canary_step(step) {
@@ -397,11 +435,10 @@ impl Course<'_> {
         }
         let targeted = self.replaced().filter(|rule| !rule.when.is_empty());
         if self.ramp.steps[step] >= 100.0 {
-            let variant = Serve::Variant(self.ramp.variant.clone());
             let Some(mut rule) = targeted.cloned() else {
-                return (None, Some(variant));
+                return (None, Some(self.finished(step)));
             };
-            rule.serve = variant;
+            rule.serve = self.finished(step);
             return (Some(rule), None);
         }
         let when = targeted.map(|rule| rule.when.clone()).unwrap_or_default();

@@ -29,6 +29,7 @@
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
 //! | 14 | rollouts that grow in place, and take the buckets of another split; the values that stay of trimmed history; a canary in each service; watermarks; one exposure per subject |
+//! | 15 | approvals that bind only an edit of targets; finished rollouts that keep their attribute |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -44,7 +45,7 @@ pub const FIRST_LEVEL: u32 = 1;
 /// The level of this release: the highest that any of its features needs. Anything that an older
 /// release cannot read needs a new level.
 pub const FEATURE_LEVEL: u32 = {
-    let (mut highest, mut row) = (ROLLOUTS_IN_PLACE, 0);
+    let (mut highest, mut row) = (KEPT_ATTRIBUTES, 0);
     while row < Kind::ALL.len() {
         if Kind::ALL[row].spec().level > highest {
             highest = Kind::ALL[row].spec().level;
@@ -53,6 +54,12 @@ pub const FEATURE_LEVEL: u32 = {
     }
     highest
 };
+
+/// The level from which a new rollout keeps its attribute at 100%. An older leader would expect one variant there.
+pub(crate) const KEPT_ATTRIBUTES: u32 = 15;
+
+/// The level from which the approval of a new edit of targets binds only that edit.
+pub(crate) const TARGET_APPROVALS: u32 = 15;
 
 /// The level from which a new rollout grows in place. An older leader would expect other steps, and let it lapse.
 #[doc(hidden)]

@@ -66,6 +66,7 @@ impl<'a> Binding<'a> {
             rollout: change.rollout.clone(),
             grows_in_place: change.grows_in_place,
             has_own_salt: change.has_own_salt,
+            keeps_attribute: change.keeps_attribute,
             at_ms: change.at_ms,
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),
@@ -96,7 +97,10 @@ impl<'a> Binding<'a> {
         let differences = shown.differences(object, effect);
         is_off
             || differences.iter().all(|(other, _)| other == object)
-                && self.forecast(object).is_covered(shown, &effect.after)
+                && self.write(object).is_some_and(|write| {
+                    self.forecast(object)
+                        .is_covered(write, shown, &effect.after)
+                })
     }
 
     /// What the value `after` of a policy uses, if the write turns the flag on. Without `expecting`, it runs now.

@@ -193,13 +193,14 @@ impl<'a> Forecast<'a> {
                 rule_shares::check_rollout(self.machine, self.object, &ramp, policy).ok()?;
             }
             let flag = flag_of(self.machine, self.object).ok()?;
-            course::prepare(&mut ramp, &flag, policy.as_ref()).ok()?;
+            course::prepare(&mut ramp, &flag, policy.as_ref(), change.keeps_attribute).ok()?;
             let now = Course {
                 ramp: &ramp,
                 name: course.name.clone(),
                 before: policy.clone(),
                 grows_in_place: change.grows_in_place,
                 has_own_salt: change.has_own_salt,
+                keeps_attribute: change.keeps_attribute,
                 hosts: &[],
                 canary_experiment: None,
             };
@@ -296,10 +297,20 @@ impl<'a> Forecast<'a> {
 
     /// Whether the approval of a change covers this result: it is what was shown, or the flag is off. The steps of a
     /// running rollout have their own approval.
-    pub(super) fn is_covered(self, shown: &PendingEffect, after: &Value) -> bool {
+    pub(super) fn is_covered(
+        self,
+        write: &PendingWrite,
+        shown: &PendingEffect,
+        after: &Value,
+    ) -> bool {
         let [Ok(mut shown), Ok(mut after)] = [&shown.after, after].map(Policy::from_json) else {
             return true;
         };
+        // Another edit of the same subjects makes it lapse, so the edit is still the one that was approved. An approver who
+        // saw a flag that is off has agreed to serve nobody.
+        if write.only_targets && shown.enabled {
+            return true;
+        }
         for rollout in self.changes().values().filter(|change| change.step > 0) {
             let id = Some(rollout.rule_name());
             shown.rules.retain(|rule| rule.id != id);
@@ -320,9 +331,11 @@ impl<'a> Forecast<'a> {
             }
             let (effects, _) = self.run(changes, current.clone(), expecting);
             approved.retain(|(key, change)| {
-                let shown = self.write(change).and_then(|write| write.shown.as_ref());
-                let both = shown.zip(effects.get(**key));
-                both.is_some_and(|(shown, effect)| !self.is_covered(shown, &effect.after))
+                let Some(write) = self.write(change) else {
+                    return false;
+                };
+                let both = write.shown.as_ref().zip(effects.get(**key));
+                both.is_some_and(|(shown, effect)| !self.is_covered(write, shown, &effect.after))
             });
         }
         approved.into_iter().map(|(key, _)| *key).collect()

@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use pennon_evaluator::Version;
-
 use super::{Draft, Operation, Planned, Request, RequestedWrite};
 use crate::machine::Machine;
-use crate::model::command::{ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, Write};
+use crate::model::command::{Expected, ObjectId, Origin, Outcome, Refusal};
 
 /// Compiles objects as a restore into an empty cluster would, at the version and the feature level of `like`.
 ///
@@ -28,18 +26,4 @@ pub fn rebuilt(
         Planned::Answered(Outcome::Refused { refusal, .. }) => Err(refusal),
         _ => Ok(draft.machine),
     }
-}
-
-/// A state that holds some objects of a cluster, for code that only reads their values.
-pub fn uncompiled(objects: impl IntoIterator<Item = (ObjectId, Version, Arc<str>)>) -> Machine {
-    let mut machine = Machine::new(ClusterId::new(0));
-    for (object, version, text) in objects {
-        let write = Write {
-            object,
-            value: Some(text),
-            expected: Expected::Any,
-        };
-        machine.put_object(version, &Origin::new("", None), &write);
-    }
-    machine
 }

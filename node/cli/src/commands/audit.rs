@@ -6,10 +6,10 @@
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use pennon_client::Version;
-use pennon_client::api::{Audit, AuditLine, Origin, ops};
+use pennon_client::api::{Audit, AuditLine, ops};
 use pennon_raft_store::command::Kind;
 
-use crate::commands::objects::lists::{moment, print_rows};
+use crate::commands::lists::{moment, print_rows, who};
 use crate::failure::Failure;
 use crate::input::values::past_time;
 use crate::output::differ::print_lines;
@@ -133,16 +133,6 @@ impl AuditCommand {
             asking.terminal.note(format!("Next page: --before {next}"));
         }
         Ok(())
-    }
-}
-
-/// The actor with the approval. It is in this column because nobody can write it there, unlike in a reason.
-pub(crate) fn who(origin: &Origin) -> String {
-    let actor = &origin.updated_by;
-    match (&origin.approved_by, origin.is_override) {
-        (Some(admin), Some(true)) => format!("{actor}, override by {admin}"),
-        (Some(approver), _) => format!("{actor}, approved by {approver}"),
-        (None, _) => actor.clone(),
     }
 }
 

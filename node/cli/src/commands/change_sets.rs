@@ -4,7 +4,6 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::ObjectName;
 use pennon_client::api::{Change, ChangesWritten, DryRun, PendingWritten, Preview, ops};
 use pennon_editing::present::named;
 use pennon_editing::stored::segments_named;
@@ -16,9 +15,9 @@ use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::{Value, json};
 
 use super::write::WriteArgs;
-use crate::commands::live::LiveArgs;
+use super::write::consent::{LiveWrite, Output, Proposal, Question};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{Terminal, add_to_result};
+use crate::output::terminal::add_to_result;
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -207,17 +206,60 @@ impl<'a> ChangeSets<'a> {
         })
     }
 
-    /// Shows the node's review, and fails if a limited role does not allow the writes. A dry run also fails where they would.
+    /// Shows the node's review, counts live reads and asks. Returns the options to write with.
     ///
-    /// With `is_agreed`, nobody waits for the warnings. The writes return them too, so they are not sent twice.
-    pub(crate) async fn check(
+    /// With `is_agreed`, nobody waits for the review. The writes return its warnings too, so they are not sent twice.
+    pub(crate) async fn consent(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+        question: Question,
+        is_agreed: bool,
+    ) -> Result<WriteArgs, Failure> {
+        let preview = self.check(asking, why, is_agreed).await?;
+        let proposal = Proposal {
+            preview: &preview,
+            output: Output::Stderr,
+            write: self.live_write(why, question),
+            question,
+        };
+        proposal.consent(asking, why).await
+    }
+
+    /// Runs only the gate, for writes that were agreed to before some of them were made.
+    pub(crate) async fn gate(
+        &self,
+        asking: &Asking,
+        why: &WriteArgs,
+    ) -> Result<WriteArgs, Failure> {
+        let proposal = Proposal {
+            preview: &Preview::default(),
+            output: Output::None,
+            write: self.live_write(why, Question::Never),
+            question: Question::Never,
+        };
+        proposal.consent(asking, why).await
+    }
+
+    fn live_write(&self, why: &WriteArgs, question: Question) -> LiveWrite<ops::PostChanges> {
+        // The request can be megabytes, so it is built only if it may be sent.
+        let is_wanted = why.wants_live() || question != Question::Never;
+        match &self.sets[..] {
+            _ if self.writes.is_empty() || !is_wanted => LiveWrite::Empty,
+            [set] => LiveWrite::Operation(ops::PostChanges::new(&self.body(set)).base(why.base)),
+            _ => LiveWrite::Impossible("the writes need several change sets"),
+        }
+    }
+
+    /// The review to show. Fails if a limited role does not allow the writes, and a dry run also where they would.
+    async fn check(
         &self,
         asking: &Asking,
         why: &WriteArgs,
         is_agreed: bool,
-    ) -> Result<(), Failure> {
+    ) -> Result<Preview, Failure> {
         if self.writes.is_empty() {
-            return Ok(());
+            return Ok(Preview::default());
         }
         let session = asking.call(ops::GetSession::new()).await;
         if session.is_ok_and(|one| one.limited_roles.is_some()) {
@@ -227,10 +269,11 @@ impl<'a> ChangeSets<'a> {
                     .await?;
             }
         } else if is_agreed && self.is_atomic() && !why.is_dry_run() {
-            return Ok(());
+            return Ok(Preview::default());
         }
         self.check_deferrable(why)?;
-        let mut warnings = self.review(asking, why.is_dry_run()).await?;
+        let mut preview = self.review(asking, why.is_dry_run()).await?;
+        let warnings = &mut preview.warnings;
         let is_allowed = !warnings.iter().any(|one| one.is(Code::Forbidden));
         warnings.retain(|one| !why.is_override || !one.is(Code::ApprovalRequired));
         if !why.is_dry_run() || why.is_deferred() {
@@ -239,49 +282,21 @@ impl<'a> ChangeSets<'a> {
         if why.is_dry_run() && (why.is_override || why.is_deferred() && is_allowed) {
             warnings.extend(self.try_options(asking, why).await?);
         }
-        warnings::report_general(&asking.terminal, &warnings);
-        Ok(())
+        Ok(preview)
     }
 
-    /// Runs the live review, and returns the options to write with.
-    pub(crate) async fn after_live(
-        &self,
-        asking: &Asking,
-        why: &WriteArgs,
-        live: &LiveArgs,
-        asks: bool,
-    ) -> Result<WriteArgs, Failure> {
-        if self.writes.is_empty() || !(asks || live.is_given()) {
-            return Ok(why.clone());
-        }
-        if let [set] = &self.sets[..] {
-            let post = ops::PostChanges::new(&self.body(set)).base(why.base);
-            return why
-                .with_live(live.clone())
-                .after_live(asking, post, asks)
-                .await;
-        }
-        live.skip(asking, "the writes need several change sets")?;
-        Ok(why.clone())
-    }
-
-    /// Shows who moves, and returns the warnings.
+    /// The review without the warnings that the plan shows beside their values. In JSON, who moves joins the result instead.
     pub(crate) async fn review(
         &self,
         asking: &Asking,
         is_dry_run: bool,
-    ) -> Result<Vec<Warning>, Failure> {
-        let preview = self.preview(asking, is_dry_run).await?;
-        if asking.terminal.is_table() {
-            super::review::print_effects(
-                &Terminal::aside(),
-                preview.movers.as_ref(),
-                &preview.effects,
-            )?;
-        } else if let Some(movers) = &preview.movers {
+    ) -> Result<Preview, Failure> {
+        let mut preview = self.preview(asking, is_dry_run).await?;
+        preview.warnings.retain(|one| one.pointer.is_empty());
+        if let Some(movers) = preview.movers.take_if(|_| !asking.terminal.is_table()) {
             add_to_result("movers", json!(movers));
         }
-        Ok(preview.warnings)
+        Ok(preview)
     }
 
     /// If the node cannot review the writes, a dry run is told so.
@@ -306,11 +321,7 @@ impl<'a> ChangeSets<'a> {
         let review = ops::ReviewChanges::new(&self.body(&all));
         match asking.question(review).await {
             Ok(preview) => Ok(preview.into_inner()),
-            Err(failure)
-                if failure.exit() == Exit::Denied
-                    || failure.is(Code::TooLarge)
-                    || failure.is(Code::UnknownPath) =>
-            {
+            Err(failure) if failure.exit() == Exit::Denied || failure.is(Code::TooLarge) => {
                 unreviewed(&failure.refusal().detail)
             }
             Err(failure) => Err(failure),
@@ -481,17 +492,4 @@ fn depths<'a>(writes: &[Write<'a>], deleted: bool) -> BTreeMap<Node<'a>, u8> {
         }
     }
     depths
-}
-
-pub fn id_of(name: &ObjectName) -> Result<ObjectId, Failure> {
-    let environment = name.environment.as_deref().and_then(|key| key.parse().ok());
-    let kind = name.kind.parse().ok();
-    let id = kind.and_then(|kind| ObjectId::of_kind(kind, environment, &name.key).ok());
-    let text = || {
-        format!(
-            "this release cannot restore objects of kind {:?}; upgrade the CLI",
-            name.kind
-        )
-    };
-    id.ok_or_else(|| Failure::other(text()))
 }

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{ClientList, ClientStatus, ForgetTarget, ops};
 use pennon_editing::findings::clients::{incomplete, is_service, unknown_refused};
 
-use super::objects::lists::{moment, print_rows};
+use super::lists::{moment, print_rows};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, counted, or_dash, shown};
 use crate::remote::connection::Asking;

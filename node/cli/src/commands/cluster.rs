@@ -10,7 +10,7 @@ use pennon_client::api::{Cluster, Member, MemberChanged, Operation, RelayStatus,
 use pennon_editing::version::{mixed_releases, release, with_true_releases};
 use serde_json::json;
 
-use super::objects::lists::moment;
+use super::lists::moment;
 use super::write::{DRY_RUN, DryRunArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Cell, Paint, age, json_name, or_dash, shown};

@@ -13,7 +13,7 @@ use pennon_client::api::{
 use pennon_editing::findings::clients::INCOMPLETE;
 use pennon_evaluator::Version;
 
-use super::objects::lists::moment;
+use super::lists::moment;
 use crate::failure::{Exit, Failure};
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{

@@ -3,28 +3,26 @@
 pub(crate) mod environment;
 pub(crate) mod fields;
 pub(crate) mod flag;
-pub(crate) mod older_node;
+mod node_0_6;
 pub mod rule;
 pub(crate) mod segment;
 mod undo;
 
 use clap::Args;
+use pennon_client::admin::Response;
 use pennon_client::api::{
-    Change, DraftEdit, EvaluationRequest, FlagEdit, ObjectName, Preview, PreviewRequest,
-    TargetingEdit, ValidationProblem, ops,
+    DraftEdit, EvaluationRequest, FlagEdit, ObjectName, Preview, PreviewRequest, TargetingEdit,
+    ValidationProblem, ops,
 };
-use pennon_editing::edits::EditError;
-use pennon_editing::edits::ids::read_edit;
-use pennon_editing::edits::typed::nothing_scheduled;
-use pennon_evaluator::document::Document;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Version};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
 pub use self::undo::UndoCommand;
+use super::delivery;
+use super::write::consent::{LiveWrite, Output, Proposal, Question, lacks_approval};
 use super::write::{self, DRY_RUN, WriteArgs};
-use super::{delivery, review};
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
@@ -86,61 +84,43 @@ impl ReviewArgs {
         let mut retries = 0..if self.live.is_given() { 0 } else { RETRIES_MAX };
         let subject = |key| json!(EvaluationRequest::new(key, attributes.clone()));
         request.subjects = Some(self.subjects.iter().map(subject).collect());
+        request.at.clone_from(&self.why.at);
+        request.request_approval = self.why.request_approval.then_some(true);
         loop {
-            let response = match (
-                asking.question(ops::PreviewChanges::new(&request)).await,
-                &request.edit,
-            ) {
-                (Err(failure), Some(edit)) if older_node::is_unsupported(&failure) => {
-                    older_node::preview(asking, &request, edit, &self.why).await?
-                }
-                (Err(failure), _) => {
-                    let code = failure.refusal().code.as_deref().and_then(Code::parse);
-                    // Only this kind of problem names an owner or a field.
-                    let invalid: ValidationProblem =
-                        serde_json::from_value(failure.problem()).unwrap_or_default();
-                    return Err(explained(
-                        failure.with_option("at"),
-                        code,
-                        invalid.owner,
-                        invalid.field.as_deref(),
-                        &request,
-                    ));
-                }
-                (Ok(response), _) => response,
-            };
+            let response = preview(asking, &request).await?;
             let mut body = response.json();
             let mut preview = response.into_inner();
-            body["changes"] = json!(preview.changes);
             preview.warnings.extend_from_slice(notes);
             remaining.commands = preview.remaining.take().unwrap_or_default();
             remaining.has_lost_history = preview.incomplete == Some(true);
             let why = self.why.with_base(preview.base.and_then(Version::new));
-            if review::lacks_approval(&why, &preview)
-                && (why.is_dry_run() || !self.yes && is_interactive())
+            if lacks_approval(&why, &preview) && (why.is_dry_run() || !self.yes && is_interactive())
             {
                 let text = "this needs an approval, and is refused unless one is requested";
                 preview
                     .warnings
                     .push(Code::ApprovalRequired.warning(text.into()));
             }
-            if why.is_deferred() {
-                self.defer(&request, &mut preview)?;
-            }
+            body["changes"] = json!(preview.changes);
             body["warnings"] = json!(preview.warnings);
-            if terminal.is_table() {
-                if self.why.is_scheduled() && !preview.diffs.is_empty() {
-                    let follows = preview
-                        .changes
-                        .iter()
-                        .any(|change| change.get("base").is_some());
-                    terminal.line(match follows {
-                        true => "After the changes that are scheduled before it:",
-                        false => "If it were applied now:",
-                    })?;
-                }
-                review::print(terminal, &preview)?;
+            if terminal.is_table()
+                && preview
+                    .changes
+                    .iter()
+                    .any(|change| change.get("base").is_some())
+            {
+                terminal.line("After the changes that are scheduled before it:")?;
             }
+            let consent = self.proposal(&request, &preview, &why);
+            let why = match consent
+                .consent(asking, &why.with_live(self.live.clone()))
+                .await
+            {
+                Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
+                    continue;
+                }
+                why => why?.or(summary.into()),
+            };
             if preview.changes.is_empty() && preview.cancels.is_none() {
                 let text = if remaining.commands.is_empty() && !remaining.has_lost_history {
                     "nothing to change"
@@ -149,26 +129,12 @@ impl ReviewArgs {
                 };
                 return terminal.result(&body, text);
             }
-            let always = request.promote.is_some()
-                || request.undo_since.is_some()
-                || request.delete_environment.is_some();
-            let why = match self.after_live(asking, &why, &preview, always).await {
-                Err(failure) if failure.exit() == Exit::Conflict && retries.next().is_some() => {
-                    continue;
-                }
-                why => why?,
-            };
             if self.why.is_dry_run() {
                 // The change set of an undo is valid only after its cancellations.
                 if preview.cancels.is_none() {
                     self.why.check_override(asking, &body["changes"]).await?;
                 }
                 return terminal.result(&body, DRY_RUN);
-            }
-            let mut why = review::confirm(&why, &preview, self.yes, always)?.or(summary.into());
-            if why.request_approval && !self.why.is_deferred() {
-                why = why.committed();
-                self.defer(&request, &mut preview)?;
             }
             undo::cancel_rollouts(asking, &preview, &why).await?;
             if preview.changes.is_empty() {
@@ -202,52 +168,37 @@ impl ReviewArgs {
         }
     }
 
-    /// Runs the live review of a previewed edit, and returns the options to write with.
-    async fn after_live(
+    fn proposal<'p>(
         &self,
-        asking: &Asking,
+        request: &PreviewRequest,
+        preview: &'p Preview,
         why: &WriteArgs,
-        preview: &Preview,
-        always: bool,
-    ) -> Result<WriteArgs, Failure> {
-        if preview.cancels.is_some() {
-            self.live
-                .skip(asking, "the undo has to cancel rollouts first")?;
-            return Ok(why.clone());
+    ) -> Proposal<'p, ops::PostChanges> {
+        let is_sweeping = request.promote.is_some()
+            || request.undo_since.is_some()
+            || request.delete_environment.is_some();
+        let question = if is_sweeping {
+            Question::Always
+        } else {
+            Question::IfGuarded
+        };
+        let (write, question) = if preview.cancels.is_some() {
+            (
+                LiveWrite::Impossible("the undo has to cancel rollouts first"),
+                question,
+            )
+        } else if preview.changes.is_empty() {
+            (LiveWrite::Empty, Question::Never)
+        } else {
+            let post = ops::PostChanges::new(&json!(preview.changes)).base(why.base);
+            (LiveWrite::Operation(post), question)
+        };
+        Proposal {
+            preview,
+            output: Output::Result,
+            write,
+            question: question.unless(self.yes),
         }
-        let post = ops::PostChanges::new(&json!(preview.changes)).base(why.base);
-        let asks = review::asks(why, preview, self.yes, always);
-        why.with_live(self.live.clone())
-            .after_live(asking, post, asks)
-            .await
-    }
-
-    /// Adapts a preview, which is of the present, to a change that runs later.
-    fn defer(&self, request: &PreviewRequest, preview: &mut Preview) -> Result<(), Failure> {
-        // The response to the write says how it interferes with other changes.
-        preview
-            .warnings
-            .retain(|warning| !warning.is(Code::PendingChange));
-        // Members are added or removed whatever the segment has by then. Only a put can set a project.
-        let is_put = preview.changes.iter().any(|change| change["op"] == "put");
-        if let Some(members) = &request.members
-            && !(is_put && members.project.is_some())
-        {
-            let edit = read_edit(members, &mut Vec::new())
-                .map_err(|why| Failure::usage(why.to_string()))?;
-            let segment = ObjectName::new(
-                Kind::Segment.as_str(),
-                Some(&members.environment),
-                &members.segment,
-            );
-            let mut change = Change::new(segment, Some(json!(edit)), None);
-            change.op = "members".into();
-            preview.changes = vec![json!(change)];
-        }
-        if preview.changes.is_empty() && self.why.is_scheduled() {
-            preview.warnings.push(nothing_scheduled());
-        }
-        Ok(())
     }
 
     /// Has the node apply an edit to a flag's policy.
@@ -261,24 +212,39 @@ impl ReviewArgs {
         let edit = Some(build!(FlagEdit {
             environment: policy.scope.env.clone(),
             flag: policy.flag.clone(),
-            edits: vec![edit],
-            at: self.why.at.clone()
+            edits: vec![edit]
         }));
         self.save(asking, build!(PreviewRequest { edit }), summary)
             .await
     }
 }
 
+/// Has the node turn an edit into its change set, and review that.
+async fn preview(asking: &Asking, request: &PreviewRequest) -> Result<Response<Preview>, Failure> {
+    let response = match asking.question(ops::PreviewChanges::new(request)).await {
+        Err(failure) if node_0_6::is_unknown_field(&failure) => {
+            node_0_6::preview(asking, request).await
+        }
+        response => response,
+    };
+    response.map_err(|failure| explained(failure.with_option("at"), request))
+}
+
 /// Gives a refused edit its exit code, the option at fault, and the command that helps.
-fn explained(
-    failure: Failure,
-    code: Option<Code>,
-    owner: Option<ObjectName>,
-    field: Option<&str>,
-    request: &PreviewRequest,
-) -> Failure {
+fn explained(failure: Failure, request: &PreviewRequest) -> Failure {
+    let code = failure.refusal().code.as_deref().and_then(Code::parse);
+    // Only this kind of problem names an owner or a field.
+    let ValidationProblem { owner, field, .. } =
+        serde_json::from_value(failure.problem()).unwrap_or_default();
     let (environment, flag, edit) = match (&request.edit, &request.segment_rule) {
-        (Some(one), _) if let [edit] = &one.edits[..] => (&one.environment, one.flag.clone(), edit),
+        (Some(one), _) if let [edit] = &one.edits[..] => {
+            // The rule that a copy names is in its source.
+            (
+                edit.from.as_ref().unwrap_or(&one.environment),
+                one.flag.clone(),
+                edit,
+            )
+        }
         (_, Some(one)) => (
             &one.environment,
             format!("--segment {}", one.segment),
@@ -286,9 +252,10 @@ fn explained(
         ),
         _ => return failure,
     };
-    let option = match (field, edit.op.as_str()) {
+    let option = match (field.as_deref(), edit.op.as_str()) {
         (Some("when"), _) => "--when: ",
         (Some("conditions"), _) => "--condition: ",
+        (Some("and"), _) => "--and: ",
         (Some("percentages"), "add_rule" | "change_rule") => "--serve: ",
         (Some("position"), "move_rule") => "--to: ",
         (Some("position"), _) => "--position: ",
@@ -333,14 +300,6 @@ fn draft(place: &ObjectName, base: Value, value: Value) -> PreviewRequest {
 async fn read_or_null(asking: &Asking, place: &ObjectName) -> Result<Value, Failure> {
     let found = asking.find(place).await?;
     Ok(found.map(|object| object.value).unwrap_or_default())
-}
-
-/// Reads a value from the node as a document.
-pub(super) fn document<D: Document>(value: &Value) -> Result<D, Failure> {
-    D::from_stored(value).map_err(|faults| {
-        let message = format!("cannot read the stored value: {}", EditError::from(faults));
-        Failure::other(message).hint("Use a CLI of the nodes' release.")
-    })
 }
 
 #[derive(Args, Debug)]

@@ -12,7 +12,7 @@ use pennon_editing::present::words;
 use pennon_raft_store::command::Kind;
 use serde_json::Value;
 
-use super::objects::lists::Listing;
+use super::lists::Listing;
 use crate::failure::{Exit, Failure};
 use crate::input::values::{AttributeArgs, EnvArgs};
 use crate::output::terminal::{Cell, Paint, brief, cut, shown};

@@ -1,13 +1,14 @@
 //! Waits for a live review and shows it. With `--max-moved`, it decides whether the write goes on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::Args;
-use pennon_client::api::{DryRun, LiveFlag, LiveReview, WriteOperation, ops};
+use pennon_client::api::{DryRun, LiveEnvironment, LiveFlag, LiveReview, WriteOperation, ops};
 use pennon_editing::live::DURATION_MAX;
 use pennon_editing::live::gate::{Gate, Objection};
+use pennon_editing::time::moment;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::failure::{Exit, Failure};
@@ -49,6 +50,19 @@ pub struct LiveArgs {
         help_heading = "Review"
     )]
     evidence: bool,
+
+    /// Let --max-moved judge a new rule that waits for $now as if its time had come, like a change with --at
+    #[arg(long, requires = "max_moved", help_heading = "Review")]
+    include_future: bool,
+
+    /// An attribute that few subjects have, so that --evidence passes a rule for it although no read has it; may be repeated
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "evidence",
+        help_heading = "Review"
+    )]
+    rare_attribute: Vec<String>,
 
     /// An environment that --max-moved does not judge, such as staging; may be repeated
     #[arg(
@@ -142,7 +156,11 @@ impl LiveArgs {
         let first_lifts = OnceLock::new();
         let poll = async || {
             let preview = asking
-                .question(DryRun::new(operation.clone()).live())
+                .question(
+                    DryRun::new(operation.clone())
+                        .live()
+                        .future(self.include_future),
+                )
                 .await?
                 .into_inner();
             let known = first_lifts.get_or_init(|| preview.warnings.clone());
@@ -165,11 +183,37 @@ impl LiveArgs {
     ) -> Result<(), Failure> {
         let poll = async || {
             Ok(asking
-                .question(ops::ReviewPendingLive::new(id))
+                .question(
+                    ops::ReviewPendingLive::new(id).future(self.include_future.then_some(true)),
+                )
                 .await?
                 .into_inner())
         };
         self.run(asking, asks, poll).await.map(drop)
+    }
+
+    /// A pass must not read as if it covered the whole change.
+    fn note_unjudged(&self, asking: &Asking, review: &LiveReview) {
+        let named = |is_meant: &dyn Fn(&LiveEnvironment, &LiveFlag) -> bool| {
+            let names = review.environments.iter().flat_map(|environment| {
+                let flags = environment
+                    .flags
+                    .iter()
+                    .filter(|flag| flag.gated && is_meant(environment, flag));
+                flags.map(|flag| format!("{} in {}", flag.flag, environment.environment))
+            });
+            Some(some_of(&Vec::from_iter(names), SHOWN_MAX)).filter(|names| !names.is_empty())
+        };
+        let notes = [
+            named(&|environment, flag| flag.unjudged.is_some() || environment.state == "unavailable")
+                .map(|flags| format!("note: the gate passes without the reads of {flags}")),
+            named(&|_, flag| flag.starts_at.is_some() && !self.include_future)
+                .map(|flags| format!("note: the gate has not judged the later start of {flags}; --include-future does")),
+        ];
+        notes
+            .iter()
+            .flatten()
+            .for_each(|note| asking.terminal.note(shown(note)));
     }
 
     async fn run(
@@ -182,6 +226,7 @@ impl LiveArgs {
             moved_percent_max,
             reads_min: self.min_reads.unwrap_or(READS_MIN),
             ignored: &self.ignore_service,
+            rare_attributes: &self.rare_attribute,
         });
         let poll = async || {
             let mut review = poll().await?;
@@ -242,6 +287,9 @@ impl LiveArgs {
                     "note: the gate passes, with few or no reads from {}",
                     quiet.join(", ")
                 )));
+            }
+            if gate.is_some() {
+                self.note_unjudged(asking, &review);
             }
             return Ok(Some(review));
         }
@@ -304,6 +352,16 @@ pub(super) fn lines(review: &LiveReview, is_gate: bool) -> Vec<String> {
     for environment in &review.environments {
         let name = &environment.environment;
         let seconds = environment.seconds;
+        for flag in &environment.flags {
+            let starts = flag.starts_at.iter();
+            lines.extend(starts.map(|at| {
+                format!(
+                    "{} in {name}: a new rule starts at {}",
+                    flag.flag,
+                    moment(at)
+                )
+            }));
+        }
         if let Some(reason) = &environment.reason
             && environment.state != "ended"
         {
@@ -311,12 +369,15 @@ pub(super) fn lines(review: &LiveReview, is_gate: bool) -> Vec<String> {
             continue;
         }
         let mut unread = Vec::new();
+        let mut unjudged = BTreeMap::<_, Vec<_>>::new();
         for flag in &environment.flags {
             if is_gate && !flag.gated {
                 lines.push(format!(
                     "{} in {name}: not gated, because the changed flag is off afterwards",
                     flag.flag
                 ));
+            } else if let Some(reason) = &flag.unjudged {
+                unjudged.entry(reason).or_default().push(flag.flag.clone());
             } else if flag.services.iter().all(|line| line.reads == 0) {
                 unread.push(flag);
             } else {
@@ -332,6 +393,17 @@ pub(super) fn lines(review: &LiveReview, is_gate: bool) -> Vec<String> {
                 why_unread(&unread)
             ));
         }
+        for (reason, flags) in unjudged {
+            lines.push(format!(
+                "no live review of {} in {name}: {reason}",
+                some_of(&flags, SHOWN_MAX)
+            ));
+        }
+        lines.extend(
+            environment
+                .more_flags
+                .map(|count| format!("no live review of {count} more flags in {name}")),
+        );
         let missing = environment.missing_members.iter();
         lines.extend(missing.map(|member| format!("The counts of node {member} are missing.")));
     }

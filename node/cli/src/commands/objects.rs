@@ -6,7 +6,6 @@ pub mod args;
 mod autopilot;
 mod experiment;
 pub(super) mod flag;
-pub mod lists;
 mod metric;
 mod overview;
 pub mod past;
@@ -18,7 +17,7 @@ use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use self::args::{EnvironmentVerb, ObjectCommand, Verb};
-use super::{token, write};
+use super::{lists, token, write};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, pretty, shown};
 use crate::remote::connection::Asking;

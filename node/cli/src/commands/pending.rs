@@ -1,6 +1,5 @@
 //! `pennon pending` names a pending change by its id, and `pennon rollout` by its flag.
 
-mod print;
 mod start;
 
 use std::collections::BTreeSet;
@@ -17,11 +16,12 @@ use pennon_client::api::{
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{PendingChange, PendingState};
 
-pub(crate) use self::print::{now_ms, report};
 use self::start::StartArgs;
+use super::pending_output as print;
+pub(crate) use super::pending_output::{now_ms, report};
 
 use super::edit::PolicyArgs;
-use super::review::Review;
+use super::write::consent::Review;
 use super::write::{DryRunArgs, WriteArgs};
 use crate::commands::live::{LiveArgs, LiveWaitArgs};
 use crate::failure::{Exit, Failure};

@@ -9,8 +9,8 @@ use pennon_evaluator::document::Flag;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
-use super::objects::lists::Cells::Described;
-use super::objects::lists::{
+use super::lists::Cells::Described;
+use super::lists::{
     self, ACTIVITY, Column, DESCRIPTION, FLAG, Listing, OWNER, PROJECT, STATUS, TYPE, VERSION,
     moment,
 };

@@ -34,8 +34,9 @@ use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
 use crate::output::markdown::fenced;
+use crate::output::review;
 use crate::output::terminal::{counted, result_field};
-use crate::output::warnings::{self, Configuration};
+use crate::output::warnings::Configuration;
 use crate::remote::connection::Asking;
 
 /// Histories that are asked for at a time.
@@ -170,14 +171,21 @@ pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Fail
 
 /// The exit code of `diff` says only whether there are differences, so this never fails.
 async fn show_movers(asking: &Asking, plan: &Plan) {
-    match plan.change_sets().review(asking, true).await {
-        Ok(found) => warnings::report(
-            &asking.terminal,
-            found.iter().filter(|one| one.is(Code::Validation)),
-        ),
-        Err(failure) => asking
+    let shown = plan
+        .change_sets()
+        .review(asking, true)
+        .await
+        .and_then(|mut preview| {
+            // The job that applies the files has its own token and options.
+            preview
+                .warnings
+                .retain(|one| !one.is(Code::Forbidden) && !one.is(Code::ApprovalRequired));
+            review::print_aside(&preview)
+        });
+    if let Err(failure) = shown {
+        asking
             .terminal
-            .note(plan.explained(failure).text_as("no review")),
+            .note(plan.explained(failure).text_as("no review"));
     }
 }
 

@@ -6,11 +6,10 @@ use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
 use pennon_evaluator::Code;
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::level::KILL_SWITCHES;
 
 use super::delivery;
 
-use super::review::Review;
+use super::write::consent::Review;
 use super::write::{self, WriteArgs, send};
 use crate::commands::live::LiveArgs;
 use crate::failure::{Exit, Failure};
@@ -127,57 +126,21 @@ impl EnableCommand {
 
 impl DisableCommand {
     pub(super) async fn run(self, asking: &Asking) -> Result<(), Failure> {
-        self.send(asking).await.map_err(unconfirmed)
-    }
-
-    async fn send(&self, asking: &Asking) -> Result<(), Failure> {
         let is_selection = self.tag.is_some() || self.project.is_some();
         let disabled = match &self.flags[..] {
-            [flag] if !is_selection => self.disable(asking, flag, self.hold).await,
+            [flag] if !is_selection => self.disable(asking, flag).await,
             _ => self.disable_all(asking).await,
         };
-        // A node of an earlier release knows only the plain form.
-        let is_unknown = disabled
-            .as_ref()
-            .is_err_and(|why| why.is(Code::UnknownPath) || why.is(Code::Validation));
-        if is_selection
-            && disabled
-                .as_ref()
-                .is_err_and(|why| why.is(Code::UnknownPath))
-        {
-            let text = "this node is not upgraded, so it cannot select flags; nothing was disabled";
-            return Err(Failure::new(Exit::Failure, text).hint(
-                "Name the flags, which pennon flag list --tag TAG shows, \
-                 or use an upgraded node with --url.",
-            ));
-        }
-        if !is_unknown || is_selection || !self.hold && self.flags.len() == 1 {
-            return disabled;
-        }
-        if asking
-            .admin
-            .cluster()
-            .await
-            .is_ok_and(|cluster| cluster.feature_level >= KILL_SWITCHES)
-        {
-            return disabled;
-        }
-        asking
-            .terminal
-            .note("note: this node is not upgraded, so the flags are disabled one by one");
-        for flag in &self.flags {
-            self.disable(asking, flag, false).await?;
-        }
-        if self.hold { Err(not_held()) } else { Ok(()) }
+        disabled.map_err(unconfirmed)
     }
 
     fn state(&self, asking: &Asking) -> String {
         asking.terminal.paint("disabled", Paint::Warn)
     }
 
-    async fn disable(&self, asking: &Asking, flag: &str, hold: bool) -> Result<(), Failure> {
+    async fn disable(&self, asking: &Asking, flag: &str) -> Result<(), Failure> {
         let environment = &self.scope.env;
-        let disable = ops::DisableFlag::new(environment, flag).hold(hold.then_some(true));
+        let disable = ops::DisableFlag::new(environment, flag).hold(self.hold.then_some(true));
         let answer = send(asking, disable, &self.why).await?;
         let reported = report(asking, environment, flag, &self.state(asking), &answer);
         check_held(&answer.warnings).and(reported)

@@ -15,7 +15,7 @@ use pennon_evaluator::{TokenId, TokenKind};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
-use crate::commands::objects::lists;
+use crate::commands::lists;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{seconds, set_given};

@@ -8,7 +8,7 @@ use pennon_client::api::{FlagTraffic, ResultSeries, ServiceReads, ops};
 use pennon_editing::present::words::label;
 use pennon_evaluator::document::Flag;
 
-use super::objects::lists::{moment, print_rows};
+use super::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::output::terminal::{Cell, counted, shown};

@@ -9,7 +9,7 @@ use pennon_editing::present::words::label;
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
-use super::objects::lists::{moment, print_rows};
+use super::lists::{moment, print_rows};
 use crate::failure::Failure;
 use crate::output::terminal::{or_dash, shown};
 use crate::remote::connection::Asking;

@@ -6,6 +6,8 @@
 //!
 //! Left out: reading (`objects.rs`).
 
+pub(crate) mod consent;
+
 use std::path::PathBuf;
 
 use clap::Args;
@@ -20,14 +22,14 @@ use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::{Value, json};
 
+use self::consent::Review;
 use crate::commands::delivery;
 use crate::commands::live::LiveArgs;
-use crate::commands::review::{self, Review};
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_file;
 use crate::input::values::{InputArgs, future_time};
 use crate::output::terminal::{object_name, shown};
-use crate::output::warnings;
+use crate::output::{review, warnings};
 use crate::remote::connection::Asking;
 use crate::remote::hints;
 
@@ -419,7 +421,7 @@ pub async fn send<O: WriteOperation + Clone>(
 ) -> Result<Response<O::Response>, Failure> {
     let response = why.send(asking, operation).await?;
     if let Some(pending) = response.pending()? {
-        super::pending::report(asking, &response.json(), &pending).await?;
+        super::pending_output::report(asking, &response.json(), &pending).await?;
         return Err(Failure::finished());
     }
     Ok(response)
@@ -456,21 +458,6 @@ impl WriteArgs {
             live: Box::new(live.into()),
             ..self.clone()
         }
-    }
-
-    /// Runs that review, and returns the options to write with. `asks` says whether a question follows.
-    pub(crate) async fn after_live(
-        &self,
-        asking: &Asking,
-        operation: impl WriteOperation + Clone,
-        asks: bool,
-    ) -> Result<Self, Failure> {
-        let review = self.live.of_write(asking, self.on(operation), asks).await?;
-        let mut why = self.with_live(LiveArgs::default());
-        if self.live.is_gate() {
-            why.reviewed = review.map(|review| review.fingerprint);
-        }
-        Ok(why)
     }
 
     /// The same, for change sets that must lift no kill switch after this version.
@@ -526,6 +513,10 @@ impl WriteArgs {
         why
     }
 
+    pub(crate) fn wants_live(&self) -> bool {
+        self.live.is_given()
+    }
+
     pub fn is_dry_run(&self) -> bool {
         self.dry.dry_run
     }
@@ -577,10 +568,9 @@ impl WriteArgs {
         asking: &Asking,
         operation: O,
     ) -> Result<Response<O::Response>, Failure> {
-        let why = self.review.run(asking, self, &operation).await?;
-        let why = why.after_live(asking, operation.clone(), false).await?;
+        let why = self.review.consent(asking, self, &operation).await?;
         let mut asking = asking.clone();
-        asking.admin = match self.ack {
+        asking.admin = match why.ack {
             Ack::Committed => asking.admin,
             Ack::Applied => asking.admin.with_ack(admin::Ack::Applied),
             Ack::Delivered => asking.admin.with_ack(admin::Ack::Delivered),

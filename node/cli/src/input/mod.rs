@@ -5,3 +5,4 @@ mod local_time;
 pub(crate) mod size;
 pub(crate) mod source;
 pub mod values;
+pub(crate) mod variants;

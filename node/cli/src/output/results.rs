@@ -343,19 +343,10 @@ fn groups(terminal: &Terminal, breakdown: &Breakdown) -> Vec<String> {
     lines
 }
 
-/// The interval that decides, as a fraction of the control's mean. A node of 0.2.0 reports only a similar one.
-fn relative_interval(comparison: &Comparison) -> Option<[f64; 2]> {
-    let is_older = comparison.interval.is_none() && comparison.detail.is_none();
-    let similar = comparison.relative.as_ref().filter(|_| is_older);
-    comparison
-        .relative_interval
-        .or(similar.map(|lift| lift.sequential_ci))
-}
-
 fn scale<'a>(comparisons: impl Iterator<Item = &'a Comparison>, metric: &str) -> f64 {
     let intervals = comparisons
         .filter(|one| one.metric == metric)
-        .filter_map(relative_interval);
+        .filter_map(|one| one.relative_interval);
     intervals.flatten().map(f64::abs).fold(0.0, f64::max)
 }
 
@@ -398,7 +389,7 @@ fn rows<'a>(
 fn figures(comparison: &Comparison, scale: f64) -> [String; 3] {
     let percent = |fraction: f64| format!("{:+.2}%", 100.0 * fraction);
     let estimate = comparison.relative.as_ref().map(|lift| lift.estimate);
-    match (relative_interval(comparison), comparison.interval) {
+    match (comparison.relative_interval, comparison.interval) {
         (Some([low, high]), _) => [
             percent(estimate.unwrap_or(f64::midpoint(low, high))),
             format!("{} to {}", percent(low), percent(high)),

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use pennon_client::api::{DescribeRequest, FlagDescription, ObjectName, ops};
 use pennon_editing::managed::{Owner, Owners};
 use pennon_editing::present::words::meant;
-use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag};
 use pennon_raft_store::command::Kind;
 
@@ -17,19 +16,8 @@ pub(crate) async fn request(
     environment: &str,
     request: &DescribeRequest,
 ) -> Result<Vec<FlagDescription>, Failure> {
-    match asking
-        .question(ops::DescribeFlags::new(environment, request))
-        .await
-    {
-        Ok(response) => Ok(response.into_inner().items),
-        Err(failure) if failure.is(Code::UnknownPath) => {
-            // Not `Exit::NotFound`, which would tell a script that the flag does not exist.
-            let why = "this command needs a node of release 0.3.0 or later";
-            Err(Failure::other(why)
-                .hint("Put an upgraded node first in --url. To find one: pennon cluster status"))
-        }
-        Err(failure) => Err(failure),
-    }
+    let response = asking.question(ops::DescribeFlags::new(environment, request));
+    Ok(response.await?.into_inner().items)
 }
 
 /// The state, summary and activity of any number of flags.

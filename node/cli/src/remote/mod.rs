@@ -3,6 +3,7 @@
 pub mod connection;
 pub(crate) mod credentials;
 pub(crate) mod describe;
+pub mod documents;
 mod freshest;
 pub mod hints;
 pub mod options;

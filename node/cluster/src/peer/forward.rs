@@ -109,25 +109,22 @@ impl PeerClient {
     }
 
     async fn send_some(&self, address: &str, mut waiting: Vec<Waiting>) {
-        if waiting.len() > 1 {
-            match self.send_together(address, &waiting).await {
-                Ok(replies) => {
-                    for (waiting, reply) in waiting.into_iter().zip(replies) {
-                        waiting.answer(Ok(reply.into()));
-                    }
-                    return;
-                }
-                // A leader of an earlier release.
-                Err(PeerError::NoSuchCall) => {}
-                Err(why) => {
-                    waiting
-                        .drain(..)
-                        .for_each(|waiting| waiting.answer(Err(why.clone())));
-                    return;
+        if waiting.len() <= 1 {
+            if let Some(only) = waiting.pop() {
+                self.send_alone(address, only).await;
+            }
+            return;
+        }
+        match self.send_together(address, &waiting).await {
+            Ok(replies) => {
+                for (waiting, reply) in waiting.into_iter().zip(replies) {
+                    waiting.answer(Ok(reply.into()));
                 }
             }
+            Err(why) => waiting
+                .into_iter()
+                .for_each(|waiting| waiting.answer(Err(why.clone()))),
         }
-        join_all(waiting.into_iter().map(|one| self.send_alone(address, one))).await;
     }
 
     async fn send_together(
@@ -211,7 +208,7 @@ mod tests {
         together: AtomicUsize,
     }
 
-    async fn serve(mut io: BoxedIo, heard: Arc<Heard>, knows: bool) -> Option<()> {
+    async fn serve(mut io: BoxedIo, heard: Arc<Heard>) -> Option<()> {
         let mut bytes = Vec::new();
         loop {
             let end = loop {
@@ -238,7 +235,7 @@ mod tests {
                 heard.together.fetch_add(1, Ordering::Relaxed);
                 let (_, call): (ClusterId, WritesCall) = codec::decode(FORMAT, body).unwrap();
                 let replies: Vec<_> = call.writes.iter().map(|(_, asks)| reply(asks)).collect();
-                knows.then(|| codec::encode(FORMAT, &replies).unwrap())
+                Some(codec::encode(FORMAT, &replies).unwrap())
             };
             let (status, answer) = match answer {
                 Some(answer) => ("200 OK", answer),
@@ -255,15 +252,15 @@ mod tests {
         }
     }
 
-    /// Three writes at once to a leader that knows, or does not know, how to take several.
-    async fn three_at_once(knows: bool) -> (usize, usize) {
+    /// Three writes at once to a leader.
+    async fn three_at_once() -> (usize, usize) {
         let network = MemoryNetwork::new();
         let mut listener = network.listen("leader:1");
         let heard = Arc::new(Heard::default());
         let theirs = heard.clone();
         let serving = tokio::spawn(async move {
             while let Ok((io, _)) = listener.accept().await {
-                tokio::spawn(serve(io, theirs.clone(), knows));
+                tokio::spawn(serve(io, theirs.clone()));
             }
         });
         let client = follower(&network);
@@ -291,12 +288,7 @@ mod tests {
 
     #[tokio::test]
     async fn writes_that_come_together_are_one_message() {
-        assert_eq!(three_at_once(true).await, (1, 0));
-    }
-
-    #[tokio::test]
-    async fn a_leader_of_an_earlier_release_gets_them_one_by_one() {
-        assert_eq!(three_at_once(false).await, (1, 4));
+        assert_eq!(three_at_once().await, (1, 0));
     }
 
     #[tokio::test]

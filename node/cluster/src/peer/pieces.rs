@@ -27,8 +27,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 const WAIT_MIN: Duration = Duration::from_secs(1);
 const WAIT_MAX: Duration = Duration::from_secs(4);
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The bandwidth that is assumed for a peer of release 0.3.0 or earlier, which knows no pieces.
-const WHOLE_BYTES_PER_SECOND: f64 = 200_000.0;
 
 /// The peer was silent for too long; the request may have arrived.
 pub(super) struct Elapsed;
@@ -52,20 +50,6 @@ impl<'a> Transfer<'a> {
     where
         F: Future<Output = Carried>,
     {
-        if self.paces.knows_pieces(self.address) {
-            match self.in_pieces(&carry).await {
-                Ok(Err(PeerError::NoSuchCall)) => self.paces.note_no_pieces(self.address),
-                carried => return carried,
-            }
-        }
-        let sending = Duration::from_secs_f64(self.body.len() as f64 / WHOLE_BYTES_PER_SECOND);
-        carry(self.path, self.body, Instant::now() + self.within + sending).await
-    }
-
-    async fn in_pieces<F>(&self, carry: &impl Fn(&'a str, Bytes, Instant) -> F) -> Carried
-    where
-        F: Future<Output = Carried>,
-    {
         let (mut transfer, mut sent, mut response) = (None, 0, BytesMut::new());
         let (mut heard, mut moved_at) = (Instant::now(), Instant::now());
         let mut wait = self.within;
@@ -83,7 +67,7 @@ impl<'a> Transfer<'a> {
                 wanted: len as u64,
             };
             let began = Instant::now();
-            let reply = ask(call, began + wait, carry).await;
+            let reply = ask(call, began + wait, &carry).await;
             may_have_arrived |=
                 end == self.body.len() && !matches!(reply, Ok(Err(PeerError::NotSent(_))));
             let reply = match reply {

@@ -22,14 +22,15 @@ export const forgetCancelled = () => cancelled.clear();
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * needsTime (can only be scheduled), request (see `api.write`), first (requests that precede it; they need no approval),
  * environments (whose clients are waited for), objects (where the address of the request
- * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed` and
- * `needs_approval`; only an urgent change can be saved before that). Returns what was written, or null.
+ * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed`,
+ * `needs_approval` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
  * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
  */
 export function change(plan) {
   return new Promise((done) => {
     const ended = new AbortController();
-    const { request, guarded = [], first = [] } = plan;
+    const { guarded = [], first = [] } = plan;
+    let { request } = plan;
     let written = null;
     const giveBack = keeper(document.body);
     const id = JSON.stringify([plan.title, request.where, plan.objects]);
@@ -90,8 +91,9 @@ export function change(plan) {
       replaced.abort();
       replaced = new AbortController();
       const signal = AbortSignal.any([ended.signal, replaced.signal]);
-      const { view, allowed, needs_approval: isGated, error } = await plan.review(dueAt(), signal).catch(failed);
+      const { view, allowed, needs_approval: isGated, request: reviewedRequest, error } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
+      request = reviewedRequest ?? plan.request;
       fill(reviewed, view);
       fill(outcome, error && (plan.urgent && error.slug !== 'unauthenticated' ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
       offerApproval(isGated === true);
@@ -226,7 +228,7 @@ function messageOf(why) {
 }
 
 /** Whether a warning only informs, and names no risk. */
-export const isNote = ({ code, pointer }) => code === 'note' && !pointer;
+const isNote = ({ code, pointer }) => code === 'note' && !pointer;
 
 /** The node's warnings about a change, and its notes as hints. */
 export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, faultText(one)));

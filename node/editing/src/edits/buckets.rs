@@ -5,11 +5,11 @@ use pennon_evaluator::document::{Clause, Document, Flag, Policy, Rollout, Rule, 
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::Ramp;
 
 use super::note;
 use super::percentages::{Split, moved_percent};
 use crate::lint;
+use crate::splits::plain_rules;
 
 /// The index of a rule, or `None` for the default.
 pub(super) type Place = Option<usize>;
@@ -19,22 +19,6 @@ pub(crate) struct Layout<'a> {
     pub(crate) view: &'a Machine,
     pub(crate) object: &'a ObjectId,
     pub(crate) flag: &'a Flag,
-}
-
-/// The rules outside experiments, and then the default as a rule for everyone.
-fn plain_rules(policy: &Policy) -> Vec<Rule> {
-    let mut rules = policy.rules.clone();
-    for rule in rules.iter_mut().filter(|rule| Ramp::has_written(rule)) {
-        // A guard only watches the split that its rollout has borrowed.
-        if let Serve::Rollout(split) = &mut rule.serve {
-            split.experiment.take_if(|guard| {
-                guard.layer.is_none() && rule.id.as_deref() == Some(guard.key.as_str())
-            });
-        }
-    }
-    rules.retain(|rule| rule.experiment().is_none());
-    rules.push(Rule::new(Vec::new(), policy.default.clone()));
-    rules
 }
 
 /// Whether all subjects of `narrow` evidently match `wide`.

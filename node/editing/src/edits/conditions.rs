@@ -3,17 +3,28 @@
 use pennon_client::api::TargetingEdit;
 use pennon_evaluator::document::{Clause, Document};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Op};
 use serde_json::Value;
 
 use super::values::GivenOptions;
 use super::{EditError, draft, invalid};
+use crate::present::sentence;
 
 #[derive(Clone, Debug, Default)]
 pub struct Conditions {
     pub(super) clauses: Vec<Clause>,
     pub(super) options: GivenOptions,
-    /// Whether each replaces only the clause on its attribute.
-    pub(super) keeps_others: bool,
+    pub(super) replaces: Replaced,
+}
+
+/// The clauses of a rule that new ones replace.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) enum Replaced {
+    #[default]
+    All,
+    /// Each replaces the one on its attribute.
+    SameAttribute,
+    Nothing,
 }
 
 /// A new condition accepts the common forms of times and versions, unless it says otherwise.
@@ -34,31 +45,42 @@ pub(super) fn read(
 }
 
 impl Conditions {
-    /// Takes `when` or `conditions` out of an edit.
+    /// Takes `when`, `conditions` or `and` out of an edit.
     pub(super) fn take(
         given: &mut TargetingEdit,
         notes: &mut Vec<Warning>,
     ) -> Result<Option<Self>, EditError> {
-        let keeps_others = given.conditions.is_some();
-        let (field, written) = match (given.when.take(), given.conditions.take()) {
-            (None, None) => return Ok(None),
-            (Some(all), None) => ("when", all),
-            (None, Some(some)) => ("conditions", some),
-            _ => return Err(invalid("give either when or conditions")),
-        };
+        let (field, replaces, written) =
+            match (given.when.take(), given.conditions.take(), given.and.take()) {
+                (None, None, None) => return Ok(None),
+                (Some(all), None, None) => ("when", Replaced::All, all),
+                (None, Some(some), None) => ("conditions", Replaced::SameAttribute, some),
+                (None, None, Some(more)) => ("and", Replaced::Nothing, more),
+                _ => {
+                    return Err(invalid(
+                        "give only one of the fields when, conditions or and",
+                    ));
+                }
+            };
         Ok(Some(Self {
             options: GivenOptions::of(&written),
             clauses: read(field, written, notes)?,
-            keeps_others,
+            replaces,
         }))
     }
 
-    pub(super) fn apply(mut self, when: &mut Vec<Clause>) -> Result<(), EditError> {
-        self.options.keep_others(when, &mut self.clauses);
-        if !self.keeps_others {
-            *when = self.clauses;
-            return Ok(());
+    pub(super) fn apply(mut self, when: &mut Vec<Clause>) -> Result<Vec<Warning>, EditError> {
+        if self.replaces == Replaced::Nothing {
+            self.clauses.retain(|new| !when.contains(new));
+            when.append(&mut self.clauses);
+            return Ok(Vec::new());
         }
+        self.options.keep_others(when, &mut self.clauses);
+        if self.replaces == Replaced::All {
+            *when = self.clauses;
+            return Ok(Vec::new());
+        }
+        let mut replaced = Vec::new();
         let mut unreplaced = Vec::from_iter(0..when.len());
         for new in self.clauses {
             let mut found = unreplaced.clone();
@@ -80,16 +102,45 @@ impl Conditions {
                 return Err(invalid(why).in_field("conditions"));
             };
             unreplaced.retain(|other| *other != at);
-            when[at] = new;
+            replaced.push(std::mem::replace(&mut when[at], new));
         }
-        Ok(())
+        replaced.retain(|old| !when.iter().any(|new| succeeds(new, old)));
+        let warnings = replaced.into_iter().map(|old| {
+            Code::DroppedCondition.warning(format!(
+                "this drops the condition that {}; to keep it, use --and instead of --condition",
+                sentence::of(&[old])
+            ))
+        });
+        Ok(warnings.collect())
     }
+}
+
+/// Whether a comparison is a lower bound. `None` if it is no bound.
+fn is_lower_bound(clause: &Clause) -> Option<bool> {
+    match clause.op {
+        Op::Gt | Op::Gte | Op::SemverGt | Op::SemverGte | Op::After => Some(!clause.negate),
+        Op::Lt | Op::Lte | Op::SemverLt | Op::SemverLte | Op::Before => Some(clause.negate),
+        _ => None,
+    }
+}
+
+/// Whether a clause is evidently a new version of another, and not a further restriction that was meant to stand beside it.
+fn succeeds(new: &Clause, old: &Clause) -> bool {
+    if new.attribute != old.attribute {
+        return false;
+    }
+    if is_lower_bound(old).is_some() {
+        return is_lower_bound(new) == is_lower_bound(old);
+    }
+    // All segments count as one attribute, although a subject can be in several.
+    let keeps_segments = old
+        .segments()
+        .all(|key| new.segments().any(|other| other == key));
+    new.negate == old.negate && keeps_segments
 }
 
 #[cfg(test)]
 mod tests {
-    use pennon_evaluator::Op;
-
     use super::*;
 
     fn clauses(text: &str) -> Vec<Clause> {
@@ -118,11 +169,11 @@ mod tests {
             let mut when = clauses(old);
             let edit = Conditions {
                 clauses: clauses(new),
-                keeps_others: true,
+                replaces: Replaced::SameAttribute,
                 ..Conditions::default()
             };
             assert_eq!(
-                edit.apply(&mut when).ok().map(|()| when),
+                edit.apply(&mut when).ok().map(|_| when),
                 expected.map(clauses),
                 "{old} with {new}"
             );

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{AudienceEffect, FlagEffect, FlagMovers, Movers, Preview, SubjectEffect};
 use pennon_evaluator::document::{Flag, Policy};
-use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Subject};
+use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
 
@@ -18,6 +18,7 @@ use crate::stored::{document, flag_of};
 const EFFECTS_MAX: usize = 20;
 const EXAMINED_MAX: usize = 1_000;
 const SHOWN_MAX: usize = 100;
+const WARNINGS_MAX: usize = 20;
 const REPEATS_MAX: usize = 3;
 /// Further flags without a mover share one line.
 const UNCHANGED_MAX: usize = 6;
@@ -64,6 +65,7 @@ impl Editor {
         let mut movers = Movers::default();
         let mut examined = 0;
         let mut abridged = 0;
+        let mut warnings = Vec::new();
         preview.effects.clear();
         for (at, &(environment, key)) in flags.iter().enumerate() {
             let versions = loaded.entry(environment).or_insert_with(|| {
@@ -94,6 +96,7 @@ impl Editor {
                 examined += 1;
                 abridged += usize::from(found.is_abridged);
                 entries = found.entries;
+                warnings.extend(found.warnings);
                 entries[0].notes.extend(
                     status_change(views, &policy)
                         .into_iter()
@@ -124,6 +127,12 @@ impl Editor {
             abridged,
             "examined with fewer test subjects, because the change is large",
         );
+        if let more @ 1.. = warnings.len().saturating_sub(WARNINGS_MAX) {
+            warnings.truncate(WARNINGS_MAX);
+            let rules = words::counted(more, "more rule");
+            warnings.push(Code::IncompleteExclusion.warning(format!("the same goes for {rules}")));
+        }
+        preview.warnings.extend(warnings);
         self.add_readers(&mut movers.flags, views, at_ms);
         movers.flags = without_repeats(movers.flags);
         arrange(&mut movers);
@@ -135,7 +144,7 @@ impl Editor {
         for (readers, mut policies) in movers::readers::changed(views) {
             policies.retain(|policy| self.caller.may_see(policy)); // I12
             let flags = BTreeSet::from_iter(policies.iter().map(ObjectId::key));
-            entries.retain(|entry| !entry.groups.is_empty() || !flags.contains(&*entry.flag));
+            entries.retain(|entry| has_news(entry) || !flags.contains(&*entry.flag));
             entries.extend(readers.entry(&policies, |environment, key| {
                 Versions::load(
                     views,
@@ -209,6 +218,10 @@ impl Editor {
     }
 }
 
+fn has_news(flag: &FlagMovers) -> bool {
+    !flag.groups.is_empty() || flag.unreached.is_some()
+}
+
 /// A change of a segment can do the same to many flags, which would bury the others.
 fn without_repeats(flags: Vec<FlagMovers>) -> Vec<FlagMovers> {
     let mut alike = BTreeMap::<_, Vec<_>>::new();
@@ -220,8 +233,10 @@ fn without_repeats(flags: Vec<FlagMovers>) -> Vec<FlagMovers> {
         );
         // The title has the environment, and what must be enabled first.
         let place = flag.title.strip_prefix(&flag.flag).map(String::from);
+        // Its commands name the flag, so no other entry stands for it.
+        let own = flag.unreached.is_some().then_some(at);
         alike
-            .entry((place, rows, flag.notes.clone()))
+            .entry((place, rows, flag.notes.clone(), own))
             .or_default()
             .push((at, flag));
     }
@@ -249,13 +264,13 @@ pub(crate) fn arrange(movers: &mut Movers) {
         let has = |direction: &str| flag.groups.iter().any(|group| group.direction == direction);
         let is_only_added = !has("gain") && flag.groups.iter().all(|group| group.before.is_none());
         (
-            flag.groups.is_empty(),
+            !has_news(flag),
             flag.if_enabled,
-            !has("loss"),
+            !has("loss") && flag.unreached.is_none(),
             is_only_added,
         )
     });
-    let moving = movers.flags.partition_point(|flag| !flag.groups.is_empty());
+    let moving = movers.flags.partition_point(has_news);
     let lists = [
         (moving + UNCHANGED_MAX, "no change found"),
         (SHOWN_MAX, "not shown, because the list is too long"),

@@ -9,6 +9,7 @@ mod imported;
 mod incidents;
 mod laws;
 mod movers;
+mod plans;
 mod projects;
 mod releases;
 mod tokens;

@@ -5,6 +5,7 @@
 
 pub(crate) mod buckets;
 pub mod conditions;
+mod copies;
 pub(crate) mod draft;
 mod duplicate;
 mod effects;
@@ -63,7 +64,7 @@ pub enum EditError {
     Missing(ObjectId),
     #[error("the {0} may not be written")]
     Forbidden(ObjectId),
-    #[error("promoting needs read access to the {0}")]
+    #[error("copying needs read access to the {0}")]
     Unreadable(ObjectId),
     #[error("{0} {1}; nothing was changed")]
     Conflict(ObjectId, &'static str),

@@ -1,5 +1,6 @@
 //! Turns edits into change sets, and has `request` review them. That needs the permissions of the write.
 
+mod deferred;
 mod environment;
 mod policy;
 mod request;
@@ -21,7 +22,9 @@ use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
 use serde_json::{Value, json};
 
+pub use self::deferred::Deferral;
 pub use self::request::Extent;
+use super::typed::nothing_scheduled;
 use super::{EditError, Edited, draft, duplicate, ids, invalid, note, promote, variants};
 use crate::caller::Caller;
 use crate::movers::LoadedSnapshots;
@@ -41,6 +44,8 @@ pub struct Editor {
     pub history: History,
     pub caller: Caller,
     pub now_ms: u64,
+    /// Applies to edits. A request says itself whether it waits.
+    pub deferral: Deferral,
     /// Evaluated before and after.
     pub subjects: Vec<Subject>,
     /// The number of generated subjects from which the moved share is estimated.
@@ -217,6 +222,15 @@ impl Editor {
     /// Changes the subject keys of a segment.
     pub fn members(&self, edit: &api::MembersEdit) -> Result<api::Preview, EditError> {
         let object = self.object(Kind::Segment, Some(&edit.environment), &edit.segment)?;
+        let preview = self.edit_members(object.clone(), edit)?;
+        Ok(self.noting_schedules(&object, preview))
+    }
+
+    fn edit_members(
+        &self,
+        object: ObjectId,
+        edit: &api::MembersEdit,
+    ) -> Result<api::Preview, EditError> {
         let mut notes = Vec::new();
         let moves_to = edit.project.clone();
         let moves_to = moves_to.filter(|_| edit.project != self.view.project_of(&object));
@@ -231,6 +245,15 @@ impl Editor {
             )),
             _ => {}
         }
+        // A change that waits adds or removes its keys, whatever the segment has by then. Only a put can set a project.
+        let (change, write) = members_change(&object, &edit);
+        if self.deferral.waits() && moves_to.is_none() {
+            let preview = build!(api::Preview {
+                warnings: notes,
+                changes: vec![change]
+            });
+            return self.complete(preview, vec![write], Naming::None);
+        }
         if self.is_large_segment(&object) && moves_to.is_none() {
             return self.review_members(object, &edit, notes);
         }
@@ -239,9 +262,14 @@ impl Editor {
         segment.edit_members(&edit);
         self.check_members("included", segment.included.len())?;
         self.check_members("excluded", segment.excluded.len())?;
-        segment.project = moves_to.or(segment.project);
+        segment.project = moves_to.clone().or(segment.project);
         let values = vec![(object, segment.to_json_like(&written))];
-        self.review(Edited { values, notes })
+        let mut preview = self.review(Edited { values, notes })?;
+        // Its author can only request it, so it will wait too.
+        if preview.needs_approval == Some(true) && moves_to.is_none() {
+            preview.changes = vec![change];
+        }
+        Ok(preview)
     }
 
     fn is_large_segment(&self, object: &ObjectId) -> bool {
@@ -293,12 +321,8 @@ impl Editor {
             return Ok(preview);
         }
         preview.diffs.push(diff::with_lines(&object, lines));
-        let mut change = json!(named(&object));
-        change["op"] = "members".into();
-        change["value"] = json!(edit);
+        let (change, write) = members_change(&object, edit);
         preview.changes.push(change);
-        let operation = Operation::Members(edit.clone().into());
-        let write = RequestedWrite::new(object, operation, Expected::Any);
         self.complete(preview, vec![write], Naming::None)
     }
 
@@ -357,6 +381,9 @@ impl Editor {
             base
         });
         if values.is_empty() {
+            preview
+                .warnings
+                .extend(self.deferral.at_ms.map(|_| nothing_scheduled()));
             return Ok(preview);
         }
         // The policies of a duplicate have no stored flag yet.
@@ -418,6 +445,9 @@ impl Editor {
             request.origin.set_base(base);
         }
         self.check_projects(&request)?;
+        if self.deferral.waits() {
+            return self.review_deferred(preview, request);
+        }
         let run = self.run(request, naming, &mut preview)?;
         self.add_effects(
             &mut preview,
@@ -425,6 +455,18 @@ impl Editor {
         );
         Ok(preview)
     }
+}
+
+/// An edit of a segment's members as an item of the change set, and the same for the dry run.
+fn members_change(object: &ObjectId, edit: &MemberEdit) -> (Value, RequestedWrite) {
+    let mut change = json!(named(object));
+    change["op"] = "members".into();
+    change["value"] = json!(edit);
+    let operation = Operation::Members(edit.clone().into());
+    (
+        change,
+        RequestedWrite::new(object.clone(), operation, Expected::Any),
+    )
 }
 
 fn about(object: &ObjectId, mut warning: Warning) -> Warning {

@@ -37,6 +37,10 @@ pub enum Edit {
         position: usize,
     },
     RemoveRule(String),
+    /// The rule of another environment.
+    CopyRule(Rule),
+    /// Sets the default to this one of today, after scheduled changes have replaced it.
+    RestoreDefault(Serve),
     /// Changes the percentages of a rule, or else of the default.
     Rollout {
         rule: Option<String>,
@@ -133,7 +137,7 @@ impl Targeting {
                 let rule = &mut self.policy.rules[at];
                 rule.id = id.or(rule.id.take());
                 if let Some(when) = when {
-                    when.apply(&mut rule.when)?;
+                    return when.apply(&mut rule.when);
                 }
             }
             Edit::MoveRule { rule, position } => {
@@ -145,6 +149,11 @@ impl Targeting {
                 let owner = self.owners.of_rule(&self.policy.rules[at]);
                 refuse(format!("rule {}", at + 1), owner)?;
                 self.policy.rules.remove(at);
+            }
+            Edit::CopyRule(source) => return self.copy_rule(source),
+            Edit::RestoreDefault(default) => {
+                refuse("the default".into(), self.owners.rollout())?;
+                self.policy.default = default;
             }
             Edit::Rollout { rule, split } => match self.find_serve(rule.as_deref())? {
                 Some(at) => self.split_rule(at, &split)?,
@@ -181,11 +190,7 @@ impl Targeting {
     }
 
     fn find(&self, wanted: &str) -> Result<usize, EditError> {
-        let rules = &self.policy.rules;
-        let by_id = (0..rules.len()).find(|at| rules[*at].name(*at) == wanted);
-        let by_position = (0..rules.len()).find(|at| wanted.parse() == Ok(at + 1));
-        let found = by_id.or(by_position);
-        found.ok_or_else(|| EditError::UnknownRule(wanted.into()))
+        find_rule(&self.policy.rules, wanted)
     }
 
     /// The index of a rule, or `None` for the default, which may be named `default`.
@@ -325,6 +330,13 @@ impl Targeting {
         }
         targets.retain(|target| !target.subjects.is_empty());
     }
+}
+
+pub(super) fn find_rule(rules: &[Rule], wanted: &str) -> Result<usize, EditError> {
+    let by_id = (0..rules.len()).find(|at| rules[*at].name(*at) == wanted);
+    let by_position = (0..rules.len()).find(|at| wanted.parse() == Ok(at + 1));
+    let found = by_id.or(by_position);
+    found.ok_or_else(|| EditError::UnknownRule(wanted.into()))
 }
 
 pub(super) fn insert<R>(rules: &mut Vec<R>, rule: R, position: usize) -> Result<(), EditError> {

@@ -14,8 +14,9 @@ use serde_json::{Value, json};
 use super::buckets::Layout;
 use super::conditions::{self, Conditions};
 use super::percentages::Split;
+use super::review::Editor;
 use super::targeting::{Choice, Edit, Targeting, initial_policy};
-use super::{EditError, invalid, note, notes};
+use super::{EditError, copies, invalid, note, notes};
 use crate::managed::Owners;
 use crate::present::words::meant;
 use crate::stored;
@@ -66,7 +67,12 @@ pub(super) fn check_all_taken(given: &TargetingEdit) -> Result<(), EditError> {
 }
 
 impl PolicyEdits {
-    pub fn read(view: &Machine, given: &[TargetingEdit]) -> Result<Self, EditError> {
+    /// Reads the edits of the policy `object`.
+    pub fn read(
+        editor: &Editor,
+        object: &ObjectId,
+        given: &[TargetingEdit],
+    ) -> Result<Self, EditError> {
         if !(1..=EDITS_MAX).contains(&given.len()) {
             return Err(invalid(format!("give 1 to {EDITS_MAX} edits")));
         }
@@ -75,7 +81,7 @@ impl PolicyEdits {
             notes: Vec::new(),
         };
         for (edit, number) in given.iter().zip(1..) {
-            match read.take(view, edit.clone()) {
+            match read.take(editor, object, edit.clone()) {
                 Err(why) if given.len() > 1 => {
                     return Err(invalid(format!("edit {number}: {why}")));
                 }
@@ -86,7 +92,13 @@ impl PolicyEdits {
     }
 
     /// Each operation takes its fields out, so that any that is left was a mistake.
-    fn take(&mut self, view: &Machine, mut given: TargetingEdit) -> Result<Edit, EditError> {
+    fn take(
+        &mut self,
+        editor: &Editor,
+        object: &ObjectId,
+        mut given: TargetingEdit,
+    ) -> Result<Edit, EditError> {
+        let view: &Machine = &editor.view;
         let op = given.op.clone();
         let edit = match op.as_str() {
             "add_rule" => Edit::AddRule {
@@ -112,6 +124,28 @@ impl PolicyEdits {
                 position: required(&mut given.position, "position")?,
             },
             "remove_rule" => Edit::RemoveRule(required(&mut given.rule, "rule")?),
+            "copy_rule" => {
+                let from = required(&mut given.from, "from")?
+                    .parse()
+                    .map_err(invalid)?;
+                let source = ObjectId::policy(from, object.key());
+                if !editor.caller.may_see(&source) {
+                    return Err(EditError::Unreadable(source)); // I12
+                }
+                Edit::CopyRule(copies::source(
+                    view,
+                    source,
+                    &required(&mut given.rule, "rule")?,
+                )?)
+            }
+            "restore_default" => {
+                let today: Option<Policy> = stored::document(view, object);
+                Edit::RestoreDefault(
+                    today
+                        .ok_or_else(|| EditError::Missing(object.clone()))?
+                        .default,
+                )
+            }
             "set_percentages" => Edit::Rollout {
                 rule: given.rule.take(),
                 split: Split {
@@ -129,8 +163,9 @@ impl PolicyEdits {
             "remove_prerequisite" => Edit::RemovePrerequisite(required(&mut given.flag, "flag")?),
             _ => {
                 return Err(invalid(format!(
-                    "unknown op {op:?}; allowed: add_rule, change_rule, move_rule, remove_rule, set_percentages, \
-                     target, remove_targets, require, remove_prerequisite"
+                    "unknown op {op:?}; allowed: add_rule, change_rule, move_rule, remove_rule, copy_rule, \
+                     set_percentages, restore_default, target, remove_targets, require, \
+                     remove_prerequisite"
                 )));
             }
         };

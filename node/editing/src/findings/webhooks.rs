@@ -47,13 +47,7 @@ pub struct WebhookProblem {
 pub fn webhook_problems(key: &str, status: &WebhookStatus) -> Vec<WebhookProblem> {
     let events = |count: u64| counted(count as usize, "event");
     let mut found = Vec::new();
-    if status.old_leader == Some(true) {
-        found.push(WebhookProblem {
-            text: "failures are unknown, because the leader runs an older release".into(),
-            remedy: format!("Ask the leader: pennon webhook status {key} --url LEADER"),
-            is_retried: true,
-        });
-    } else if status.disabled {
+    if status.disabled {
         found.push(WebhookProblem {
             text: format!(
                 "disabled after 410 Gone; {} waiting",

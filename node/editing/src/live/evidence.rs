@@ -77,7 +77,7 @@ impl Gate<'_> {
 
             for ((name, rule, nearest), count) in lacking {
                 let text = match nearest {
-                    _ if count < self.reads_min => continue,
+                    _ if count < self.reads_min || self.rare_attributes.contains(name) => continue,
                     _ if count >= reads => {
                         format!("all {reads} reads lack {name}, which {rule} needs")
                     }
@@ -87,6 +87,9 @@ impl Gate<'_> {
                     ),
                     _ => continue,
                 };
+                let option = crate::shell::argument(name);
+                let text =
+                    format!("{text}. If few subjects have it, add --rare-attribute {option}");
                 // A quiet service may still send it.
                 object(text, self.judged(flag).all(|line| line.reads > 0));
             }
@@ -156,6 +159,7 @@ mod tests {
         moved_percent_max: 5.0,
         reads_min: 300,
         ignored: &[],
+        rare_attributes: &[],
     };
 
     fn service(name: &str, reads: u64, moved: u64, lacking: u64) -> LiveService {
@@ -233,6 +237,25 @@ mod tests {
             service("a", 900, 0, 900),
             service("b", 1, 0, 0)
         ]));
+    }
+
+    #[test]
+    fn an_attribute_that_is_declared_rare_may_be_lacking() {
+        let review = review(Some(0.0), vec![service("shop", 900, 0, 900)]);
+        assert!(
+            GATE.evidence(&review)[0]
+                .text
+                .ends_with("--rare-attribute paln")
+        );
+        let rare_attributes = &["paln".to_owned()];
+        assert_eq!(
+            Gate {
+                rare_attributes,
+                ..GATE
+            }
+            .evidence(&review),
+            []
+        );
     }
 
     #[test]

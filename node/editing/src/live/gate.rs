@@ -8,6 +8,8 @@ pub struct Gate<'a> {
     pub reads_min: u64,
     /// The services that it does not judge.
     pub ignored: &'a [String],
+    /// The attributes that few subjects have, so that it is no mistake if no read does.
+    pub rare_attributes: &'a [String],
 }
 
 /// Why a gate does not pass.
@@ -45,7 +47,13 @@ impl Gate<'_> {
             }
             for flag in flags {
                 let place = format!("{} in {name}", flag.flag);
-                if flag.usage.as_deref() == Some("unknown") {
+                if let Some(reason) = &flag.unjudged {
+                    all.push(Objection {
+                        text: format!("{place}: it cannot be judged, because {reason}"),
+                        is_final: true,
+                        lacks_reads: false,
+                    });
+                } else if flag.usage.as_deref() == Some("unknown") {
                     let text = format!("{place}: it is unknown who reads it");
                     all.push(Objection {
                         text,

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 /// Of a longer list, only so many values are tried. Those that change have a list of their own.
 pub(super) const VALUES_MAX: usize = 1_000;
+/// The most values of one list that are counted.
+pub(super) const LISTED_MAX: usize = 20_000;
 const PATTERN_SAMPLES: usize = 4;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -38,6 +40,13 @@ impl Candidate {
         match self {
             Self::Exact(value) => value.clone(),
             Self::Numbered { prefix, suffix } => format!("{prefix}{number}{suffix}").into(),
+        }
+    }
+
+    pub(super) fn text(&self, number: u32) -> String {
+        match self.value(number) {
+            Value::String(text) => text,
+            other => other.to_string(),
         }
     }
 }
@@ -125,8 +134,9 @@ fn versions(bound: &str) -> [String; 3] {
     ]
 }
 
-fn times(bound: &Value, earliest_ms: i64) -> impl Iterator<Item = String> {
-    let bound_ms = bound.as_i64().or_else(|| {
+/// The time in a clause, in Unix milliseconds. Without a zone, it is UTC.
+pub(crate) fn bound_ms(bound: &Value) -> Option<i64> {
+    bound.as_i64().or_else(|| {
         let text = bound.as_str()?;
         let in_utc = |_| jiff::tz::Offset::UTC.to_timestamp(text.parse()?);
         Some(
@@ -135,8 +145,11 @@ fn times(bound: &Value, earliest_ms: i64) -> impl Iterator<Item = String> {
                 .ok()?
                 .as_millisecond(),
         )
-    });
-    let near = bound_ms
+    })
+}
+
+fn times(bound: &Value, earliest_ms: i64) -> impl Iterator<Item = String> {
+    let near = bound_ms(bound)
         .into_iter()
         .flat_map(|ms| [0, 1_000, -1_000].map(|step| ms.saturating_add(step)));
     near.filter(move |ms| *ms >= earliest_ms)

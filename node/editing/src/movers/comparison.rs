@@ -7,15 +7,18 @@ use std::ops::Range;
 use pennon_evaluator::document::{Flag, Policy, Rollout};
 use pennon_evaluator::{Detail, NOW, Reason, SUBJECT_KEY, Snapshot, StateKey, Subject};
 use pennon_raft_store::command::ObjectId;
-use serde_json::Value;
+use serde_json::{Map, Value, json};
 
 use super::candidates::Candidate;
 use super::input::{Choice, Input};
+use super::lists::{Overlaps, UsedList};
 use super::versions::Versions;
 use crate::stored;
 
 /// The work of building a subject, in units of one clause.
 const SUBJECT_WORK: u64 = 120;
+/// Even the smallest share of the work evaluates so many subjects.
+pub(super) const EVALUATIONS_MIN: u64 = 100;
 
 #[derive(Clone, Debug)]
 pub(super) struct TestSubject<'a> {
@@ -27,16 +30,17 @@ pub(super) struct TestSubject<'a> {
 
 impl TestSubject<'_> {
     pub(super) fn key(&self) -> String {
-        match self
-            .attributes
-            .get(SUBJECT_KEY)
-            .map(|key| key.value(self.number))
-        {
-            Some(Value::String(key)) => key,
-            Some(number) => number.to_string(),
+        match self.attributes.get(SUBJECT_KEY) {
+            Some(key) => key.text(self.number),
             // It stands for any subject, so it must not look like a key that a list or a rule names.
             None => format!("anyone-{}", self.number),
         }
+    }
+
+    /// As an evaluation request.
+    pub(super) fn request(&self) -> Value {
+        let attributes = Map::from_iter(self.values().map(|(name, value)| (name.into(), value)));
+        json!({"subject_key": self.key(), "attributes": attributes})
     }
 
     /// Without the key.
@@ -89,6 +93,7 @@ pub(super) struct Comparison<'a> {
     pub(super) inputs: Vec<&'a Input>,
     pub(super) choices: Vec<&'a Choice>,
     pub(super) flags: [Option<Flag>; 2],
+    pub(super) overlaps: Option<&'a Overlaps>,
     pub(super) evaluations: Cell<u64>,
     snapshots: [&'a Snapshot; 2],
     /// The variants whose value changes.
@@ -125,10 +130,51 @@ impl<'a> Comparison<'a> {
             inputs,
             choices,
             flags,
+            overlaps: None,
             evaluations: Cell::new(0),
             snapshots,
             edited,
         }
+    }
+
+    /// Also aims subjects at the values that long lists share. That takes up to half of `work_max`.
+    pub(super) fn with_overlaps(mut self, work_max: u64) -> Self {
+        let is_named = |input: &Input| {
+            self.inputs
+                .iter()
+                .any(|user| user.newly_named.contains(&input.key))
+        };
+        let lists = self.inputs.iter().enumerate().flat_map(|(owner, input)| {
+            let is_named = is_named(input);
+            input.lists.iter().map(move |list| UsedList {
+                list,
+                owner,
+                is_aimed: is_named || list.is_aimed,
+            })
+        });
+        let own: &'a Input = self.inputs[0];
+        self.overlaps = Some(
+            own.overlaps
+                .get_or_init(|| Overlaps::of(lists, work_max / 2)),
+        );
+        self
+    }
+
+    /// The attributes whose lists were not intersected.
+    pub(super) fn skipped_lists(&self) -> impl Iterator<Item = String> {
+        self.overlaps
+            .into_iter()
+            .flat_map(|overlaps| overlaps.skipped.clone())
+    }
+
+    pub(super) fn evaluations_within(&self, work_max: u64) -> u64 {
+        (work_max / self.work_per_subject()).max(EVALUATIONS_MIN)
+    }
+
+    /// The work so far.
+    pub(super) fn work(&self) -> u64 {
+        let of_lists = self.overlaps.map_or(0, |overlaps| overlaps.work);
+        of_lists + self.evaluations.get() * self.work_per_subject()
     }
 
     pub(super) fn policy(&self, side: usize) -> Option<&'a Policy> {

@@ -1,15 +1,18 @@
 //! What both versions of a policy or segment test, as recipes for subjects that are likely to match.
 
-use std::collections::BTreeSet;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Bucketing, Clause, Policy, Rule, SegmentRule};
 use pennon_evaluator::{Op, SUBJECT_KEY, StateKey, StateKind, TARGETING_KEY};
 use pennon_raft_store::command::ObjectId;
-use serde_json::json;
+use serde_json::{Value, json};
 use similar::{Algorithm, DiffTag, capture_diff_slices};
 
-use super::candidates::{self, Candidate, VALUES_MAX};
+use super::candidates::{self, Candidate, LISTED_MAX, VALUES_MAX};
+use super::lists::{List, Overlaps, Values, text_of};
 use super::versions::Versions;
+use crate::present::sentence;
 use crate::stored;
 
 /// The values to try for one attribute.
@@ -29,16 +32,22 @@ pub(super) struct Recipe {
     pub(super) segments: Vec<Vec<StateKey>>,
 }
 
-#[derive(Default)]
 pub(super) struct Input {
+    pub(super) key: StateKey,
     /// Before and after, if it is a flag.
     pub(super) policies: [Option<Policy>; 2],
     pub(super) recipes: Vec<Recipe>,
     /// Those for what changes, here or in a segment.
     pub(super) aimed: Vec<Recipe>,
     pub(super) prerequisites: BTreeSet<StateKey>,
-    /// The first subject keys that enter or leave a list.
-    pub(super) changed_keys: Vec<Candidate>,
+    /// By attribute: the subject keys that enter or leave a list, and the values of the long lists in changed rules.
+    pub(super) changed: BTreeMap<String, Vec<Candidate>>,
+    pub(super) has_changed_rules: bool,
+    /// The segments that changed rules name.
+    pub(super) newly_named: BTreeSet<StateKey>,
+    pub(super) lists: Vec<List>,
+    /// Of a flag: what its lists share with those of all that it uses.
+    pub(super) overlaps: OnceCell<Overlaps>,
     /// A value for each attribute that is bucketed, except the key.
     pub(super) bucketed: Vec<(String, Candidate)>,
     pub(super) has_split: bool,
@@ -50,15 +59,24 @@ type Conditions = (String, Vec<Clause>);
 
 impl Input {
     pub(super) fn read(versions: &Versions<'_>, key: &StateKey) -> Self {
-        let mut input = Self::default();
+        let mut input = Self {
+            key: key.clone(),
+            policies: Default::default(),
+            recipes: Vec::new(),
+            aimed: Vec::new(),
+            prerequisites: BTreeSet::new(),
+            changed: BTreeMap::new(),
+            has_changed_rules: false,
+            newly_named: BTreeSet::new(),
+            lists: Vec::new(),
+            overlaps: OnceCell::new(),
+            bucketed: Vec::new(),
+            has_split: false,
+            has_layer: false,
+        };
         match key.kind() {
             StateKind::Flag => input.read_policies(versions, key),
             _ => input.read_segments(versions, key),
-        }
-        if !input.changed_keys.is_empty() {
-            input
-                .aimed
-                .insert(0, Recipe::of_keys(input.changed_keys.clone()));
         }
         input
     }
@@ -95,6 +113,11 @@ impl Input {
                 BTreeSet::from_iter(keys.map(String::as_bytes)).into_iter()
             }));
         }
+        for target in targets[1] {
+            let keys = target.subjects.iter().map(|key| key.as_str().into());
+            self.lists
+                .push(List::of_keys(Values::Named(keys.collect()), false));
+        }
         let conditions = |rule: &Rule| {
             let holdout = rule.experiment().and_then(|one| one.holdout.as_ref());
             let holdout =
@@ -121,7 +144,7 @@ impl Input {
             .each_ref()
             .map(|snapshot| snapshot.state(key));
         if let [Some(old), Some(new)] = states
-            && let Some(samples) = new.member_samples(old, VALUES_MAX)
+            && let Some(samples) = new.member_samples(old, LISTED_MAX)
         {
             samples
                 .into_iter()
@@ -132,6 +155,10 @@ impl Input {
             old.into_iter()
                 .zip(new)
                 .for_each(|lists| self.add_list(lists.into()));
+        }
+        if let Some(state) = states[1] {
+            let lists = [0, 1].map(|at| List::of_keys(Values::Members(state.clone(), at), false));
+            self.lists.extend(lists);
         }
         let object = ObjectId::segment(versions.environment.clone(), key.key());
         let rules = versions.views.map(|view| {
@@ -173,23 +200,62 @@ impl Input {
                 (Some(_), None) => &mut removed,
                 _ => &mut added,
             };
-            if list.len() < VALUES_MAX {
+            if list.len() < LISTED_MAX {
                 list.push(key);
             }
         }
         self.add_sample([kept, removed, added]);
     }
 
-    fn add_sample(&mut self, sample: [Vec<&[u8]>; 3]) {
-        let exact = |key| Candidate::Exact(String::from_utf8_lossy(key).into());
-        let [kept, removed, added] = sample.map(|keys| Vec::from_iter(keys.into_iter().map(exact)));
-        for keys in [&removed, &added] {
-            self.changed_keys.extend_from_slice(keys);
+    fn add_sample(&mut self, [mut kept, removed, added]: [Vec<&[u8]>; 3]) {
+        kept.truncate(VALUES_MAX);
+        for (keys, is_changed) in [(kept, false), (removed, true), (added, true)] {
+            if keys.is_empty() {
+                continue;
+            }
+            let keys = Vec::from_iter(
+                keys.into_iter()
+                    .map(|key| Value::from(String::from_utf8_lossy(key))),
+            );
+            let candidates = Vec::from_iter(keys.iter().cloned().map(Candidate::Exact));
+            if is_changed {
+                self.changed
+                    .entry(SUBJECT_KEY.into())
+                    .or_default()
+                    .extend_from_slice(&candidates);
+                self.aimed.push(Recipe::of_keys(candidates.clone()));
+                self.lists.push(List::of_keys(Values::Named(keys), true));
+            }
+            self.recipes.push(Recipe::of_keys(candidates));
         }
-        let lists = [kept, removed, added]
-            .into_iter()
-            .filter(|keys| !keys.is_empty());
-        self.recipes.extend(lists.map(Recipe::of_keys));
+    }
+
+    /// Notes the lists in the conditions of a rule.
+    fn add_lists(&mut self, when: &[Clause], is_changed: bool) {
+        // A sentence shows a short list whole, so its example says enough.
+        let is_long =
+            |clause: &&Clause| clause.op == Op::In && clause.values.len() > sentence::VALUES_MAX;
+        for clause in when.iter().filter(is_long) {
+            let Some(attribute) = attribute_of(clause) else {
+                continue;
+            };
+            if is_changed {
+                let changed = self.changed.entry(attribute.into()).or_default();
+                let known = changed.iter().map(|one| one.text(0).into_bytes());
+                let mut known = foldhash::HashSet::from_iter(known);
+                let new = clause
+                    .values
+                    .iter()
+                    .filter(|value| known.insert(text_of(value).into_owned()));
+                changed.extend(new.cloned().map(Candidate::Exact));
+            }
+            self.lists.push(List {
+                attribute: attribute.into(),
+                is_aimed: is_changed,
+                is_of_keys: false,
+                values: Values::Named(clause.values.clone()),
+            });
+        }
     }
 
     fn add_rules(&mut self, versions: &Versions<'_>, [old, new]: [Vec<Conditions>; 2]) {
@@ -204,6 +270,12 @@ impl Input {
             let new = &new[part.new_range()];
             for (_, when) in old.iter().chain(new) {
                 let recipe = Recipe::of_clauses(when, versions.now_ms);
+                self.add_lists(when, is_changed);
+                if is_changed {
+                    self.has_changed_rules = true;
+                    self.newly_named
+                        .extend(recipe.segments.iter().flatten().cloned());
+                }
                 if is_changed
                     || recipe
                         .segments
@@ -222,6 +294,14 @@ impl Input {
             }
         }
     }
+}
+
+/// The subject key has two names. A clause on segments has no attribute.
+fn attribute_of(clause: &Clause) -> Option<&str> {
+    if clause.is_on_key() {
+        return Some(SUBJECT_KEY);
+    }
+    clause.attribute.as_deref()
 }
 
 /// For each edited list in a rule, that rule with only the values that its other version lacks.
@@ -263,14 +343,9 @@ impl Recipe {
     fn of_clauses(when: &[Clause], now_ms: u64) -> Self {
         let mut recipe = Self::default();
         for clause in when {
-            match &clause.attribute {
+            match attribute_of(clause) {
                 Some(name) => recipe.choices.push(Choice {
-                    attribute: if clause.is_on_key() {
-                        SUBJECT_KEY
-                    } else {
-                        name
-                    }
-                    .into(),
+                    attribute: name.into(),
                     candidates: candidates::of_clause(clause, now_ms),
                     other: candidates::other(clause),
                     is_negated: clause.negate,

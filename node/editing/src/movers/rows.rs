@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::MovedGroup;
 use pennon_evaluator::SUBJECT_KEY;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
-use super::candidates::VALUES_MAX;
+use super::candidates::LISTED_MAX;
 use super::comparison::{Comparison, Group, Place, Served, TestSubject};
 use super::example::Example;
-use super::search::size;
+use super::{counts, search};
 use crate::present::words;
 
 /// More are shown only if they go in another direction.
@@ -35,7 +35,7 @@ pub(super) fn of<'a>(
 ) -> Vec<MovedGroup> {
     let mut found = Vec::from_iter(found);
     let order = |(group, subject): &(Group<'a>, TestSubject<'a>)| {
-        (direction(comparison, group), size(subject))
+        (direction(comparison, group), search::size(subject))
     };
     found.sort_by_key(order);
     let mut seen = BTreeSet::new();
@@ -48,13 +48,12 @@ pub(super) fn of<'a>(
 
     let each =
         evaluations_max.saturating_sub(comparison.evaluations.get()) / shown.len().max(1) as u64;
-    let sample_size = each.clamp(SAMPLE_SIZES[0], SAMPLE_SIZES[1]) as u32;
     let rows = shown.into_iter().map(|(group, subject)| {
         row(
             comparison,
             &group,
             &Example::of(comparison, &group, subject, evaluations_max),
-            sample_size,
+            each,
         )
     });
     rows.collect()
@@ -85,19 +84,10 @@ fn row<'a>(
     comparison: &Comparison<'a>,
     group: &Group<'a>,
     example: &Example<'a>,
-    sample_size: u32,
+    evaluations_max: u64,
 ) -> MovedGroup {
     let direction = direction(comparison, group);
-    let (percent, share) = match listed(comparison, group, &example.subject, sample_size) {
-        Some(count) => (None, count),
-        None => share(comparison, group, &example.subject, sample_size),
-    };
-    let attributes = Map::from_iter(
-        example
-            .subject
-            .values()
-            .map(|(name, value)| (name.into(), value)),
-    );
+    let size = size(comparison, group, &example.subject, evaluations_max);
     build!(MovedGroup {
         direction: match direction {
             Direction::Loss => "loss",
@@ -108,12 +98,12 @@ fn row<'a>(
         before: group[0].variant.map(Into::into),
         after: group[1].variant.map(Into::into),
         change: change(comparison, group),
-        percent,
-        share,
+        percent: size.percent,
+        share: size.text,
         was: place(comparison, 0, &group[0]),
         now: place(comparison, 1, &group[1]),
         example: example_in_words(comparison, group, example),
-        subject: json!({"subject_key": example.subject.key(), "attributes": attributes})
+        subject: example.subject.request()
     })
 }
 
@@ -142,40 +132,51 @@ fn change(comparison: &Comparison<'_>, group: &Group<'_>) -> String {
     }
 }
 
-/// If a subject moves because its key enters or leaves a list, how many such keys there are.
-fn listed<'a>(
+/// How large a group is.
+pub(super) struct GroupSize {
+    /// Of the subjects with the example's attributes. A list of keys has none.
+    pub(super) percent: Option<f64>,
+    pub(super) text: String,
+    /// Its subject keys, if it consists of listed ones.
+    pub(super) keys: BTreeSet<String>,
+}
+
+pub(super) fn size<'a>(
     comparison: &Comparison<'a>,
     group: &Group<'a>,
     subject: &TestSubject<'a>,
-    tries_max: u32,
-) -> Option<String> {
-    let own = *subject.attributes.get(SUBJECT_KEY)?;
-    let keys = comparison
-        .inputs
-        .iter()
-        .flat_map(|&input| &input.changed_keys);
-    keys.clone().find(|key| *key == own)?;
-    let is_partial = keys.clone().count() >= VALUES_MAX.min(tries_max as usize);
-    let mut other = subject.clone();
-    let mut moving = BTreeSet::new();
-    // With other attributes, these could move too.
-    let mut unmoved = BTreeSet::new();
-    let has_rules = comparison.attribute_choices().next().is_some();
-    for key in keys.take(tries_max as usize).chain([own]) {
-        other.attributes.insert(SUBJECT_KEY, key);
-        let found = comparison.evaluate(&other);
-        if found == *group {
-            moving.insert(other.key());
-        } else if has_rules && !comparison.moves(&found) {
-            unmoved.insert(other.key());
+    evaluations_max: u64,
+) -> GroupSize {
+    let tries_max = evaluations_max.clamp(SAMPLE_SIZES[0], 2 * LISTED_MAX as u64);
+    let count = match counts::of(comparison, group, subject, tries_max as usize) {
+        Some(count) if count.attribute == SUBJECT_KEY => {
+            return GroupSize {
+                percent: None,
+                text: count.text,
+                keys: count.values,
+            };
         }
+        count => count,
+    };
+    let sample_size = evaluations_max.clamp(SAMPLE_SIZES[0], SAMPLE_SIZES[1]) as u32;
+    let (percent, share) = share(comparison, group, subject, sample_size);
+    let is_bucketed = |attribute| {
+        comparison
+            .plain_subject(0)
+            .attributes
+            .contains_key(attribute)
+    };
+    let text = match count {
+        None => share,
+        // If the split hashes that attribute, the count has only the values in the right buckets.
+        Some(count) if percent >= 100.0 || is_bucketed(count.attribute) => count.text,
+        Some(count) => format!("{share}, for {}", count.text),
+    };
+    GroupSize {
+        percent: Some(percent),
+        text,
+        keys: BTreeSet::new(),
     }
-    let count = words::counted(moving.len() + unmoved.len(), "subject");
-    Some(match is_partial {
-        true => format!("{} or more subjects", moving.len()),
-        false if unmoved.is_empty() && subject.attributes.len() == 1 => count,
-        false => format!("up to {count}"),
-    })
 }
 
 fn share<'a>(
@@ -183,7 +184,7 @@ fn share<'a>(
     group: &Group<'a>,
     subject: &TestSubject<'a>,
     sample_size: u32,
-) -> (Option<f64>, String) {
+) -> (f64, String) {
     let shares = comparison.shares(subject, sample_size);
     let in_words = |fraction: f64| match words::rounded(fraction * 100.0) {
         100.0.. if group.iter().any(|side| side.place == Place::Target) => "all targeted".into(),
@@ -208,10 +209,10 @@ fn share<'a>(
         };
         text += &format!(" ({}{whom} here who have it)", in_words(fraction / had));
     }
-    (Some(words::rounded(fraction * 100.0)), text)
+    (words::rounded(fraction * 100.0), text)
 }
 
-fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> String {
+pub(super) fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> String {
     let Some(policy) = comparison.policy(side) else {
         return if served.place == Place::Off {
             "flag off"
@@ -240,7 +241,7 @@ fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_>) -> Strin
     }
 }
 
-fn example_in_words(
+pub(super) fn example_in_words(
     comparison: &Comparison<'_>,
     group: &Group<'_>,
     Example { subject, lacking }: &Example<'_>,

@@ -26,7 +26,12 @@ pub(super) fn subjects_wanted(comparison: &Comparison<'_>) -> u64 {
     } else {
         0
     };
-    (for_rules + for_buckets) as u64
+    let classes = comparison
+        .overlaps
+        .iter()
+        .flat_map(|overlaps| overlaps.classes.values());
+    let for_lists = (200 * classes.map(Vec::len).sum::<usize>()).min(4_000);
+    (for_rules + for_buckets + for_lists) as u64
 }
 
 /// A smaller subject is a better example, and a listed key stands for nobody else.
@@ -37,8 +42,8 @@ pub(super) fn size(subject: &TestSubject<'_>) -> (bool, usize) {
     )
 }
 
-/// The groups that move, each with its smallest subject. Half of the evaluations are kept for rare buckets.
-pub(super) fn movers<'a>(
+/// The groups, each with its smallest subject. Half of the evaluations are kept for the rare buckets that move.
+pub(super) fn groups<'a>(
     comparison: &Comparison<'a>,
     evaluations_max: u64,
 ) -> BTreeMap<Group<'a>, TestSubject<'a>> {
@@ -78,7 +83,6 @@ pub(super) fn movers<'a>(
             }
         }
     }
-    found.retain(|group, _| comparison.moves(group));
     found
 }
 
@@ -134,6 +138,20 @@ impl<'a> Builder<'_, 'a> {
         self.recipes_left = RECIPES_PER_SUBJECT;
         for _ in 0..self.below(4).max(1) {
             self.enter(comparison.inputs[0]);
+        }
+        // Each class is as likely as any other, so one value that two lists share is tried as often as their thousands.
+        for (name, classes) in comparison
+            .overlaps
+            .iter()
+            .flat_map(|overlaps| &overlaps.classes)
+        {
+            if self.subject.attributes.contains_key(name.as_str())
+                && self.below(3) > 0
+                && let Some(class) = self.any(classes)
+                && let Some(value) = self.any(&class.values)
+            {
+                self.subject.attributes.insert(name, value);
+            }
         }
         match self.below(6) {
             0 => {

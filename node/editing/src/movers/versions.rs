@@ -104,6 +104,9 @@ impl<'a> Versions<'a> {
     /// One side, with these flags on.
     pub(super) fn enabled(&self, side: usize, flags: &BTreeSet<StateKey>) -> Option<Snapshot> {
         let snapshot = &self.snapshots[side];
+        if flags.is_empty() {
+            return Some(snapshot.clone());
+        }
         let mut states = Vec::new();
         for encoded in flags.iter().filter_map(|key| snapshot.state(key)) {
             // The snapshot has decoded it before.

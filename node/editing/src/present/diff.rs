@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use foldhash::HashSet;
 use pennon_client::api::ObjectDiff;
-use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
+use pennon_evaluator::document::{Clause, Document, Flag, IMPORTED, Policy, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase};
@@ -12,8 +12,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 
-use super::named;
 use super::words::{self, condition, exact_serve, name, names};
+use super::{lists, named};
 use crate::stored;
 
 const SHOWN_MAX: usize = 20;
@@ -29,6 +29,8 @@ pub(crate) struct Outline {
     lines: Vec<String>,
     /// Lists of subject keys, with their labels.
     subjects: Vec<(String, Vec<String>)>,
+    /// The clauses of each rule, with the index of its line.
+    rules: Vec<(usize, Vec<Clause>)>,
 }
 
 /// The diff of an object. Null is an absent one.
@@ -114,7 +116,8 @@ impl From<Policy> for Outline {
             let variants = names(&one.variants);
             lines.push(format!("Prerequisite: {} is {not}{variants}", one.flag));
         }
-        for rule in &policy.rules {
+        let mut rules = Vec::new();
+        for rule in policy.rules {
             let id = rule.id.as_deref().map(|id| format!(" {}", name(id)));
             let id = id.unwrap_or_default();
             let serve = exact_serve(&rule.serve);
@@ -122,6 +125,7 @@ impl From<Policy> for Outline {
                 "Rule{id}: {} → serve {serve}",
                 condition(&rule.when)
             ));
+            rules.push((lines.len() - 1, rule.when));
         }
         lines.push(format!("Default: serve {}", exact_serve(&policy.default)));
         lines.extend(
@@ -140,6 +144,7 @@ impl From<Policy> for Outline {
         Self {
             lines,
             subjects: subjects.collect(),
+            rules,
         }
     }
 }
@@ -152,8 +157,13 @@ impl From<Segment> for Outline {
         });
         let project = segment.project.iter();
         let project = project.map(|name| format!("Project: {name}"));
+        let lines = Vec::from_iter(project.chain(rules));
+        let first_rule = lines.len() - segment.rules.len();
         Self {
-            lines: project.chain(rules).collect(),
+            lines,
+            rules: (first_rule..)
+                .zip(segment.rules.into_iter().map(|rule| rule.when))
+                .collect(),
             subjects: vec![
                 ("Included".into(), segment.included),
                 ("Excluded".into(), segment.excluded),
@@ -259,15 +269,23 @@ impl Outline {
                 other => lines.push(format!("{label}: {other}")),
             }
         }
-        let subjects = Vec::new();
-        Self { lines, subjects }
+        Self {
+            lines,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn diff(&self, after: &Self) -> Vec<String> {
-        let mut shown = match self.lines.len() + after.lines.len() <= ORDERED_MAX {
+        let lines = match self.lines.len() + after.lines.len() <= ORDERED_MAX {
             true => ordered(&self.lines, &after.lines, None),
             false => unordered(&self.lines, &after.lines),
         };
+        let rules = [self, after].into_iter().flat_map(|side| {
+            side.rules
+                .iter()
+                .map(|(at, when)| (side.lines[*at].as_str(), &when[..]))
+        });
+        let mut shown = lists::shorten(lines, &rules.collect());
         shown.extend(self.subject_lines(after, '-'));
         shown.extend(after.subject_lines(self, '+'));
         shown

@@ -92,6 +92,9 @@ pub fn describe(
         summary: summary(&policy, &owners, &shares, enabled.is_some()),
         activity: activity.collect(),
         rules: rules.collect(),
+        bucket_by: detailed
+            .then(|| crate::splits::shared_attribute(&policy))
+            .flatten(),
         dependents: detailed.then(|| dependents(view, caller, object)),
         default
     }))

@@ -3,6 +3,7 @@
 pub mod diff;
 pub mod explanation;
 pub mod flag;
+mod lists;
 pub mod movers;
 pub mod results;
 pub mod results_csv;

@@ -32,6 +32,21 @@ pub fn lines(flag: &FlagMovers, width_max: usize) -> Vec<String> {
             lines.extend(row[2..4].iter().map(|cell| format!("  {cell}")));
         }
     }
+    for subjects in flag.unreached.iter().flatten() {
+        lines.push(format!("{}:", subjects.title));
+        lines.extend(subjects.groups.iter().map(|group| {
+            format!(
+                "  {}   {}   by: {}   e.g. {}",
+                group.result, group.share, group.by, group.example
+            )
+        }));
+        lines.extend(
+            subjects
+                .commands
+                .iter()
+                .map(|command| format!("  To reach them, then run: {command}")),
+        );
+    }
     lines.extend_from_slice(&flag.notes);
     lines
 }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::words::{cut, implied_zone, name};
 
-const VALUES_MAX: usize = 6;
+pub(crate) const VALUES_MAX: usize = 6;
 const VALUE_CHARS_MAX: usize = 60;
 
 /// Whom a rule is for.

@@ -93,7 +93,7 @@ pub fn event(change: &PendingChange, name: &str) -> String {
 }
 
 /// Null is an absent object. The object's name is left to the caller.
-fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
+pub fn with_flag(flag: Option<&Flag>, object: &ObjectId, before: &Value, after: &Value) -> String {
     let policy = |value| Some(labelled(flag, Policy::from_json(value).ok()?));
     let parts = match (object.stored_kind(), before, after) {
         (_, _, Value::Null) => vec!["delete".into()],

@@ -156,12 +156,16 @@ pub(super) fn implied_zone(clause: &Clause, value: &Value) -> &'static str {
     }
 }
 
-fn clause(clause: &Clause) -> String {
+pub(super) fn clause(clause: &Clause) -> String {
     let values = clause
         .values
         .iter()
         .map(|value| format!("{value}{}", implied_zone(clause, value)));
-    let values = Vec::from_iter(values).join(", ");
+    clause_with(clause, &Vec::from_iter(values).join(", "))
+}
+
+/// A clause with this text in place of its values.
+pub(super) fn clause_with(clause: &Clause, values: &str) -> String {
     let mut words = Vec::from_iter(clause.attribute.as_deref().map(name));
     words.extend(clause.negate.then(|| "not".into()));
     words.push(clause.op.as_str().into());

@@ -24,7 +24,7 @@ use crate::present::diff::{self, Outline};
 use crate::present::title;
 use crate::present::words::labelled;
 use crate::version::UNTIL_UPGRADED;
-use crate::warnings::{ChangeSet, Naming};
+use crate::warnings::{ChangeSet, Naming, Outcome};
 use crate::{served, stored};
 
 const WARNINGS_MAX: usize = 100;
@@ -52,7 +52,7 @@ impl Review<'_> {
             if let Some(shown) = write
                 .shown
                 .as_ref()
-                .filter(|_| is_approved || !effects.contains_key(&object))
+                .filter(|_| is_approved && !write.only_targets || !effects.contains_key(&object))
             {
                 effects.insert(object, shown.clone());
             }
@@ -195,7 +195,7 @@ impl Review<'_> {
     }
 
     /// What its author and its approver should know. A change that is no longer open has no warnings.
-    pub fn warnings(&self) -> Vec<Warning> {
+    pub(crate) fn warnings(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
         let (view, change) = (self.view, self.change);
         if !change.state.is_open() {
             return Vec::new();
@@ -207,9 +207,13 @@ impl Review<'_> {
             writes: &self.writes(&effects),
             is_restore: false,
             pending: Some(self.key),
-            naming: Naming::None,
+            naming: if change.writes.len() > 1 {
+                Naming::Object
+            } else {
+                Naming::None
+            },
         };
-        let mut found = set.warnings(None);
+        let mut found = set.warnings(outcome);
         if let Some(ramp) = &change.rollout {
             let own = self.variant_warnings();
             found.retain(|one| !own.contains(one));

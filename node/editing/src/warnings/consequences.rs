@@ -12,9 +12,9 @@ use pennon_raft_store::values::{PendingChange, PendingState, Ramp, StoredValue};
 use serde_json::Value;
 
 use crate::caller::Caller;
-use crate::lint;
 use crate::managed::{self, Owners};
 use crate::stored::{document, segments_named};
+use crate::{lapses, lint};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -59,12 +59,18 @@ pub fn interrupted<'a>(
                 "changed" if change.state == PendingState::Active => "has changed",
                 _ => return None,
             };
-            Some(format!(
+            let mut message = format!(
                 "pending change {} ({}) {what}: {}",
                 id.key(),
                 change.summary(),
                 event.detail
-            ))
+            );
+            if change.state == PendingState::Lapsed {
+                let consequence = lapses::consequence(after, &change);
+                let remedy = lapses::remedy(after, id.key(), &change, event.at_ms);
+                message += &format!(". {consequence}. {remedy}");
+            }
+            Some(message)
         })
     });
     warnings.take(WARNINGS_MAX).map(warning).collect()

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use pennon_cluster::calls;
 use pennon_cluster::peer::messages::FORMAT;
-use pennon_cluster::peer::{ANSWER_MAX, PeerClient, PeerError, left_ms};
+use pennon_cluster::peer::{ANSWER_MAX, PeerClient, left_ms};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::codec::{self, Unreadable};
 use pennon_raft_store::exposures::LastUsed;
@@ -69,23 +69,8 @@ pub async fn applied(
     peers.ask(to, call, deadline + ANSWER_MAX).await.ok()
 }
 
-/// Asks a member who has a version in an environment, after it has waited until `waits_until`.
-pub async fn receipts(
-    peers: &PeerClient,
-    to: &Member,
-    environment: &EnvironmentKey,
-    version: Version,
-    waits_until: Instant,
-) -> Option<Said> {
-    let call = ReceiptsCall {
-        environment: environment.clone(),
-        version,
-        within_ms: left_ms(waits_until),
-    };
-    peers.ask(to, call, waits_until + ANSWER_MAX).await.ok()
-}
-
-/// As [`receipts`], but the member may name only laggards and the clients in `query`.
+/// Asks a member who has a version in an environment, after it has waited until `waits_until`. It may name only laggards
+/// and the clients in `query`.
 pub async fn tally(
     peers: &PeerClient,
     to: &MemberStatus,
@@ -104,19 +89,10 @@ pub async fn tally(
         node: to.id,
         query: query.clone(),
     };
-    match peers.ask(&to.member, call, waits_until + ANSWER_MAX).await {
-        Err(PeerError::NoSuchCall) => {
-            let said = self::receipts(peers, &to.member, environment, version, waits_until).await?;
-            Some(Tally {
-                said,
-                counted: None,
-                tail: Default::default(),
-                remembered: Vec::new(),
-                lost: Vec::new(),
-            })
-        }
-        tally => tally.ok(),
-    }
+    peers
+        .ask(&to.member, call, waits_until + ANSWER_MAX)
+        .await
+        .ok()
 }
 
 /// Asks a member who is connected to it, if that changed; `None` without an answer.

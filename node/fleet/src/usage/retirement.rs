@@ -3,11 +3,12 @@
 //! Usage is outside Raft, so the planner cannot check this. Requests and scheduled changes are checked just before they go to
 //! the leader. A disable never is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_editing::caller::Caller;
+use pennon_editing::present::words::counted;
 use pennon_editing::stored::{self, document};
 use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
@@ -30,9 +31,13 @@ const PROTECTED_MS: u64 = DAY_MS;
 /// A review is no place to wait for a member that does not answer.
 const GATHER_MAX: Duration = Duration::from_secs(1);
 
-/// By environment and flag: what the write does to it there.
 #[derive(Debug, Default)]
-pub struct Retirements(BTreeMap<EnvironmentKey, BTreeMap<String, &'static str>>);
+pub struct Retirements {
+    /// By environment and flag: what the write does to it there.
+    flags: BTreeMap<EnvironmentKey, BTreeMap<String, &'static str>>,
+    /// The environments that it deletes.
+    deleted: BTreeSet<String>,
+}
 
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -90,10 +95,14 @@ impl Retirements {
     }
 
     /// Adds a write of `value`, or a deletion.
-    pub fn add(&mut self, view: &Machine, object: &ObjectId, value: Option<&Value>) {
+    fn add(&mut self, view: &Machine, object: &ObjectId, value: Option<&Value>) {
         let key = object.key();
         let old = || document::<Flag>(view, &ObjectId::flag(key));
         let action = match (object.stored_kind(), value) {
+            (Kind::Environment, None) => {
+                self.deleted.insert(key.into());
+                return;
+            }
             (Kind::Flag, None) => "deletion",
             (Kind::Policy, None) => "deletion of its policy",
             (Kind::Flag, Some(value)) => match old().zip(Flag::from_json(value).ok()) {
@@ -112,7 +121,7 @@ impl Retirements {
         }
         let is_reached = |one: &&EnvironmentKey| object.environment().is_none_or(|own| own == *one);
         for environment in view.environments().filter(is_reached) {
-            let flags = self.0.entry(environment.clone()).or_default();
+            let flags = self.flags.entry(environment.clone()).or_default();
             // What happens to the flag itself says more than the deletion of its policy.
             if object.stored_kind() == Kind::Flag || !flags.contains_key(key) {
                 flags.insert(key.into(), action);
@@ -121,12 +130,12 @@ impl Retirements {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.flags.is_empty()
     }
 
     /// Only those that can be refused.
     pub fn protected(mut self, view: &Machine) -> Self {
-        self.0
+        self.flags
             .retain(|environment, _| is_protected(view, environment));
         self
     }
@@ -144,20 +153,16 @@ impl Retirements {
         }
         let now_ms = usage.context.time_ms();
         let from_ms = now_ms.saturating_sub(Step::Hour.retention_ms());
-        let gathered = self.0.keys().map(|environment| {
+        let gathered = self.flags.keys().map(|environment| {
             let selection = Selection::since(from_ms);
             usage.gather(environment, selection, GATHER_MAX)
         });
         let (gathered, census) = tokio::join!(join_all(gathered), roster.read());
         let mut findings = Findings::default();
-        for ((environment, flags), gathered) in self.0.iter().zip(gathered) {
+        for ((environment, flags), gathered) in self.flags.iter().zip(gathered) {
             let gathered = gathered.with_roster(&census, environment);
             let is_visible = caller.may_see(&ObjectId::environment_object(environment.shared())); // I12
-            let mut warn = |message| {
-                if is_visible {
-                    findings.warnings.push(Code::FlagInUse.warning(message));
-                }
-            };
+            let mut messages = Vec::new();
             let used = gathered.with_prerequisites(view, environment);
             for (flag, action) in flags {
                 // A dependent names only the variants of its prerequisite, whatever their type.
@@ -181,7 +186,7 @@ impl Retirements {
                     ),
                     (true, readers) => format!("{place} by {}", describe_readers(&readers)),
                 };
-                warn(format!("{flag} was read {readers}"));
+                messages.push(format!("{flag} was read {readers}"));
                 // Readers that get only errors have nothing to lose, and this may be their repair.
                 let since_ms = now_ms.saturating_sub(PROTECTED_MS);
                 if last_ms > since_ms
@@ -196,7 +201,19 @@ impl Retirements {
                     ));
                 }
             }
-            doubts(&gathered, environment).for_each(warn);
+            // All of its flags go, and a line for each would bury the other warnings.
+            if self.deleted.contains(environment.as_str()) && messages.len() > 1 {
+                let others = counted(messages.drain(1..).len(), "more flag");
+                messages[0] += &format!(", and so were {others}");
+            }
+            messages.extend(doubts(&gathered, environment));
+            if is_visible {
+                findings.warnings.extend(
+                    messages
+                        .into_iter()
+                        .map(|message| Code::FlagInUse.warning(message)),
+                );
+            }
         }
         findings
     }

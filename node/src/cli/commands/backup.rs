@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::{Args, Subcommand};
-use pennon_cli::commands::change_sets::{ChangeSets, Write, id_of};
-use pennon_cli::commands::objects::lists::print_rows;
+use pennon_cli::commands::change_sets::{ChangeSets, Write};
+use pennon_cli::commands::lists::print_rows;
 use pennon_cli::commands::write::{WriteArgs, send};
 use pennon_cli::commands::{delivery, repository};
 use pennon_cli::failure::{Exit, Failure};
@@ -21,6 +21,7 @@ use pennon_cli::output::terminal::{
 };
 use pennon_cli::output::warnings;
 use pennon_cli::remote::connection::Asking;
+use pennon_cli::remote::documents::id_of;
 use pennon_client::Version;
 use pennon_client::admin::Expected;
 use pennon_client::api::{

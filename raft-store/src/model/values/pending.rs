@@ -52,6 +52,11 @@ pub struct PendingChange {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub has_own_salt: bool,
+    /// Whether its rollout keeps the attribute that it splits by at 100%, and takes nothing else from a split at 0%. The
+    /// cluster sets it from feature level 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub keeps_attribute: bool,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -386,6 +391,7 @@ impl PendingChange {
             name: self.rule_name(),
             grows_in_place: self.grows_in_place,
             has_own_salt: self.has_own_salt,
+            keeps_attribute: self.keeps_attribute,
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }

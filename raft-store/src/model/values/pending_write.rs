@@ -34,6 +34,11 @@ pub struct PendingWrite {
     /// Of a policy: what its author or approver was shown. Once it is applied without an approval, what it did.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<PendingEffect>,
+    /// Whether it changes only the targeted subjects of a policy, so that its approval binds that edit and not the whole
+    /// policy. The cluster sets it from feature level 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub only_targets: bool,
     /// The kill switch that it lifted when it was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[doc(hidden)]
@@ -140,6 +145,7 @@ impl PendingWrite {
             value,
             before: Value::Null,
             shown: None,
+            only_targets: false,
             lifted: None,
             placeholder: None,
         }
@@ -216,6 +222,17 @@ impl PendingWrite {
                 before == after
             }
             (op, _) => op == PendingOp::Disable,
+        }
+    }
+
+    /// Whether it changes the targeted subjects of a policy, and nothing else.
+    pub(crate) fn changes_only_targets(&self) -> bool {
+        match (self.op, self.policies()) {
+            (PendingOp::Put, [Some(mut before), Some(after)]) if before != after => {
+                before.targets.clone_from(&after.targets);
+                before == after
+            }
+            _ => false,
         }
     }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{Decision, Transition, invalid, members, salts};
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
-use crate::model::level::{GUARDS, ROLLOUTS_IN_PLACE};
+use crate::model::level::{GUARDS, KEPT_ATTRIBUTES, ROLLOUTS_IN_PLACE, TARGET_APPROVALS};
 use crate::model::request::Rejection;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
@@ -36,6 +36,8 @@ impl Transition<'_> {
             } else if write.is_bound() && !has_base && !is_first {
                 write.before = parsed(machine.object(object).map(|found| &*found.value));
             }
+            write.only_targets =
+                machine.level() >= TARGET_APPROVALS && write.changes_only_targets();
             if machine.pending_on(object).count() >= PER_OBJECT_MAX {
                 return Err(Refusal::Quota {
                     what: "open pending changes of one object".into(),
@@ -49,6 +51,7 @@ impl Transition<'_> {
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
             self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
+            self.change.keeps_attribute = machine.level() >= KEPT_ATTRIBUTES;
             // With inherited buckets, whatever an earlier attempt did to its subjects would count against this one.
             let is_comparison = !ramp.metrics().is_empty();
             self.change.has_own_salt = self.change.grows_in_place
@@ -130,7 +133,14 @@ fn prepare_rollout(
     if let Some(before) = &before {
         rule_shares::check_rollout(machine, policy, ramp, before).map_err(invalid)?;
     }
-    course::prepare(ramp, &flag_of(machine, policy)?, before.as_ref()).map_err(invalid)?;
+    let keeps_attribute = machine.level() >= KEPT_ATTRIBUTES;
+    course::prepare(
+        ramp,
+        &flag_of(machine, policy)?,
+        before.as_ref(),
+        keeps_attribute,
+    )
+    .map_err(invalid)?;
     draft.check_level(ramp.level())?;
     let definition = |key: &str| {
         let object = ObjectId::metric(key);

@@ -19,13 +19,15 @@ impl Transition<'_> {
                 "cannot pass {key}, which switches the flag back; move or cancel that first"
             )));
         }
-        self.change.at_ms = Some(at_ms);
+        let time = |ms: u64| jiff::Timestamp::from_second((ms / 1_000) as i64).unwrap_or_default();
+        let mut detail = format!("moved to {}", time(at_ms));
+        if let Some(replaced_ms) = self.change.at_ms.replace(at_ms) {
+            detail += &format!(" from {}", time(replaced_ms));
+        }
+        if let Some(reason) = self.origin.stated_reason() {
+            detail += &format!(": {reason}");
+        }
         self.change.held = None;
-        let time = jiff::Timestamp::from_second((at_ms / 1_000) as i64).unwrap_or_default();
-        let detail = match self.origin.stated_reason() {
-            Some(reason) => format!("moved to {time}: {reason}"),
-            None => format!("moved to {time}"),
-        };
         self.record("changed", detail.as_str());
         // The time is a part of what was approved.
         self.add_author(author);

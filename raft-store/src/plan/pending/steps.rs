@@ -217,7 +217,7 @@ impl Transition<'_> {
                         rule_shares::starting_policy(machine, &object, ramp, &effect.before);
                 }
             }
-            if !is_approved || write.shown.is_none() {
+            if !is_approved || write.only_targets || write.shown.is_none() {
                 write.shown = Some(effect);
             }
         }

@@ -1,4 +1,4 @@
-//! The checks that a node makes for `/v1/findings`, made here if it is older or refuses the token.
+//! The checks that a node makes for `/v1/findings`, made here if it refuses the token.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::Predecessor;
 
 use super::finding::{Finding, State};
-use crate::commands::edit::document;
 use crate::commands::pending::{find, now_ms};
 use crate::commands::repository::configuration;
 use crate::failure::{Exit, Failure};
 use crate::remote::connection::{Asking, decode};
+use crate::remote::documents::document;
 
 pub(super) const WEBHOOKS_UNCHECKED: &str =
     "webhooks were not checked: reading them needs a quorum and an admin token";
@@ -55,8 +55,6 @@ impl SharedChecks<'_> {
     ) -> Vec<Finding> {
         match tokio::time::timeout(self.within, findings).await {
             Ok(Ok(found)) => found.into_iter().map(Finding::from).collect(),
-            // An older node has no such route.
-            Ok(Err(failure)) if failure.exit() == Exit::NotFound => Vec::new(),
             _ => vec![Finding::new(State::Unknown, check, unknown)],
         }
     }
@@ -98,6 +96,7 @@ impl SharedChecks<'_> {
             .iter()
             .map(|(object, change)| (object.key.as_str(), change.clone()));
         Ok(findings::releases(
+            None,
             all.collect(),
             self.environment,
             now_ms(),

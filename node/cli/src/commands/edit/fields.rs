@@ -7,10 +7,10 @@ use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::{ReviewArgs, draft};
-use crate::commands::objects::flag::{read_schema, read_variant};
 use crate::commands::projects::LabelArgs;
 use crate::failure::{Exit, Failure};
 use crate::input::values::set_given;
+use crate::input::variants::{read_schema, read_variant};
 use crate::output::terminal::json_name;
 use crate::remote::connection::Asking;
 

@@ -16,11 +16,12 @@ use serde_json::json;
 
 use super::fields::FlagFields;
 use super::rule::read_percentages;
-use super::{PolicyArgs, ReviewArgs, document, draft, read_or_null};
+use super::{PolicyArgs, ReviewArgs, draft, read_or_null};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::print_diff;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
+use crate::remote::documents::document;
 
 #[derive(Debug, Subcommand)]
 pub enum EditVerb {

@@ -11,12 +11,13 @@ use pennon_evaluator::document::{Clause, Flag, Policy, Segment};
 use pennon_raft_store::command::Kind;
 use serde_json::{Value, json};
 
-use super::{PolicyArgs, ReviewArgs, document, read_or_null};
+use super::{PolicyArgs, ReviewArgs, read_or_null};
 use crate::failure::Failure;
 use crate::input::values::{percent, split};
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
 use crate::remote::describe;
+use crate::remote::documents::document;
 
 #[derive(Debug, Subcommand)]
 pub enum RuleCommand {
@@ -41,13 +42,17 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         review: ReviewArgs,
     },
     /// Change the conditions, the result or the name of a rule
-    #[command(group = ArgGroup::new("change").args(["when", "condition", "serve", "id", "bucket_by"]).required(true).multiple(true))]
+    #[command(group = ArgGroup::new("change").args(["when", "condition", "and", "serve", "id", "bucket_by"]).required(true).multiple(true))]
     #[command(after_help = "Examples:
+  pennon rule edit new-search 1 --env production --and 'not in_segment banned'
   pennon rule edit new-search 1 --env production --condition 'country in DE, AT'
   pennon rule edit new-search 1 --env production --serve on=0
 
---when replaces all conditions of the rule. Serving 0% pauses a rule, and keeps its --bucket-by.")]
+--when replaces all conditions of the rule. A rule at 0% serves the off variant, and keeps its --bucket-by.")]
     Edit {
+        /// Add a condition, and keep all others; may be repeated
+        #[arg(long, group = "conditions", value_name = "CONDITION")]
+        and: Vec<String>,
         /// Replace the condition on this attribute, or add it, and keep the others; may be repeated
         #[arg(long, group = "conditions")]
         condition: Vec<String>,
@@ -55,6 +60,21 @@ Values are separated by commas. Put one in double quotes to keep a comma or to m
         fields: RuleFields,
         #[command(flatten)]
         target: RuleArgs,
+    },
+    /// Copy a rule from another environment. It replaces one with the same id or conditions, or is added
+    #[command(
+        after_help = "Example:\n  pennon rule copy new-search pilot --from staging --env production"
+    )]
+    Copy {
+        #[command(flatten)]
+        policy: PolicyArgs,
+        /// Position or id of the rule in the source
+        rule: String,
+        /// Source environment
+        #[arg(long, value_name = "ENV")]
+        from: String,
+        #[command(flatten)]
+        review: ReviewArgs,
     },
     /// List the rules of a flag or a segment in evaluation order
     List(RulesOwner),
@@ -154,7 +174,19 @@ impl RuleCommand {
                 edit.position = position;
                 return owner.edit(asking, &review, edit, "add a rule").await;
             }
+            Self::Copy {
+                policy,
+                rule,
+                from,
+                review,
+            } => {
+                let edit = TargetingEdit::copy_rule(&from, &rule);
+                return review
+                    .edit(asking, &policy, edit, &format!("copy a rule from {from}"))
+                    .await;
+            }
             Self::Edit {
+                and,
                 condition,
                 fields,
                 target,
@@ -164,6 +196,11 @@ impl RuleCommand {
                     edit.conditions
                         .get_or_insert_default()
                         .push(fields.condition("--condition", text)?);
+                }
+                for text in &and {
+                    edit.and
+                        .get_or_insert_default()
+                        .push(fields.condition("--and", text)?);
                 }
                 (target, edit, "change a rule")
             }

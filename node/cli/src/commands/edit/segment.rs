@@ -12,7 +12,7 @@ use pennon_raft_store::command::Kind;
 use serde_json::json;
 
 use super::ReviewArgs;
-use crate::commands::objects::lists::Listing;
+use crate::commands::lists::Listing;
 use crate::failure::Failure;
 use crate::input::values::EnvArgs;
 use crate::remote::connection::Asking;

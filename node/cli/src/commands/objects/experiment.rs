@@ -13,7 +13,7 @@ use pennon_raft_store::command::Kind;
 
 use crate::commands::edit::rule::read_conditions;
 use crate::commands::live::LiveWaitArgs;
-use crate::commands::review::Review;
+use crate::commands::write::consent::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::input::values::{EnvArgs, future_time, percent, seconds};

@@ -1,7 +1,5 @@
 //! The verbs of `pennon flag`, and `create`.
 
-use std::path::Path;
-
 use clap::{Args, Subcommand};
 
 use pennon_client::api::ObjectName;
@@ -16,9 +14,8 @@ use crate::commands::switch::{DisableCommand, EnableCommand};
 use crate::commands::traffic::UsageCommand;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::Failure;
-use crate::input::values::split;
-use crate::input::{document, size};
-use crate::output::terminal::{Terminal, shown};
+use crate::input::variants::{read_schema, read_variant};
+use crate::output::terminal::shown;
 use crate::remote::connection::{Asking, decode};
 
 #[derive(Debug, Subcommand)]
@@ -97,64 +94,6 @@ impl FlagVerb {
             Self::Disable(command) => command.run(asking).await,
         }
     }
-}
-
-/// Reads a JSON Schema. The empty path means none.
-pub(crate) fn read_schema(file: &str) -> Result<Option<Value>, Failure> {
-    let file = Some(Path::new(file)).filter(|_| !file.is_empty());
-    file.map(|file| {
-        let (name, text) = document::read_text(file)?;
-        let len = size::check(&name, &text, document::is_json(&name, &text))?;
-        size::check_value(len).map_err(|why| Failure::other(format!("{name}: {why}")))?;
-        document::parse(&name, &text)
-    })
-    .transpose()
-}
-
-fn read_value(file: &Path, value_type: &str) -> Result<Value, Failure> {
-    let (name, text) = document::read_text(file)?;
-    let len = match value_type {
-        "string" => text.trim_end().len(),
-        _ => size::check(&name, &text, !document::is_yaml(file))?,
-    };
-    size::check_value(len).map_err(|why| Failure::other(format!("{name}: {why}")))?;
-    match value_type {
-        "string" => Ok(text.replace("\r\n", "\n").trim_end_matches('\n').into()),
-        _ if document::is_yaml(file) => document::parse(&name, &text),
-        _ => document::json(&text)
-            .map_err(|why| Failure::usage(format!("{name} is not JSON: {why}"))),
-    }
-}
-
-/// Reads `NAME=VALUE` or `NAME=@FILE` for a flag of a type.
-pub(crate) fn read_variant(pair: &str, value_type: &str) -> Result<(String, Value), Failure> {
-    let (name, text) = split("--variant", pair)?;
-    if let Some(file) = text.strip_prefix('@') {
-        // A string such as `@channel` has always been a value, so it must be the path of a file that exists.
-        let looks_like_path = ["./", "../", "/"]
-            .iter()
-            .any(|start| file.starts_with(start));
-        let exists = Path::new(file).is_file();
-        if value_type != "string" || looks_like_path && exists {
-            return Ok((name.to_owned(), read_value(Path::new(file), value_type)?));
-        }
-        if looks_like_path || exists {
-            let why = if exists {
-                "to read the file, write @./FILE"
-            } else {
-                "there is no such file"
-            };
-            Terminal::aside().note(shown(&format!("warning: {text} is taken as text; {why}")));
-        }
-    }
-    let value = match value_type {
-        "string" => text.into(),
-        _ => document::json(text).map_err(|why| {
-            Failure::usage(format!("--variant {pair:?}: the value is not JSON: {why}"))
-                .hint("Plain text needs a flag that was created with --type string.")
-        })?,
-    };
-    Ok((name.to_owned(), value))
 }
 
 impl CreateCommand {

@@ -6,13 +6,13 @@ use pennon_evaluator::document::{Flag, Policy};
 use pennon_raft_store::command::Kind;
 use serde_json::json;
 
-use super::lists::{moment, status};
-use crate::commands::audit::who;
-use crate::commands::edit::document;
+use crate::commands::lists::who;
+use crate::commands::lists::{moment, status};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, cut, shown, some_of};
 use crate::remote::connection::Asking;
 use crate::remote::describe;
+use crate::remote::documents::document;
 
 const CHANGES_MAX: u32 = 5;
 const SUBJECTS_MAX: usize = 5;

@@ -18,9 +18,8 @@ use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
 use serde_json::{Value, json};
 
 use crate::commands::delivery;
-use crate::commands::edit::older_node;
 use crate::commands::live::LiveArgs;
-use crate::commands::review::Review;
+use crate::commands::write::consent::Review;
 use crate::commands::write::{self, WriteArgs};
 use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
@@ -187,10 +186,10 @@ async fn standing(
         version: version.get()
     }));
     let request = build!(PreviewRequest { undo_to });
-    let mut preview = match asking.question(ops::PreviewChanges::new(&request)).await {
-        Err(failure) if older_node::is_unsupported(&failure) => return Ok(None),
-        response => response?.into_inner(),
-    };
+    let mut preview = asking
+        .question(ops::PreviewChanges::new(&request))
+        .await?
+        .into_inner();
     if asking.terminal.is_table() {
         warnings::report(
             &asking.terminal,

@@ -8,7 +8,7 @@ use pennon_evaluator::{Limit, Limits, Retention, Setting};
 use serde_json::Value;
 
 use super::heading;
-use super::lists::print_rows;
+use crate::commands::lists::print_rows;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint};
 use crate::remote::connection::Asking;

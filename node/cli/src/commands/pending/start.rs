@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::{PolicyArgs, report};
 use crate::commands::live::LiveWaitArgs;
-use crate::commands::review::Review;
 use crate::commands::write::WriteArgs;
+use crate::commands::write::consent::Review;
 use crate::failure::Failure;
 use crate::input::values::{finite, percent, seconds};
 use crate::remote::connection::Asking;
@@ -210,7 +210,7 @@ impl StartArgs {
             canary_each: self.canary == Some(CanaryHosts::Each)
         });
         match &self.guards()?[..] {
-            // Nodes of release 0.2.0 know only the short form.
+            // Below feature level 8, a cluster takes only the short form.
             [only] if self.tolerate.is_empty() && only.min.is_none() => {
                 (ramp.metric, ramp.query, ramp.max) =
                     (only.metric.clone(), only.query.clone(), only.max);

@@ -14,9 +14,10 @@ use pennon_raft_store::plan::APPLIED_REASON;
 use serde_json::json;
 
 use super::cluster::Held;
-use crate::commands::change_sets::{Write, id_of};
+use crate::commands::change_sets::Write;
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
+use crate::remote::documents::id_of;
 use pennon_editing::compact::Compact;
 
 /// Each line of a change set stores all of its marks.

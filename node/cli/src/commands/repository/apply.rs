@@ -15,11 +15,11 @@ use super::cluster::Held;
 use super::plan::{Difference, Plan};
 use super::{ApplyCommand, SETTLE};
 use crate::commands::change_sets::{ChangeSets, Posted, Write};
-
+use crate::commands::write::consent::Question;
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{SHOWN_MAX, agree, is_interactive, shown, some_of};
+use crate::output::terminal::{SHOWN_MAX, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -120,23 +120,24 @@ async fn write_all(
     sets.announce(asking);
     // The log of a gated job has the review, unless a disable would wait for it.
     let shows_review = live.is_gate() && (disables.are_held_back || switches(plan).is_empty());
-    let checked = sets.check(asking, why, yes && !shows_review).await;
-    checked.map_err(|failure| plan.explained(failure))?;
-    if why.is_dry_run() || !live.is_gate() {
-        let asks = !yes && !why.is_dry_run() && is_interactive();
-        sets.after_live(asking, why, live, asks)
-            .await
-            .map_err(|failure| plan.explained(failure))?;
-    }
+    // The gate of a real run comes later, after the disables that must not wait for it.
+    let early = if why.is_dry_run() || !live.is_gate() {
+        why.with_live(live.clone())
+    } else {
+        why.clone()
+    };
+    let question = Question::Own("Apply?", "use --yes to apply or pennon diff to preview");
+    let question = question.unless(yes || plan.is_empty());
+    let agreed = sets
+        .consent(asking, &early, question, yes && !shows_review)
+        .await;
+    agreed.map_err(|failure| plan.explained(failure))?;
     if why.is_dry_run() {
         replace_requests(asking, plan, why).await?;
         if !plan.is_empty() {
             asking.terminal.note(DRY_RUN);
         }
         return Ok(());
-    }
-    if !yes && !plan.is_empty() {
-        agree("Apply?", "use --yes to apply or pennon diff to preview")?;
     }
     // The plan was the output if it is empty.
     let is_empty = plan.is_empty();
@@ -152,7 +153,7 @@ async fn write_all(
     let why = &match live.is_gate() {
         true => plan
             .change_sets()
-            .after_live(asking, why, live, false)
+            .gate(asking, &why.with_live(live.clone()))
             .await
             .map_err(|failure| plan.explained(failure))?,
         false => why.clone(),

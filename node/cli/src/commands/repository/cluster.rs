@@ -19,12 +19,12 @@ use pennon_raft_store::values::{KillSwitch, Ramp};
 use serde_json::json;
 
 use super::files::{Files, exported_kinds, object_of};
-use crate::commands::change_sets::id_of;
-use crate::commands::objects::lists::moment;
+use crate::commands::lists::moment;
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::{Asking, decode};
 use crate::remote::describe;
+use crate::remote::documents::id_of;
 use pennon_editing::compact::Compact;
 
 /// Changes read at a time.

@@ -24,12 +24,13 @@ use super::ASKED_MAX;
 use super::cluster::{Cluster, rollout_of};
 use super::files::{self, Files};
 use crate::commands::change_sets::{self, ChangeSets, Posted};
+use crate::commands::write::consent::Question;
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
 use crate::input::document::read_text;
 use crate::input::values::EnvArgs;
-use crate::output::terminal::{agree, counted, shown};
+use crate::output::terminal::{counted, shown};
 use crate::output::warnings;
 use crate::remote::connection::{Asking, decode};
 
@@ -111,12 +112,19 @@ impl ImportCommand {
         }
         if self.out.is_none() {
             change_sets(&plan.switches)
-                .check(asking, &self.why.unapproved(), self.yes)
+                .consent(asking, &self.why.unapproved(), Question::Never, self.yes)
                 .await?;
-            change_sets(&plan.writes)
-                .check(asking, &self.why, self.yes)
-                .await
-                .map_err(|failure| failure.with_places(|pointer| plan.place(pointer)))?;
+            let sets = change_sets(&plan.writes);
+            sets.announce(asking);
+            let question = Question::Own("Import?", "nothing was changed; use --yes to import");
+            sets.consent(
+                asking,
+                &self.why,
+                question.unless(self.yes || report.changes.is_empty()),
+                self.yes,
+            )
+            .await
+            .map_err(|failure| failure.with_places(|pointer| plan.place(pointer)))?;
         }
         // Before the writes may become a pending change, which is what was asked for.
         let in_sync = preview::check_in_sync(&plan, self.force, self.prune);
@@ -184,10 +192,6 @@ impl ImportCommand {
         plan: &mut Plan,
         report: &mut ImportReport,
     ) -> Result<Option<Value>, Failure> {
-        change_sets(&plan.writes).announce(asking);
-        if !self.yes {
-            agree("Import?", "nothing was changed; use --yes to import")?;
-        }
         if !plan.switches.is_empty() {
             let why = self.why.unapproved().beginning(&switch_reason);
             let why = if plan.writes.is_empty() {

@@ -14,8 +14,6 @@ const LEN_MAX: usize = 1 << 20;
 const DELAY_MAX: Duration = Duration::from_millis(80);
 const LEN_VALID_FOR: Duration = Duration::from_secs(2);
 const ROUND_TRIP_VALID_FOR: Duration = Duration::from_secs(30);
-/// How long a peer that knows no pieces is sent none.
-const WHOLE_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(in crate::peer) struct Paces(Mutex<BTreeMap<String, Pace>>);
@@ -26,7 +24,6 @@ struct Pace {
     len: Option<(usize, Instant)>,
     /// The shortest time that a piece took, and when.
     round_trip: Option<(Duration, Instant)>,
-    whole_until: Option<Instant>,
 }
 
 impl Pace {
@@ -81,17 +78,5 @@ impl Paces {
 
     pub(super) fn start_over(&self, address: &str) {
         self.with(address, |pace| pace.len = None);
-    }
-
-    pub(super) fn knows_pieces(&self, address: &str) -> bool {
-        self.with(address, |pace| {
-            pace.whole_until.is_none_or(|until| until <= Instant::now())
-        })
-    }
-
-    pub(super) fn note_no_pieces(&self, address: &str) {
-        self.with(address, |pace| {
-            pace.whole_until = Some(Instant::now() + WHOLE_FOR)
-        });
     }
 }

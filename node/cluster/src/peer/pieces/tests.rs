@@ -185,25 +185,3 @@ async fn only_an_incomplete_request_is_reported_as_not_sent() {
     ));
     assert_eq!(link.handled.load(Relaxed), 0);
 }
-
-#[tokio::test(start_paused = true)]
-async fn a_peer_that_knows_no_pieces_gets_the_whole_request() {
-    let (paces, paths) = (Paces::default(), Mutex::new(Vec::new()));
-    for _ in 0..2 {
-        let transfer = Transfer {
-            paces: &paces,
-            address: "peer",
-            path: "any",
-            body: pattern(MEGABYTE),
-            within: Duration::from_secs(1),
-        };
-        let carry = |path, body, _| {
-            paths.lock().unwrap().push(String::from(path));
-            std::future::ready(Ok((path == "any")
-                .then_some(body)
-                .ok_or(PeerError::NoSuchCall)))
-        };
-        assert!(matches!(transfer.run(carry).await, Ok(Ok(body)) if body == pattern(MEGABYTE)));
-    }
-    assert_eq!(*paths.lock().unwrap(), ["piece", "any", "any"]);
-}

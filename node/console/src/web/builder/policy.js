@@ -1,8 +1,8 @@
 // @ts-check
 // The targeting form of a flag. It sends percentages; the node lays out the bucket ranges.
 
-import { path } from '../api.js';
 import { fill, h } from '../dom.js';
+import { isSame } from '../json.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
 import { button, choices, explained, field, input, numberInput, option, select, withSlider } from '../ui/controls.js';
@@ -11,7 +11,7 @@ import { editor } from '../ui/draft.js';
 import { card, hint, live, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { splitBar } from '../ui/plots.js';
-import { act } from '../ui/review.js';
+import { review } from '../ui/review.js';
 import { mayEdit } from '../session.js';
 import { ruleActions } from './actions.js';
 import { managedParts, ownersIn } from './managed.js';
@@ -68,20 +68,14 @@ function splitFields(serve, variants) {
   ];
 }
 
-/** A new split starts with the attribute of the saved ones, because only then can it keep their subjects. @param {Json} [policy] */
-function sharedBucketing({ rules = [], default: serve } = {}) {
-  const splits = [serve, ...[...rules].map((rule) => rule.serve)].flatMap((one) => one?.rollout ?? []).filter((one) => !one.experiment);
-  const attribute = splits[0]?.bucket_by;
-  return attribute && splits.every((one) => String(one.bucket_by) === String(attribute)) ? { rollout: { bucket_by: attribute } } : {};
-}
-
-/** @type {(parent: Json, name: string, variants: string[][], redraw: () => void, saved?: Json) => unknown} */
-const serveFields = (parent, name, variants, redraw, saved) => {
+/** `bucketBy` is what the node says that a new split needs. @type {(parent: Json, name: string, variants: string[][], redraw: () => void, bucketBy?: string[]) => unknown} */
+const serveFields = (parent, name, variants, redraw, bucketBy) => {
   const serve = parent[name];
   const isSplit = serve.rollout || serve.percentages;
   return [row(
     select('Serve', isSplit ? '' : serve.variant, [...variants, ['', 'A percentage split']], (variant) => {
-      parent[name] = variant ? { variant } : { ...serve, ...sharedBucketing(saved), percentages: { [serve.variant]: 100 } };
+      const inherited = bucketBy && { rollout: { bucket_by: bucketBy.length > 1 ? bucketBy : bucketBy[0] } };
+      parent[name] = variant ? { variant } : { ...serve, ...inherited, percentages: { [serve.variant]: 100 } };
       redraw();
     }),
     name === 'serve' && field('Rule name', parent, 'id', { placeholder: 'Optional' }),
@@ -108,24 +102,17 @@ const targetFields = (target, variants, remove) => {
   }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
 };
 
-/**
- * An edit that equals the saved policy changes nothing. So a return to today's default is sent as an edit of a scheduled one.
- * @param {Watched} page @param {Item} flag @param {() => Json | undefined} saved
- */
-async function returnButton(page, { key, value: { project } }, saved) {
+/** The form cannot ask for a default that it shows already. @param {Watched} page @param {Item} flag */
+async function returnButton(page, { key, value: { project } }) {
   const pending = await page.store.list('pending');
   const environment = page.env;
+  const edit = { environment, flag: key, edits: [{ op: 'restore_default' }] };
+  const schedule = () => review(page, `Return ${key} in ${environment} to today's default?`, { edit }, { label: 'Schedule change' });
   return live(page, () => {
-    const value = saved();
     const writes = [...pending.values()].filter((one) => isOpen(one) && one.value.at_ms).flatMap((one) => one.value.writes);
-    const defaults = writes.filter((one) => one.op === 'put' && one.kind === 'policy' && one.key === key && one.environment === environment)
-      .map((one) => /** @type {Json} */ (one.value).default);
-    const other = defaults.find((one) => JSON.stringify(one) !== JSON.stringify(value?.default));
-    const body = [{ op: 'put', kind: 'policy', environment, key, value, base: { ...value, default: other } }];
-    const plan = { title: `Return ${key} in ${environment} to today's default?`, label: 'Schedule change', body, needsTime: true };
-    return value && other && mayEdit(environment, project) && row(
-      hint('A scheduled change replaces the default.'), button('Schedule a return to today\'s default', () => act(page, environment, path('changes'), plan)),
-    );
+    const isReplaced = writes.some((one) => one.op === 'put' && one.kind === 'policy' && one.key === key && one.environment === environment
+      && !isSame(/** @type {Json} */ (one.value).default, /** @type {Json} */ (one.before)?.default));
+    return isReplaced && mayEdit(environment, project) && row(hint('A scheduled change replaces the default.'), button('Schedule a return to today\'s default', schedule));
   });
 }
 
@@ -136,7 +123,7 @@ export async function targeting(page, flag) {
   const variant = suggested(flag.value);
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
-  const returning = await returnButton(page, flag, saved);
+  const returning = await returnButton(page, flag);
   const hooks = {
     dependsOn: () => ownersIn(page.result),
     isPlaceholder: (/** @type {Item} */ { version }) => version === page.result?.placeholder_version,
@@ -157,15 +144,15 @@ export async function targeting(page, flag) {
         addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
       ),
       rulesCard(policy, [...segments.keys()], redraw, {
-        outcome: (rule) => serveFields(rule, 'serve', variants, redraw, saved()),
+        outcome: (rule) => serveFields(rule, 'serve', variants, redraw, page.result?.bucket_by),
         wording: { env: page.env, flag: flag.value },
-        actions: (rule) => ruleActions(page, flag, off, rule, redraw),
+        actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
         suggestions,
         template: { serve: { variant }, position: 'auto' },
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),
-      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw, saved())), returning),
+      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw, page.result?.bucket_by)), returning),
     ];
   }, hooks);
 }

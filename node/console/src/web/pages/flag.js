@@ -221,7 +221,7 @@ export async function flagPage(page, key, tab) {
       const own = policies.get(key)?.value.off_variant;
       return [own && notice(`When turned off, ${page.env} serves ${variantLabel(now().value, own)}, whatever you choose here: its policy has its own off variant.`), await definition(page, key)];
     },
-    Releases: () => flagReleases(page, flag, described.result?.created_at),
+    Releases: () => flagReleases(page, flag, described.result),
     Explain: () => [unsavedNotice(page.env, key), tester(page, key)],
     Compare: () => comparison(page, key, flag.value.project),
     Delivery: () => delivery(page, key, now().value),

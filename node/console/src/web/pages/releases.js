@@ -57,7 +57,7 @@ async function reviewOf(page, key, liveReview) {
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map((one) => diffView(one, flags))),
   ];
-  return [changed, effects.length > 0 && moversView(movers, effects), warningList(warnings), views, effects.length > 0 && liveReview?.(effects.length)];
+  return [changed, effects.length > 0 && moversView(movers), warningList(warnings), views, effects.length > 0 && liveReview?.(effects.length)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
@@ -170,10 +170,11 @@ export async function rolloutCard(page, agenda, key, more) {
   });
 }
 
-/** @param {Page} page @param {Item<FlagConfig>} flag @param {string} [createdAt] */
-export async function flagReleases(page, flag, createdAt) {
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {import('../openapi.js').FlagDescription} [described] */
+export async function flagReleases(page, flag, described) {
+  const createdAt = described?.created_at ?? undefined;
   const [agenda, metrics, lacked] = await Promise.all([flagAgenda(page, flag.key, createdAt), page.store.list('metric'), lackedForFlag(page, flag.key)]);
-  const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics);
+  const starter = lacked.editor ? h('div', null, lackNotice(lacked.editor, 'Starting a rollout')) : rolloutForm(page, flag, metrics, described?.bucket_by?.[0]);
   return [await rolloutCard(page, agenda, flag.key, timeline), starter, h('h2', null, 'Pending and finished changes'), agenda.live((entries) => {
     const latest = latestRollout(agenda, flag.key);
     starter.hidden = latest !== undefined && isOpen(latest);

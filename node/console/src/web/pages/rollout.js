@@ -102,8 +102,8 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
   );
 }
 
-/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics */
-export function rolloutForm(page, flag, metrics) {
-  const initial = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(flag.value), guards: [] };
+/** @param {Page} page @param {Item<FlagConfig>} flag @param {Metrics} metrics @param {string} [bucketBy] What the flag splits by. */
+export function rolloutForm(page, flag, metrics, bucketBy) {
+  const initial = { steps: '1, 5, 25, 50, 100', minutes: 60, variant: suggested(flag.value), guards: [], bucket_by: bucketBy };
   return card('Start a rollout', keptForm(page.link('flags', flag.key, 'releases'), initial, (kept) => startForm(page, flag, metrics, kept)));
 }

@@ -27,7 +27,7 @@ export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line)
 const line = (tag, place, ...sentence) => h(tag, null, h('small', null, place), ' ', h('span', null, sentence));
 
 /** The rule with the same name, or else the same conditions. @param {Json} rule @param {Json[]} [rules] */
-export const counterpart = (rule, rules = []) => rules.find(({ id }) => id && id === rule.id) ?? rules.find(({ when }) => isSame(when, rule.when));
+const counterpart = (rule, rules = []) => rules.find(({ id }) => id && id === rule.id) ?? rules.find(({ when }) => isSame(when, rule.when));
 
 /** Whether two splits hash subjects differently, or give the same percentages to other buckets. @param {Json[]} rules @param {string} salt */
 function reassigns(rules, salt) {

@@ -2,21 +2,22 @@
 // The review before saving, from the node's dry run.
 
 import * as api from '../api.js';
-import { change, isNote, warningList } from '../change.js';
+import { change, warningList } from '../change.js';
 import { counted, fill, h } from '../dom.js';
 import { short } from '../json.js';
 import { form } from './controls.js';
 import { diffView } from './difference.js';
-import { row, table } from './layout.js';
+import { hint, row, table } from './layout.js';
 import { liveReview } from './live-review.js';
 import { moversView } from './movers.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Change, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
 /** @import { Item, Json, Page } from '../store.js' */
+/** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
+/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;
@@ -50,14 +51,14 @@ function beforeAndAfter(page, edit) {
   }, row(subjectFields(), h('button', null, 'Evaluate')), results);
 }
 
-/** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] */
-export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester) {
+/** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] @param {MoveButton} [moveButton] */
+export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester, moveButton) {
   // The node counts a flag once in each environment, and lists only the first ones.
   const affected = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
   const views = diffs.map((diff) => diffView(diff, flags));
   const view = [
     summary && diffs.length === 0 && total === 0 && h('p', null, summary),
-    total > 0 && [h('h3', null, `Effect on ${affected}`), moversView(movers, effects)],
+    total > 0 && [h('h3', null, `Effect on ${affected}`), moversView(movers, moveButton)],
     // The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
@@ -73,16 +74,36 @@ export function presented({ summary, warnings, diffs, effects, movers, effects_t
 const liveReviewOf = (page, closed, request, { effects_total: total }) => total > 0
   && liveReview(page, closed, total, (signal) => api.liveCounts(request, signal));
 
+/** @param {Preview} preview @returns {api.Request} */
+const postOf = ({ changes, base }) => ({ method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } });
+
+/**
+ * Closes the review of one policy, and asks for that of the same change with a rule moved up.
+ * @param {Preview} preview @param {(edit: Edit) => void} replace @returns {MoveButton}
+ */
+const moveButtonOf = ({ changes, diffs: [diff] }, replace) => ({ flag }, { rule, move_to: position }) => {
+  if (changes.length !== 1 || diff?.object.kind !== 'policy' || diff.object.key !== flag || !diff.after) return false;
+  const [base, after] = /** @type {Json[]} */ ([diff.before ?? undefined, diff.after]);
+  const rules = [...after.rules];
+  rules.splice(Number(position) - 1, 0, ...rules.splice(Number(rule) - 1, 1));
+  /** @param {Event} event */
+  const onclick = ({ target }) => {
+    replace({ draft: { object: diff.object, base, value: { ...after, rules } } });
+    /** @type {HTMLElement} */ (target).closest('dialog')?.close();
+  };
+  return h('button', { type: 'button', onclick }, `Move rule ${rule} to position ${position}`);
+};
+
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
  * @type {(page: Page, title: string, edit: Edit, action?: Partial<Action>) => Promise<api.Outcome | null>}
  */
 export const review = async (page, title, edit, action) => {
   const preview = await dryRun(edit);
-  const { changes, base, diffs, warnings, effects_total: total, protected: guarded, cancels = [], remaining } = preview;
+  const { changes, diffs, warnings, effects_total: total, protected: guarded, cancels = [], remaining, needs_time: needsTime } = preview;
   /** @type {api.Request[]} */
   const requests = cancels.map((key) => ({ method: 'POST', where: `${api.path('pending-changes', key)}:cancel` }));
-  if (changes.length > 0) requests.push({ method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } });
+  if (changes.length > 0 || needsTime) requests.push(postOf(preview));
   const request = requests.pop();
   if (!request) {
     const why = ['Nothing would change', ...warnings.map(({ message }) => message)].join('; ');
@@ -96,10 +117,16 @@ export const review = async (page, title, edit, action) => {
   if (page.signal.aborted) return null;
   const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
   const tester = total > 0 && beforeAndAfter(page, edit);
-  // The dry run of a schedule lacks the notes on the edit.
-  const scheduled = async (/** @type {string} */ at) => {
-    const later = await api.dryRun(request, at);
-    return { ...later, warnings: [...later.warnings.filter((one) => !isNote(one) || !warnings.some(({ message }) => message === one.message)), ...warnings.filter(isNote)] };
+  /** @type {Edit | undefined} */
+  let replacement;
+  /** A time can change the change set too. @param {string} at @param {AbortSignal} closed */
+  const reviewAt = async (at, closed) => {
+    const shown = at ? await dryRun({ ...edit, at }) : preview;
+    const own = at ? postOf(shown) : request;
+    const live = cancels.length === 0 && liveReviewOf(page, closed, request, preview);
+    const moveButton = moveButtonOf(shown, (moved) => { replacement = moved; });
+    const result = presented(shown, flags, live, tester, moveButton);
+    return { ...result, request: own, allowed: at && shown.changes.length === 0 ? false : result.allowed };
   };
   const written = await change({
     title,
@@ -107,14 +134,15 @@ export const review = async (page, title, edit, action) => {
     immediate: cancels.length > 0,
     first: requests,
     ...action,
-    review: async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => (
-      presented(at ? await scheduled(at) : preview, flags, cancels.length === 0 && liveReviewOf(page, closed, request, preview), tester)
-    ),
-    guarded,
+    review: reviewAt,
+    needsTime,
+    about: needsTime ? hint('Nothing would change now. Choose a time after the change that is scheduled.') : action?.about,
+    guarded: needsTime && page.environments.get(page.env)?.value.protected ? [page.env] : guarded,
     request,
     objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
     environments: total > 0 ? [...new Set(scopes)] : [],
   });
+  if (replacement) return review(page, title, replacement, action);
   await page.refresh();
   return written;
 };
@@ -147,8 +175,8 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
   const request = { method: 'POST', where, text: JSON.stringify(body), query };
   const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
     const preview = await api.dryRun(request, at);
-    // A kill switch asks nothing of clients, and a change that needs a time does not apply to what is served now.
-    return presented(preview, await page.store.list('flag'), !plan.urgent && !plan.needsTime && liveReviewOf(page, closed, request, preview));
+    // A kill switch asks nothing of clients.
+    return presented(preview, await page.store.list('flag'), !plan.urgent && liveReviewOf(page, closed, request, preview));
   };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();

@@ -88,6 +88,8 @@ enum Command {
     Ship,
     /// From the other environment.
     Promote,
+    /// Also from the other environment.
+    CopyRule(Audience),
     /// Continues in the other environment.
     SwitchEnvironment,
     /// Also enables the copy, and checks what that serves.
@@ -116,6 +118,12 @@ struct Journey {
 impl Journey {
     fn new(variants: usize) -> Self {
         Self::on(World::new(), variants)
+    }
+
+    /// The same for users who split by organization.
+    fn by_org(mut self) -> Self {
+        self.record.bucket_by = Some("org");
+        self
     }
 
     fn on(world: World, variants: usize) -> Self {
@@ -163,8 +171,8 @@ impl Findings {
         if let Err(Stop::Violation(why)) = &result {
             let variants = journey.record.variants;
             let story = format!(
-                "{why}\n  {variants} variants: {:?}, {text}",
-                journey.commands
+                "{why}\n  {variants} variants by {:?}: {:?}, {text}",
+                journey.record.bucket_by, journey.commands
             );
             if self.violations < 100 {
                 println!("{story}");
@@ -299,7 +307,7 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
         is_guarded: random.random(),
     };
     let back = random.random_range(1..5);
-    match random.random_range(0..64) {
+    match random.random_range(0..69) {
         0..16 => Edit(wish),
         16..21 => Later(*delays.choose(random).unwrap(), wish),
         21..26 => Land,
@@ -314,8 +322,10 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
         50 => StartExperiment(percent.max(50)),
         51 => StopExperiment,
         52 => Ship,
-        53..55 => Promote,
-        55 => SwitchEnvironment,
+        53 => Promote,
+        54 | 65..69 => CopyRule(audience),
+
+        55 | 63 => SwitchEnvironment,
         56..61 => Undo(back),
         61..63 => UndoSince(back),
         _ => UndoTo(back),
@@ -325,10 +335,11 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
 /// Each walk has twelve commands that the node accepted.
 fn walk(seeds: u64) {
     let mut findings = Findings::default();
-    let starts = [2, 3].map(Journey::new);
+    let [two, three] = [2, 3].map(Journey::new);
+    let starts = [two.clone().by_org(), three.clone().by_org(), two, three];
     for seed in 0..seeds {
         let mut random = StdRng::seed_from_u64(seed);
-        let mut journey = starts[seed as usize % 2].clone();
+        let mut journey = starts[seed as usize % starts.len()].clone();
         while journey.commands.len() < 12 {
             let command = random_command(&mut random, journey.record.variants);
             if let Some(next) = findings.take(&journey, command) {

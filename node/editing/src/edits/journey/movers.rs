@@ -1,6 +1,8 @@
 //! What a review says of who gains and who loses.
 
 mod accuracy;
+mod lists;
+mod unreached;
 
 use pennon_client::api::Movers;
 use pennon_raft_store::command::{ObjectId, Origin};
@@ -408,7 +410,10 @@ fn a_gate_learns_the_share_that_moves_whatever_the_attributes() {
         (None, policy(&[], 20.0), 20.0),
     ] {
         let world = world(Vec::from_iter(before.map(own)));
-        let (plans, _) = world.editor().live(request(own(after.clone()))).unwrap();
+        let (plans, _) = world
+            .editor()
+            .live(request(own(after.clone())), false)
+            .unwrap();
         assert_eq!(
             plans[0].flags[0].general.unwrap().percent,
             expected,

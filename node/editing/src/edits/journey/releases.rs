@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
+use pennon_evaluator::document::{Document, Policy};
 use pennon_raft_store::level::Planted;
+use pennon_raft_store::merge::merge;
 use pennon_raft_store::values::{Author, PendingAction, PendingChange, PendingState};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -164,14 +166,16 @@ impl Week {
             } else {
                 PendingAction::Apply(None)
             };
+            let replaced =
+                crate::stored::value(&self.world.machine, &super::world::policy_id(ENVIRONMENT));
             self.world.act_on(&key, action).unwrap();
             if self.world.changes()[&key].state == PendingState::Applied {
-                self.check_applied(&key, &change);
+                self.check_applied(&key, &change, &replaced);
             }
         }
     }
 
-    fn check_applied(&mut self, key: &str, change: &PendingChange) {
+    fn check_applied(&mut self, key: &str, change: &PendingChange, replaced: &Value) {
         let is_on = self
             .world
             .policy(ENVIRONMENT)
@@ -187,10 +191,21 @@ impl Week {
             "{key} reopened a closed window"
         );
         if is_on {
-            let approved = self
-                .world
-                .with_policy(ENVIRONMENT, &self.shown[key])
-                .unwrap();
+            let mut shown = self.shown[key].clone();
+            let write = &change.writes[0];
+            let without_targets = |value: &Value| {
+                let mut policy = Policy::from_json(value).ok()?;
+                policy.targets.clear();
+                Some(policy)
+            };
+            // An approver of targets alone, who saw the flag on, agreed to that edit of whatever it serves by then.
+            if shown["enabled"] == true
+                && without_targets(&write.before)
+                    .is_some_and(|old| Some(old) == without_targets(&write.value))
+            {
+                shown = merge(&write.before, &write.value, replaced).unwrap();
+            }
+            let approved = self.world.with_policy(ENVIRONMENT, &shown).unwrap();
             assert!(
                 self.world.results(ENVIRONMENT) == approved.results(ENVIRONMENT),
                 "{key} served what nobody approved"

@@ -68,7 +68,7 @@ pub(super) struct World {
     pub(super) caller: Caller,
     /// Whether reviews evaluate subjects.
     pub(super) has_test_subjects: bool,
-    manner: Manner,
+    pub(super) manner: Manner,
     origin: Origin,
     index: u64,
     /// The vendor's form of the flag, if it came from one.
@@ -362,7 +362,7 @@ impl World {
         };
         self.save(
             self.editor()
-                .review_edits(&policy_id(environment), edits, None)
+                .review_edits(&policy_id(environment), edits)
                 .ok()?,
         )
     }
@@ -495,6 +495,7 @@ impl World {
             view: Arc::new(self.machine.clone()),
             caller: self.caller.clone(),
             now_ms: 0,
+            deferral: Default::default(),
             subjects: if self.has_test_subjects {
                 subjects()
             } else {

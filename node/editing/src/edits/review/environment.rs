@@ -121,7 +121,13 @@ impl Editor {
         });
         let request = Request::new(writes, Origin::new("preview", None));
         self.check_projects(&request)?;
-        self.run(request, Naming::Object, &mut preview)?;
+        if self.deferral.waits() {
+            preview = self.review_deferred(preview, request)?;
+            (preview.diffs, preview.effects, preview.movers) = Default::default();
+            preview.effects_total = 0;
+        } else {
+            self.run(request, Naming::Object, &mut preview)?;
+        }
         Ok(preview)
     }
 }

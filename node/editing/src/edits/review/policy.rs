@@ -3,9 +3,9 @@
 use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
-use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
-use pennon_raft_store::plan::Request;
-use pennon_raft_store::values::{PendingAction, PendingChange, PendingOp, PendingWrite, Ramp};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
+use pennon_raft_store::values::Ramp;
 use serde_json::{Value, json};
 
 use super::Editor;
@@ -28,14 +28,11 @@ impl Editor {
             .ok_or_else(|| EditError::Missing(policy.sibling(Kind::Flag)))
     }
 
-    /// Reviews typed edits, as they will run at a time if one is given.
-    pub fn edit(
-        &self,
-        edit: &api::FlagEdit,
-        at_ms: Option<u64>,
-    ) -> Result<api::Preview, EditError> {
+    /// Reviews typed edits. With a time, they follow the changes that are scheduled before it.
+    pub fn edit(&self, edit: &api::FlagEdit) -> Result<api::Preview, EditError> {
         let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
-        self.review_edits(&object, PolicyEdits::read(&self.view, &edit.edits)?, at_ms)
+        let preview = self.review_edits(&object, PolicyEdits::read(self, &object, &edit.edits)?)?;
+        Ok(self.noting_schedules(&object, preview))
     }
 
     /// The values that typed edits change, without a review.
@@ -68,39 +65,29 @@ impl Editor {
         &self,
         object: &ObjectId,
         edits: PolicyEdits,
-        at_ms: Option<u64>,
     ) -> Result<api::Preview, EditError> {
         let Applied {
             values,
             base,
             notes,
-        } = self.apply_edits(object, edits, at_ms)?;
+        } = self.apply_edits(object, edits, self.deferral.at_ms)?;
         let (Some(base), true) = (base, values.contains_key(object)) else {
             let values = values.into_iter().collect();
             return self.review(Edited { values, notes });
         };
-        // It builds on scheduled changes, so its review is that of the pending change that it becomes.
-        let mut pending = build!(PendingChange { at_ms });
-        let mut changes = Vec::new();
+        // It builds on scheduled changes, so it may equal the stored value, and depends on no version of that.
+        let mut preview = build!(api::Preview { warnings: notes });
+        let mut writes = Vec::new();
         for (one, value) in values {
-            let mut write = PendingWrite::new(&one, PendingOp::Put, value.clone());
+            let operation = Operation::Put(value.to_string().into());
             let mut change = api::Change::new(named(&one), Some(value), None);
             if one == *object {
-                write.before = base.clone();
                 change.base = Some(base.clone());
             }
-            pending.writes.push(write);
-            changes.push(json!(change));
+            preview.changes.push(json!(change));
+            writes.push(RequestedWrite::new(one, operation, Expected::Any));
         }
-        let creation = PendingAction::Create(pending.into()).into_write("new", Expected::Any);
-        let mut preview = self.request(
-            Request::new(vec![creation], Origin::new("preview", None)),
-            Naming::None,
-        )?;
-        preview.changes = changes;
-        preview.summary = None;
-        preview.warnings.splice(0..0, notes);
-        Ok(preview)
+        self.complete(preview, writes, Naming::None)
     }
 
     /// The notes on a new value. The planner reports one that is malformed.

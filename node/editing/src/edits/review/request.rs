@@ -36,6 +36,13 @@ pub(super) struct DryRun {
     compiled: Vec<CompiledChange>,
 }
 
+/// The state after some writes of a pending change.
+struct PlannedStep {
+    state: Machine,
+    written: Vec<ObjectId>,
+    compiled: Vec<CompiledChange>,
+}
+
 impl Editor {
     /// Fails as the request would, except that a missing approval is only a warning.
     pub fn request(&self, request: Request, naming: Naming) -> Result<api::Preview, EditError> {
@@ -85,11 +92,8 @@ impl Editor {
         for name in BTreeSet::from_iter(
             policies.filter_map(|policy| Some(policy.environment()?.to_string())),
         ) {
-            if asks(&name)
-                && has_setting(&self.view, &name, "protected")
-                && !preview.protected.contains(&name)
-            {
-                preview.protected.push(name);
+            if asks(&name) {
+                add_if_protected(&mut preview, &self.view, &name);
             }
         }
         preview.always_confirm = preview.protected.iter().any(asks).then_some(true);
@@ -120,12 +124,15 @@ impl Editor {
             );
             notes
         };
-        let [(before, _), (after, compiled)] = self.plan_steps(review);
+        let [earlier, own] = self.plan_steps(review);
+        for environment in BTreeSet::from_iter(own.compiled.iter().map(|one| &one.environment)) {
+            add_if_protected(preview, review.view, environment.as_str());
+        }
         let at_ms = self.now_ms.max(change.at_ms.unwrap_or(0));
         self.compare(
             preview,
-            [&before, &after],
-            effects::affected(&after, compiled.iter()),
+            [&earlier.state, &own.state],
+            effects::affected(&own.state, own.compiled.iter()),
             at_ms,
             notes,
         );
@@ -138,33 +145,66 @@ impl Editor {
         }
     }
 
-    /// The states at the turn of a pending change and after it, each with what was compiled for it.
-    fn plan_steps(&self, review: &Review<'_>) -> [(Machine, Vec<CompiledChange>); 2] {
+    /// What the author and the approver of a pending change should know. Its writes are judged like any others.
+    pub fn pending_warnings(&self, review: &Review<'_>) -> Vec<Warning> {
+        // A rollout writes its own rule, and has its own warnings.
+        if review.change.rollout.is_some() || review.change.shortcut.is_some() {
+            return review.warnings(None);
+        }
+        let [_, own] = self.plan_steps(review);
+        let outcome = warnings::Outcome {
+            after: Some(&own.state),
+            version: own.state.version(),
+            written: &own.written,
+            replaced: BTreeMap::new(),
+            has_old_clients: &self.has_old_clients,
+        };
+        // If it cannot be planned now, a warning says so.
+        review.warnings((!own.written.is_empty()).then_some(&outcome))
+    }
+
+    /// What precedes the turn of a pending change, and then the change itself.
+    fn plan_steps(&self, review: &Review<'_>) -> [PlannedStep; 2] {
         let mut state = review.view.clone();
         review.steps().map(|writes| {
             let mut draft = Draft::on(&state).at(self.now_ms);
             let mut request = Request::new(writes, Origin::new("review", None));
             request.overrides_approval = true;
             let planned = (!request.writes.is_empty()).then(|| draft.plan_request(&request));
-            let compiled = match planned {
+            let (writes, compiled) = match planned {
                 Some(Planned::Batched(
                     Item {
-                        verdict: Verdict::Commit { compiled, .. },
+                        verdict:
+                            Verdict::Commit {
+                                writes, compiled, ..
+                            },
                         ..
                     },
                     _,
-                )) => compiled,
-                _ => Vec::new(),
+                )) => (writes, compiled),
+                _ => Default::default(),
             };
             state = draft.machine().clone();
-            (state.clone(), compiled)
+            // Planned as an ordinary request, it would seem to interrupt itself.
+            let written = writes.into_iter().map(|write| write.object);
+            PlannedStep {
+                state: state.clone(),
+                written: written
+                    .filter(|object| object.stored_kind() != Kind::Pending)
+                    .collect(),
+                compiled,
+            }
         })
     }
 
     /// The live reviews of a request, or of the start of the pending change that it creates. Fails as the request would.
     ///
-    /// The warnings quote the kill switches that it lifts.
-    pub fn live(&self, request: Request) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
+    /// The warnings quote the kill switches that it lifts. For `counts_future`, see [`PlannedChange`].
+    pub fn live(
+        &self,
+        request: Request,
+        counts_future: bool,
+    ) -> Result<(Vec<LivePlan>, Vec<Warning>), EditError> {
         let mut preview = api::Preview::default();
         self.check_projects(&request)?;
         let Some(run) = self.run(request, Naming::None, &mut preview)? else {
@@ -184,10 +224,10 @@ impl Editor {
                 change,
                 now_ms: self.now_ms,
             };
-            preview.warnings.extend(review.warnings());
-            let [(_, earlier), (started, own)] = self.plan_steps(&review);
-            compiled.extend(earlier.into_iter().chain(own));
-            after = started;
+            preview.warnings.extend(review.warnings(None));
+            let [earlier, own] = self.plan_steps(&review);
+            compiled.extend(earlier.compiled.into_iter().chain(own.compiled));
+            after = own.state;
         }
         let change = PlannedChange {
             before: &self.view,
@@ -196,23 +236,25 @@ impl Editor {
             loaded: &self.loaded,
             now_ms: self.now_ms,
             is_stored: false,
+            counts_future,
         };
         preview.warnings.retain(|one| one.is(Code::TurnsOn));
         Ok((change.plans(compiled), preview.warnings))
     }
 
     /// The live reviews of a stored change that has not started.
-    pub fn live_pending(&self, review: &Review<'_>) -> Vec<LivePlan> {
-        let [(_, earlier), (after, own)] = self.plan_steps(review);
+    pub fn live_pending(&self, review: &Review<'_>, counts_future: bool) -> Vec<LivePlan> {
+        let [earlier, own] = self.plan_steps(review);
         let change = PlannedChange {
             before: &self.view,
-            after: &after,
+            after: &own.state,
             caller: &self.caller,
             loaded: &self.loaded,
             now_ms: self.now_ms,
             is_stored: true,
+            counts_future,
         };
-        change.plans([earlier, own].concat())
+        change.plans([earlier.compiled, own.compiled].concat())
     }
 
     /// Without diffs, for a caller that shows its own. The request may be too large for one change set.
@@ -236,6 +278,15 @@ impl Editor {
         let mut request = request.clone();
         request.writes.extend(self.caller.relies_on(&self.view));
         check_projects(&self.view, &request).map_err(|why| EditError::Refused(Box::new(why.into()))) // I12
+    }
+
+    pub(super) fn add_missing_role(&self, request: &Request, preview: &mut api::Preview) {
+        let missing = self.missing_role(request);
+        preview.allowed = Some(missing.is_none());
+        let forbidden = missing.map(|why| {
+            Code::Forbidden.warning(format!("this token may not make the change: {why}"))
+        });
+        preview.warnings.extend(forbidden);
     }
 
     /// Why the caller's roles do not allow a request.
@@ -279,12 +330,7 @@ impl Editor {
         naming: Naming,
         preview: &mut api::Preview,
     ) -> Result<Option<DryRun>, EditError> {
-        let missing = self.missing_role(&request);
-        preview.allowed = Some(missing.is_none());
-        let forbidden = missing.map(|why| {
-            Code::Forbidden.warning(format!("this token may not make the change: {why}"))
-        });
-        preview.warnings.extend(forbidden);
+        self.add_missing_role(&request, preview);
         request.origin.request = None;
         // A refusal leaves the draft as it was.
         let mut draft = draft.at(self.now_ms);
@@ -361,8 +407,8 @@ impl Editor {
                 .iter()
                 .any(|one| one.environment == *environment)
                 || run.writes.iter().any(|one| one.object == object);
-            if is_affected && has_setting(before, environment.as_str(), "protected") {
-                preview.protected.push(environment.to_string());
+            if is_affected {
+                add_if_protected(preview, before, environment.as_str());
             }
         }
         let (inert, written): (Vec<_>, Vec<_>) = run.writes.iter().partition(|write| {
@@ -417,19 +463,23 @@ impl Editor {
             };
             preview.diffs.extend(review.diffs());
             self.add_pending_effects(preview, &review);
-            preview.warnings.extend(review.warnings());
-            let environments = change.environments.iter();
-            preview.protected.extend(
-                environments
-                    .filter(|name| has_setting(after, name, "protected"))
-                    .cloned(),
-            );
+            preview.warnings.extend(self.pending_warnings(&review));
+            for name in &change.environments {
+                add_if_protected(preview, after, name);
+            }
         }
     }
 }
 
 fn has_setting(view: &Machine, environment: &str, name: &str) -> bool {
     stored::value(view, &ObjectId::environment_object(environment))[name] == true
+}
+
+fn add_if_protected(preview: &mut api::Preview, view: &Machine, environment: &str) {
+    let is_named = preview.protected.iter().any(|name| name == environment);
+    if !is_named && has_setting(view, environment, "protected") {
+        preview.protected.push(environment.into());
+    }
 }
 
 fn approval_required(preview: &api::Preview, is_restore: bool) -> Option<Warning> {

@@ -56,7 +56,8 @@ fn apply(
         }
         "change_rule" => {
             let rule = &mut rules[named()?];
-            required(&mut Conditions::take(&mut given, notes)?, "when")?.apply(&mut rule.when)?;
+            let conditions = required(&mut Conditions::take(&mut given, notes)?, "when")?;
+            notes.extend(conditions.apply(&mut rule.when)?);
         }
         "move_rule" => {
             let rule = rules.remove(named()?);

@@ -30,7 +30,6 @@ use pennon_raft_store::raft::Blocking;
 use pennon_raft_store::window::Known;
 use tokio::sync::mpsc;
 
-use super::warnings::deleted_events;
 use super::write::{self, Submitted};
 use super::{changes, compat, preview};
 use crate::core::Core;
@@ -152,10 +151,8 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
             }
         };
         if dry_run || differing.is_empty() {
-            let deletions = differing.iter().filter(|one| one.then.is_none());
-            let warnings = deletions.filter_map(|one| deleted_events(core, &one.object));
             let writes = Vec::from_iter(differing.iter().map(Difference::to_write));
-            let mut warnings = Vec::from_iter(skipped.into_iter().chain(warnings));
+            let mut warnings = Vec::from_iter(skipped);
             if !writes.is_empty() {
                 let mut request = Request::new(writes, write::origin(&call)?);
                 request.onto = Some(found);

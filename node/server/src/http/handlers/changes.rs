@@ -204,6 +204,15 @@ struct ChangeSet {
     bases: BTreeMap<usize, Value>,
 }
 
+/// The writes that posting the change set of a preview would make.
+pub(super) fn writes_of(changes: &[Value]) -> Result<Vec<RequestedWrite>, Problem> {
+    if changes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let set = change_set(&json::text(&changes));
+    Ok(set.map_err(|faults| Problem::faults(&faults))?.writes)
+}
+
 /// The items of a list, unparsed.
 pub(super) fn items(text: &str) -> Option<Vec<&RawValue>> {
     (Size::of(text.as_bytes()).items <= OBJECTS_MAX).then(|| serde_json::from_str(text).ok())?

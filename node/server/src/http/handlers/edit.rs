@@ -84,7 +84,7 @@ async fn apply(
     let at_ms = pending::scheduled_ms(call)?;
     let policy = policy.clone();
     let applied = call.core()?.compute(move || {
-        PolicyEdits::read(&editor.view, &edits)
+        PolicyEdits::read(&editor, &policy, &edits)
             .and_then(|edits| editor.apply_edits(&policy, edits, at_ms))
             .map_err(|why| preview::edit_problem(&editor, &why))
     });

@@ -38,14 +38,16 @@ pub(super) async fn of_request(
 pub(crate) async fn of_pending(call: Call) -> Result<Answer, Problem> {
     let (Read { view, decided }, object, _, change) = pending::find::<PendingChange>(&call).await?;
     let editor = preview::editor(&call, view.clone(), Vec::new())?;
+    let counts_future = counts_future(&call);
     let planned = call.core()?.compute(move || {
-        editor.live_pending(&Review {
+        let review = Review {
             view: &editor.view,
             caller: &editor.caller,
             key: object.key(),
             change: &change,
             now_ms: editor.now_ms,
-        })
+        };
+        editor.live_pending(&review, counts_future)
     });
     let plans = planned.await.map_err(|why| Problem::internal(&why))?;
     Ok(Answer::json(
@@ -83,6 +85,10 @@ pub(super) async fn preconditions(
     Ok(relied.collect())
 }
 
+fn counts_future(call: &Call) -> bool {
+    call.param("future") == Some("true")
+}
+
 async fn plan(
     call: &Call,
     view: &View,
@@ -90,9 +96,10 @@ async fn plan(
     in_list: bool,
 ) -> Result<(Vec<LivePlan>, Vec<Warning>), Problem> {
     let editor = preview::editor(call, view.clone(), Vec::new())?;
+    let counts_future = counts_future(call);
     let planned = call.core()?.compute(move || {
         editor
-            .live(request)
+            .live(request, counts_future)
             .map_err(|why| preview::request_problem(&editor, &why, in_list))
     });
     planned.await.map_err(|why| Problem::internal(&why))?

@@ -24,6 +24,7 @@ pub(super) mod import;
 pub(crate) mod ingest;
 pub(crate) mod kill_switch;
 pub(super) mod live;
+mod losses;
 pub(super) mod objects;
 pub(super) mod ofrep_stream;
 pub(super) mod openfeature;

@@ -9,10 +9,10 @@ use pennon_editing::present::words::meant;
 use pennon_editing::projects;
 use pennon_editing::releases::review::{Review, lifted_by};
 use pennon_editing::stored;
+use pennon_editing::time::in_words;
 use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
-use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
 use pennon_raft_store::level::{GUARDS, KILL_SWITCHES, MOVED_SCHEDULES};
 use pennon_raft_store::machine::View;
@@ -23,8 +23,7 @@ use pennon_raft_store::values::{
 };
 use serde_json::Value;
 
-use super::warnings::events_deleted_by;
-use super::{compat, objects, preview, write};
+use super::{compat, losses, objects, preview, write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -117,6 +116,15 @@ pub(super) async fn store(
     bases: BTreeMap<usize, Value>,
 ) -> Result<(Decided, api::PendingWritten), Problem> {
     commit(call, deferred(call, writes, bases).await?, true, Vec::new()).await
+}
+
+/// Stands for the scheduling of some writes, where only they and their time matter.
+pub(super) fn for_review(writes: &[RequestedWrite], at_ms: Option<u64>) -> RequestedWrite {
+    let change = build!(PendingChange {
+        writes: writes.iter().map(PendingWrite::deferred).collect(),
+        at_ms
+    });
+    PendingAction::Create(change.into()).into_write("new", Expected::Any)
 }
 
 async fn deferred(
@@ -311,8 +319,8 @@ async fn commit(
     let core = call.core()?;
     let before = core.view();
     let request = Request::new(writes, write::origin(call)?);
-    let (decided, results, readers) = write::decide(call, request, in_list).await?;
-    notes.extend(readers);
+    let (decided, results, losses) = write::decide(call, request, in_list).await?;
+    notes.extend(losses);
     let object = results
         .into_iter()
         .map(|result| result.object)
@@ -341,7 +349,7 @@ async fn commit(
     let change = Some(value).filter(|value| view.version() >= decided.version && !value.is_null());
     let caller = call.caller.clone();
     let id = object.clone();
-    let node = core.clone();
+    let editor = preview::editor(call, view.clone(), Vec::new())?;
     let warnings = core.compute(move || {
         let change = PendingChange::parse(&view.object(&id)?.value).ok()?;
         let objects = Vec::from_iter(change.objects());
@@ -378,18 +386,19 @@ async fn commit(
         };
         let mut own = match change.state {
             PendingState::Applied => review.variant_warnings(),
-            _ => review.warnings(),
+            _ => editor.pending_warnings(&review),
         };
         own.retain(|one| waited.is_none() || one.is(Code::TurnsOn) || one.is(Code::OtherProject));
         own.retain(|one| !lifted.contains(one));
-        let deleted = events_deleted_by(&node, &change);
-        Some([lifted, own, deleted, ended, affected, notes].concat())
+        Some([lifted, own, ended, affected].concat())
     });
-    let warnings = warnings.await.ok().flatten();
+    // A node that lags does not have the change yet, and so knows only the notes.
+    let mut warnings = warnings.await.ok().flatten().unwrap_or_default();
+    warnings.extend(notes);
     Ok((
         decided,
         build!(api::PendingWritten {
-            warnings: warnings.unwrap_or_default(),
+            warnings,
             version: decided.version,
             pending: object.key().into(),
             change
@@ -482,23 +491,35 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
         }
     };
+    let notes = match (&action, change.at_ms) {
+        (PendingAction::Move(_, at_ms), Some(replaced_ms)) => {
+            vec![replaced_time(replaced_ms, *at_ms)]
+        }
+        _ => Vec::new(),
+    };
     let writes = vec![action.into_write(object.key(), expected)];
-    respond(&call, writes, false, Vec::new(), StatusCode::OK).await
+    respond(&call, writes, false, notes, StatusCode::OK).await
+}
+
+/// A relative time counts from now, so a move that is meant to postpone a launch can bring it forward.
+fn replaced_time(replaced_ms: u64, at_ms: u64) -> Warning {
+    let direction = if at_ms < replaced_ms {
+        "earlier"
+    } else {
+        "later"
+    };
+    Code::Note.warning(format!(
+        "this replaces its time {} with the {direction} time {}",
+        in_words(replaced_ms),
+        in_words(at_ms)
+    ))
 }
 
 pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
     let (Read { view, decided }, object, _, change) = find::<PendingChange>(&call).await?;
     let caller = call.caller.clone();
     let now_ms = call.core()?.replica.clock.unix_ms();
-    let deleted = events_deleted_by(call.core()?, &change);
-    let retired = match change.state.is_open() {
-        true => Retirements::of_pending(&view, &change),
-        false => Retirements::default(),
-    };
-    let readers = retired
-        .check(&call.core()?.usage, &call.core()?.roster, &view, &caller)
-        .await
-        .warnings;
+    let losses = losses::of_pending(&call, &view, &change).await?;
     let editor = super::preview::editor(&call, view.clone(), Vec::new())?;
     let text = call.core()?.compute(move || {
         let review = Review {
@@ -516,7 +537,7 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
             differences: review.differences(),
             effects: preview.effects,
             movers: preview.movers,
-            warnings: [review.warnings(), deleted, readers].concat()
+            warnings: [editor.pending_warnings(&review), preview.warnings, losses].concat()
         }))
     });
     Ok(Answer::json(

@@ -7,21 +7,18 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_editing::edits::EditError;
-use pennon_editing::edits::review::Editor;
 pub(super) use pennon_editing::edits::review::Extent;
+use pennon_editing::edits::review::{Deferral, Editor};
 use pennon_editing::warnings::Naming;
 use pennon_editing::{movers, placeholder, present};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, EnvironmentKey, Fault, Retention, Setting, Subject, Version};
-use pennon_fleet::usage::retirement::Retirements;
+use pennon_evaluator::{Code, EnvironmentKey, Fault, Subject, Version};
 use pennon_raft_store::command::{Change, Expected, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::warnings::{deleted_events, new_retention, readers, trimmed_history};
-use super::{changes, earlier, evaluate, history, objects, pending};
+use super::{changes, earlier, evaluate, history, losses, objects, pending, write};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -84,23 +81,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
         Some(edit) => Some((earlier::policy(&call, &read.view, &edit).await?, edit)),
         None => None,
     };
-    let at = request.edit.as_ref().and_then(|edit| edit.at.as_deref());
-    let at_ms = at.map(|text| pending::future_ms(&call, text)).transpose()?;
-    // Undoing its creation deletes an environment too.
-    let created = undone
-        .iter()
-        .flatten()
-        .filter(|(change, _)| change.previous.is_none());
-    let mut deleted =
-        Vec::from_iter(created.filter_map(|(change, _)| deleted_events(core, &change.object)));
-    let is_whole_environment = request.delete_environment.is_some();
-    if let Some(edit) = &request.delete_environment {
-        deleted.extend(deleted_events(
-            core,
-            &ObjectId::environment_object(edit.environment.as_str()),
-        ));
-        deleted.extend(super::warnings::connected_clients(core, &edit.environment).await);
-    }
+    let of_edit = request.edit.as_ref().and_then(|edit| edit.at.as_deref());
+    let at = request.at.as_deref().or(of_edit);
+    let deferral = Deferral {
+        at_ms: at.map(|text| pending::future_ms(&call, text)).transpose()?,
+        needs_approval: request.request_approval == Some(true),
+    };
     if let Some(Ok(key)) = request
         .members
         .as_ref()
@@ -112,7 +98,8 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             .await
             .map_err(|why| Problem::internal(&why))?;
     }
-    let mut editor = editor(&call, read.view, subjects)?;
+    let mut editor = editor(&call, read.view.clone(), subjects)?;
+    editor.deferral = deferral;
     let reviewed = core.compute(move || {
         let given = [
             request.draft.is_some(),
@@ -132,7 +119,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             copy_environment, delete_environment, undo, undo_since and undo_to";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
             1 if let Some(edit) = request.edit => Ok(editor
-                .edit(&edit, at_ms)
+                .edit(&edit)
                 .map_err(|why| edit_problem(&editor, &why))?),
             1 if let Some(edit) = request.segment_rule => Ok(editor
                 .segment_rule(edit)
@@ -157,22 +144,18 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             }
             _ => return Err(invalid(format!("give exactly one of {names}"))),
         };
-        let mut preview = preview.map_err(|why| problem(&editor, &why))?;
-        preview.warnings.extend(deleted);
-        // Its clients are named once, and not for each flag.
-        let retired = if is_whole_environment {
-            Default::default()
-        } else {
-            retired_by(&editor.view, &preview)
-        };
-        Ok((preview, retired))
+        let preview = preview.map_err(|why| problem(&editor, &why))?;
+        let writes = changes::writes_of(&preview.changes)?;
+        Ok((preview, writes))
     });
-    let (mut preview, retired) = reviewed.await.map_err(|why| Problem::internal(&why))??;
-    preview.warnings.extend(readers(&call, retired).await?);
-    let retention = retention_in(&preview);
+    let (mut preview, mut writes) = reviewed.await.map_err(|why| Problem::internal(&why))??;
+    if deferral.at_ms.is_some() {
+        writes = vec![pending::for_review(&writes, deferral.at_ms)];
+    }
+    let request = Request::new(writes, write::origin(&call)?);
     preview
         .warnings
-        .extend(trimmed_history(core, retention).await);
+        .extend(losses::of_request(&call, &read.view, &request).await?);
     let text = core.compute(move || json::text(&preview)).await;
     Ok(Answer::json(
         read.decided,
@@ -180,43 +163,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     ))
 }
 
-fn retention_in(preview: &api::Preview) -> Option<Retention> {
-    let mut changes = preview.changes.iter();
-    match &changes
-        .find(|one| one["kind"] == "setting" && one["key"] == Setting::History.as_str())?["value"]
-    {
-        serde_json::Value::Null => Some(Retention::DEFAULT),
-        value => Retention::parse(&value.to_string()).ok(),
-    }
-}
-
-fn retired_by(view: &View, preview: &api::Preview) -> Retirements {
-    let mut retired = Retirements::default();
-    // The editor wrote these, so each can be read.
-    for change in preview.changes.iter().flat_map(api::Change::deserialize) {
-        let api::ObjectName {
-            kind,
-            environment,
-            key,
-            ..
-        } = &change.object;
-        let environment = environment.as_deref().and_then(|name| name.parse().ok());
-        let object = kind
-            .parse()
-            .ok()
-            .and_then(|kind| ObjectId::of_kind(kind, environment, key).ok());
-        if let Some(object) = object {
-            retired.add(view, &object, change.value.as_ref());
-        }
-    }
-    retired
-}
-
 pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
     let node = call.core()?.clone();
     let plane = node.plane.clone();
     Ok(Editor {
         now_ms: node.sharing.time_ms(),
+        deferral: Deferral::default(),
         history: node.history_reader(),
         has_old_clients: Box::new(move |key| node.may_have_format_1_clients(key)),
         view,
@@ -261,7 +213,7 @@ pub(super) async fn dry_run(
         return super::live::of_request(call, request, in_list).await;
     }
     let read = read::global(call, Consistency::Linearizable).await?;
-    let retired = Retirements::of_request(&read.view, &request);
+    let losses = losses::of_request(call, &read.view, &request).await;
     let (decided, editor) = (read.decided, editor(call, read.view, Vec::new())?);
     let naming = if in_list { Naming::Index } else { Naming::None };
     let reviewed = call.core()?.compute(move || {
@@ -271,8 +223,7 @@ pub(super) async fn dry_run(
     });
     let reviewed = reviewed.await.map_err(|why| Problem::internal(&why))?;
     let mut preview = reviewed.map_err(|problem| problem.decided(decided))?;
-    preview.warnings.extend(notes);
-    preview.warnings.extend(readers(call, retired).await?);
+    preview.warnings.extend(notes.into_iter().chain(losses?));
     Ok(of_dry_run(decided, &preview))
 }
 
@@ -283,8 +234,7 @@ pub(super) async fn summary(
     request: Request,
     extent: Extent,
 ) -> Result<api::Preview, Problem> {
-    let retired = Retirements::of_request(&view, &request);
-    let trimmed = trimmed_history(call.core()?, new_retention(&request.writes)).await;
+    let losses = losses::of_request(call, &view, &request).await;
     let editor = editor(call, view, Vec::new())?;
     let reviewed = call.core()?.compute(move || {
         editor
@@ -292,8 +242,7 @@ pub(super) async fn summary(
             .map_err(|why| request_problem(&editor, &why, true))
     });
     let mut preview = reviewed.await.map_err(|why| Problem::internal(&why))??;
-    preview.warnings.extend(readers(call, retired).await?);
-    preview.warnings.extend(trimmed);
+    preview.warnings.extend(losses?);
     Ok(preview)
 }
 

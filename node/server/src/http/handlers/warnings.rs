@@ -1,4 +1,4 @@
-//! The `warnings` of a write response.
+//! The `warnings` of a write response that follow from the configuration. `losses` has the others.
 //!
 //! The node that took the request computes them after the commit. They cost the leader nothing and
 //! cannot fail the write; a node that lags for more than [`WAIT_MAX`] may miss some.
@@ -9,153 +9,21 @@ use std::time::Duration;
 
 use pennon_cluster::auth::Caller;
 use pennon_editing::lint;
-use pennon_editing::version::UNTIL_UPGRADED;
 use pennon_editing::warnings::consequences;
 use pennon_editing::warnings::{ChangeSet, Naming, Outcome};
 use pennon_evaluator::lint::Warning;
-use pennon_evaluator::{Code, Retention, Setting, Version, document};
-use pennon_fleet::usage::retirement::Retirements;
+use pennon_evaluator::{Code, Version, document};
 use pennon_raft_store::command::{Kind, ObjectId, WriteResult};
-use pennon_raft_store::level::{GUARDS, SPARED_HISTORY};
 use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
-use pennon_raft_store::values::{EventRetention, PendingChange, PendingOp, StoredValue};
+use pennon_raft_store::plan::{Operation, Request};
 
 use crate::core::Core;
 use crate::http::framework::call::Call;
-use crate::http::framework::problem::{Problem, Slug};
+use crate::http::framework::problem::Problem;
 
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Larger writes are checked on a blocking thread.
 const INLINE_BYTES_MAX: usize = 4096;
-
-/// The retention that these writes leave, if they change its setting. The planner refuses an invalid one.
-pub(super) fn new_retention(writes: &[RequestedWrite]) -> Option<Retention> {
-    let is_it = |object: &ObjectId| {
-        object.stored_kind() == Kind::Setting && object.key() == Setting::History.as_str()
-    };
-    match &writes.iter().find(|write| is_it(&write.object))?.operation {
-        Operation::Put(text) => Retention::parse(text).ok(),
-        Operation::Delete => Some(Retention::DEFAULT),
-        _ => None,
-    }
-}
-
-/// Says how much of the history a new retention deletes. Call before the write.
-pub(super) async fn trimmed_history(core: &Core, retention: Option<Retention>) -> Option<Warning> {
-    let retention = retention?;
-    let now_ms = core.sharing.time_ms();
-    let mut message = match core
-        .consult(move |changes| changes.losses(&retention, now_ms))
-        .await
-    {
-        Ok((0, _)) => return None,
-        Ok((lost, all)) => format!("this deletes {lost} of the history's {all} changes for good"),
-        Err(why) => format!("this may delete history, which cannot be read now: {why}"),
-    };
-    if core.view().level() < SPARED_HISTORY {
-        message += &format!(". Undo and apply lose their earlier values too, {UNTIL_UPGRADED}");
-    }
-    Some(Code::DeletesHistory.warning(message))
-}
-
-/// Names the clients that the deletion of an environment cuts off.
-pub(super) async fn connected_clients(core: &Core, environment: &str) -> Option<Warning> {
-    const NAMED_MAX: usize = 10;
-    let census = core.roster.read().await;
-    let live = census.clients().filter(|one| {
-        one.environment().as_str() == environment && one.state.is_live() && !one.is_relay
-    });
-    let names = Vec::from_iter(live.map(|one| format!("{} ({})", one.id(), one.service())));
-    let listed = pennon_editing::present::words::some_of(&names, NAMED_MAX);
-    (!names.is_empty()).then(|| {
-        Code::LeftRunning.warning(format!(
-            "{environment} still has clients, which will get no more changes: {listed}"
-        ))
-    })
-}
-
-/// Warns if this is an environment with events, which its deletion takes along. Call before the write.
-pub(super) fn deleted_events(core: &Core, deleted: &ObjectId) -> Option<Warning> {
-    if deleted.stored_kind() != Kind::Environment || core.view().level() < GUARDS {
-        return None;
-    }
-    let environment = deleted.key();
-    let stored = match core
-        .exposures()
-        .store()
-        .map(|store| store.usage(environment))
-    {
-        Ok(usage) if usage.retained + usage.evicted == 0 => return None,
-        Ok(usage) => format!("{} stored", usage.retained),
-        Err(_) => "if it has any".into(),
-    };
-    let message = format!(
-        "deleting {environment} also deletes its events ({stored}) and their counts; no backup restores them"
-    );
-    Some(Code::DeletesEvents.warning(message))
-}
-
-/// The same for the writes of a pending change.
-pub(super) fn events_deleted_by(core: &Core, change: &PendingChange) -> Vec<Warning> {
-    let deletions = change
-        .writes
-        .iter()
-        .filter(|one| one.op == PendingOp::Delete);
-    Vec::from_iter(deletions.filter_map(|one| deleted_events(core, &one.object()?)))
-}
-
-/// Says who reads the flags that a change retires, or refuses the change if an environment protects them.
-pub(super) async fn readers(call: &Call, retired: Retirements) -> Result<Vec<Warning>, Problem> {
-    let core = call.core()?;
-    let findings = retired
-        .check(&core.usage, &core.roster, &core.view(), &call.caller)
-        .await;
-    match findings.refusal {
-        Some(why) => Err(Problem::new(Slug::WrongState, why).with_code(Code::FlagInUse)),
-        None => Ok(findings.warnings),
-    }
-}
-
-/// Warns if this write lowers an environment's event limit below what it has stored.
-pub(super) fn evicted_events(core: &Core, write: &RequestedWrite) -> Option<Warning> {
-    let given = match (write.object.stored_kind(), &write.operation) {
-        (Kind::Retention, Operation::Put(text)) => EventRetention::parse(text).ok()?.events,
-        (Kind::Retention, Operation::Delete) => None,
-        _ => return None,
-    };
-    let environment = write.object.key();
-    let store = core.exposures().store().ok()?;
-    let usage = store.usage(environment);
-    let limit = given.unwrap_or(store.default_budget().events);
-    (limit < usage.budget.events && limit < usage.retained).then(|| {
-        Code::DeletesEvents.warning(format!(
-            "{environment} has {} events, and a limit of {limit} evicts whole periods, \
-             which can be all of them; no backup restores them",
-            usage.retained
-        ))
-    })
-}
-
-/// Warns of the metrics that these writes make outlast a test.
-pub(super) fn long_windows(
-    call: &Call,
-    writes: &[RequestedWrite],
-) -> Result<Vec<Warning>, Problem> {
-    let core = call.core()?;
-    // An invalid time is refused later, unless this is a retry.
-    let at_ms = super::pending::scheduled_ms(call)
-        .ok()
-        .flatten()
-        .unwrap_or_else(|| core.sharing.time_ms());
-    let may_see = |id: &ObjectId| call.caller.may_see(id); // I12
-    Ok(pennon_analysis::windows::outlasting(
-        &core.view(),
-        writes,
-        at_ms,
-        may_see,
-    ))
-}
 
 /// A change set on its way to the leader.
 pub(super) struct Review {

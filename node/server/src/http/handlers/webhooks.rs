@@ -3,8 +3,7 @@
 use pennon_client::api;
 use pennon_editing::secrets;
 use pennon_evaluator::{Fault, Version};
-use pennon_raft_store::command::{Kind, Refusal};
-use pennon_raft_store::level::ANALYSIS;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::Webhook;
 use serde_json::Value;
@@ -70,7 +69,6 @@ pub(super) async fn status_of(
         delivered_version: queue.delivered_version().min(version.get()),
         version,
         error: health.error,
-        old_leader: core.webhook_queues.has_old_leader().then_some(true),
         disabled: health.is_disabled,
         failing_seconds: health.failing_seconds,
         waiting: health.waiting,
@@ -85,9 +83,6 @@ pub(crate) async fn deliveries(call: Call) -> Result<Answer, Problem> {
     let id = QueueId::new(object.key(), &webhook);
     let queues = &call.core()?.webhook_queues;
     let queue = queues.latest(&id).await;
-    if queues.has_old_leader() {
-        return Err(refused(&CommandError::OldLeader, read.view.level()));
-    }
     let items = queue.deliveries.into_iter().map(|delivery| {
         let (state, next_attempt_ms) = match delivery.state {
             DeliveryState::Queued => ("queued", None),
@@ -112,14 +107,12 @@ pub(crate) async fn deliveries(call: Call) -> Result<Answer, Problem> {
     Ok(Answer::json(read.decided, json::text(&body)))
 }
 
-fn refused(why: &CommandError, level: u32) -> Problem {
+fn refused(why: &CommandError) -> Problem {
     match why {
-        CommandError::NoLeader => Problem::new(Slug::NoQuorum, why.to_string()),
-        CommandError::Unknown => Problem::new(Slug::OutcomeUnknown, why.to_string()),
-        CommandError::OldLeader => {
-            let needs = ANALYSIS;
-            Problem::refusal(&Refusal::NotEnabled { needs, level }, false).reworded(why.to_string())
+        CommandError::NoLeader | CommandError::Retired => {
+            Problem::new(Slug::NoQuorum, why.to_string())
         }
+        CommandError::Unknown => Problem::new(Slug::OutcomeUnknown, why.to_string()),
     }
 }
 
@@ -135,11 +128,10 @@ pub(crate) async fn change_queue(call: Call) -> Result<Answer, Problem> {
     let id = QueueId::new(object.key(), &webhook);
     let queues = &call.core()?.webhook_queues;
     let result = match call.is_dry_run() {
-        true if queues.has_old_leader() => Err(CommandError::OldLeader),
         true => Ok(queues.latest(&id).await.on_command(&command)),
         false => queues.command(&id, command, write::timeout(&call)?).await,
     };
-    let events = result.map_err(|why| refused(&why, read.view.level()))?;
+    let events = result.map_err(|why| refused(&why))?;
     if let (0, Some(event)) = (events, event) {
         let detail = format!("the {object} has no undelivered event {event:?}");
         return Err(Problem::new(Slug::NotFound, detail));

@@ -12,7 +12,6 @@ use pennon_cluster::auth::Caller;
 use pennon_cluster::store::writer::WriteError;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Token, TokenRole, Version};
-use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{
     Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
@@ -24,10 +23,8 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::finality::Finality;
 use super::receipts;
-use super::warnings::{
-    Review, deleted_events, evicted_events, new_retention, readers, trimmed_history,
-};
-use super::{kill_switch, objects, pending, preview, shape, webhooks};
+use super::warnings::Review;
+use super::{kill_switch, losses, objects, pending, preview, shape, webhooks};
 use crate::core::Core;
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
@@ -142,7 +139,7 @@ pub(crate) async fn submit_noting(
     mut writes: Vec<RequestedWrite>,
     onto: Option<Digest>,
     in_list: bool,
-    mut notes: Vec<Warning>,
+    notes: Vec<Warning>,
 ) -> Result<Submitted, Problem> {
     crate::http::framework::read::check_disk(call)?;
 
@@ -150,7 +147,6 @@ pub(crate) async fn submit_noting(
         webhooks::restore_secrets(call, write).await?;
     }
     check(call, &writes, in_list).await?;
-    notes.extend(super::warnings::long_windows(call, &writes)?);
     if pending::is_deferred(call) {
         return match onto {
             // Boxed like the dry run, so that the future of an ordinary write is small.
@@ -182,15 +178,6 @@ pub(super) async fn submit_now(
 ) -> Result<Submitted, Problem> {
     let (core, deadline) = (call.core()?, Instant::now() + ack_timeout(call)?);
     let written: Vec<ObjectId> = writes.iter().map(|write| write.object.clone()).collect();
-    let deletions = writes
-        .iter()
-        .filter(|write| write.operation == Operation::Delete);
-    let deleted = deletions.filter_map(|write| deleted_events(core, &write.object));
-    let evicted = writes
-        .iter()
-        .filter_map(|write| evicted_events(core, write));
-    let mut notes = Vec::from_iter(deleted.chain(evicted).chain(notes));
-    notes.extend(trimmed_history(core, new_retention(&writes)).await);
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     if onto.is_some() {
@@ -209,7 +196,7 @@ pub(super) async fn submit_now(
         return Ok(Submitted::Deferred(answer));
     }
     let review = Review::begin(call, &request, in_list)?;
-    let (decided, results, readers) = decide(call, request, in_list).await?;
+    let (decided, results, losses) = decide(call, request, in_list).await?;
     if onto.is_some() {
         super::backup::note_missing_events(core, &results);
     }
@@ -217,7 +204,7 @@ pub(super) async fn submit_now(
     let delivery =
         receipts::waited(core, receipts::ack(call), &written, decided.version, left).await;
     let mut warnings = review.finish(decided.version, &results).await;
-    warnings.extend(notes.into_iter().chain(readers));
+    warnings.extend(notes.into_iter().chain(losses));
     Ok(Submitted::Done(Box::new(Done {
         decided,
         results,
@@ -367,7 +354,7 @@ fn unconfirmed(core: &Core, why: &WriteError) -> Problem {
     }
 }
 
-/// Has the leader decide a change set in the caller's name. The warnings name who reads the flags that it retires.
+/// Has the leader decide a change set in the caller's name. The warnings are its [`losses`].
 pub(super) async fn decide(
     call: &Call,
     mut request: Request,
@@ -377,7 +364,7 @@ pub(super) async fn decide(
         return Err(Problem::internal("this request has no dry run"));
     }
     let core = call.core()?;
-    let readers = readers(call, Retirements::of_request(&core.view(), &request)).await?;
+    let losses = losses::of_request(call, &core.view(), &request).await?;
     let reviewed = super::live::preconditions(call, &request).await?;
     request.writes.extend(reviewed);
     let relied = call.caller.relies_on(&core.view()); // I12
@@ -396,7 +383,7 @@ pub(super) async fn decide(
         is_final: finality.is_final(core, &outcome).await,
     };
     match outcome {
-        Outcome::Written { results, .. } => Ok((decided, results, readers)),
+        Outcome::Written { results, .. } => Ok((decided, results, losses)),
         Outcome::Refused {
             refusal: Refusal::Conflict {
                 object, expected, ..

@@ -517,6 +517,7 @@ mod tests {
             "timeout",
             "dry_run",
             "live",
+            "future",
             "reviewed",
             "format",
         ];

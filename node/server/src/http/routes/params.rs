@@ -237,7 +237,14 @@ pub(super) const AUDIENCE: &[Param] = &[
     ),
 ];
 
+pub(super) const FUTURE: Param = param(
+    "future",
+    ParamKind::Word(&["true", "false"]),
+    "The live review counts new rules that wait for `$now` as if their time had come.",
+);
+
 pub(super) const LIVE: &[Param] = &[
+    FUTURE,
     param(
         "live",
         ParamKind::Word(&["true", "false"]),

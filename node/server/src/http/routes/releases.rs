@@ -4,7 +4,7 @@ use pennon_client::api::{Operation, Spec, ops};
 use pennon_editing::kinds::KindSpec;
 use pennon_raft_store::command::Kind;
 
-use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, NEW_TIME, READ};
+use super::params::{ACTION, AGENDA, APPROVAL_OVERRIDE, DRY_RUN, FINDINGS, FUTURE, NEW_TIME, READ};
 use super::rows::{derived, node, switch};
 use crate::http::framework::problem::Slug;
 use crate::http::framework::route::{Conditions, Handler, Permission, Route};
@@ -105,6 +105,7 @@ pub(super) fn routes() -> [Route; 18] {
             tag: "pending-changes",
             conditions: Conditions::Nothing,
             kind,
+            query: &[READ, &[FUTURE]],
             ..derived(
                 ops::ReviewPendingLive::SPEC,
                 "Start or continue the live review of a pending change.",

@@ -6,7 +6,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use pennon_cli::commands::objects::lists::{describe, status};
+use pennon_cli::commands::lists::{describe, status};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::{Cell, Paint, counted, cut, shown};
 use pennon_cli::remote::connection::{Asking, URL_DEFAULT};

@@ -8,9 +8,9 @@ use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::ExperimentConfig;
 
 use super::report::{Report, quoted};
-use crate::commands::edit::document;
 use crate::failure::Failure;
 use crate::remote::connection::{Asking, decode};
+use crate::remote::documents::document;
 
 /// Bounds memory and requests. Further pairs of flag and experiment are not checked.
 const PAIRS_MAX: usize = 1_000;

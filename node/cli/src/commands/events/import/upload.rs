@@ -144,11 +144,8 @@ impl<'a> Upload<'a> {
         let mut needing = Vec::new();
         for names in Vec::from_iter(names).chunks(EVENTS_MAX) {
             let events = names.iter().copied().map(probe).collect();
-            match self.post(&build!(Events { events }), true).await {
-                // Nodes before 0.4.0 cannot check events.
-                Err(failure) if failure.refusal().status == 404 => break,
-                checked => needing.extend(checked?.missing_values.unwrap_or_default()),
-            }
+            let checked = self.post(&build!(Events { events }), true).await?;
+            needing.extend(checked.missing_values.unwrap_or_default());
         }
         Ok(needing)
     }

@@ -1,15 +1,22 @@
 //! A plan and its review as Markdown, for a pull request.
 
 use pennon_client::api::{FlagMovers, LiveReview, Preview};
+use pennon_editing::present::title;
 
-use super::Plan;
 use super::show::in_words;
+use super::{Difference, Plan};
 use crate::commands::live;
 use crate::failure::Failure;
 use crate::output::differ;
-use crate::output::markdown::{Markdown, bullets, code, fenced};
-use crate::output::terminal::SHOWN_MAX;
+use crate::output::markdown::{Markdown, Priority, Section, bullet, code, fenced};
+use crate::output::terminal::{counted, cut};
 use crate::output::warnings::describe;
+
+const FAILURE_CHARS_MAX: usize = 8_000;
+const DIFF_LINES_MAX: usize = 40;
+const LINE_CHARS_MAX: usize = 200;
+/// With more objects, their titles would push other objects out.
+const TITLED_MAX: usize = 200;
 
 impl Plan {
     pub(in crate::commands::repository) fn markdown(
@@ -18,41 +25,21 @@ impl Plan {
         live: Option<&LiveReview>,
         failure: Option<&Failure>,
     ) -> String {
-        let mut document = Markdown::default();
-        document.push(&format!("## Pennon: {}", self.totals()));
+        let mut heading = format!("## Pennon: {}", self.totals());
         if let Some(failure) = failure {
-            document.push(&fenced("text", &failure.text()));
+            heading += &format!(
+                "\n\n{}",
+                fenced("text", &cut(&failure.text(), FAILURE_CHARS_MAX))
+            );
         }
-        document.list("Not applied", &self.not_applied);
+        let mut document = Markdown::new(heading);
+        document.list("Not applied", self.not_applied.iter().cloned());
         let conflicts = self.differences.iter().flat_map(|one| {
             one.kept
                 .iter()
                 .map(|kept| format!("{}: {}", one.object, in_words(kept)))
         });
-        document.list(
-            "Manual changes that the files would overwrite",
-            &Vec::from_iter(conflicts),
-        );
-        match &review.movers {
-            Some(movers) => {
-                movers
-                    .flags
-                    .iter()
-                    .for_each(|flag| document.push(&table(flag)));
-                if movers.flags.iter().any(|flag| !flag.groups.is_empty()) {
-                    document.push(
-                        "A group is the subjects who go from one rule to the other, \
-                         like its example.",
-                    );
-                }
-                document.list("Other flags", &movers.notes);
-            }
-            // From a node of 0.5.0.
-            None => document.list(
-                "Effects",
-                &Vec::from_iter(review.effects.iter().flat_map(|one| one.lines.clone())),
-            ),
-        }
+        document.list("Manual changes that the files would overwrite", conflicts);
         let own = self.differences.iter().flat_map(|one| {
             self.warnings(one)
                 .into_iter()
@@ -63,55 +50,98 @@ impl Plan {
             .iter()
             .filter(|one| one.pointer.is_empty())
             .map(describe);
-        document.list("Warnings", &Vec::from_iter(general.chain(own)));
-        if let Some(lines) = live
-            .map(|review| live::lines(review, false))
-            .filter(|lines| !lines.is_empty())
-        {
-            document.push(&format!(
-                "### Live traffic\n\n{}",
-                fenced("text", &lines.join("\n"))
-            ));
+        document.list("Warnings", general.chain(own));
+        if let Some(review) = live {
+            document.preformatted("Live traffic", &live::lines(review, false));
         }
-        if !self.is_empty() {
-            document.push(&format!(
-                "<details><summary>Changes</summary>\n\n{}\n\n</details>",
-                fenced("diff", &self.diff())
-            ));
+        let has_titles = self.differences.len() <= TITLED_MAX;
+        document.list(
+            "Changes",
+            self.differences.iter().map(|one| line(one, has_titles)),
+        );
+        if let Some(movers) = &review.movers {
+            let explanation =
+                "A group is the subjects who go from one rule to the other, like its example.";
+            let has_groups = movers.flags.iter().any(|flag| !flag.groups.is_empty());
+            document.push(Section {
+                priority: Priority::Detail,
+                start: String::new(),
+                items: movers.flags.iter().map(table).collect(),
+                end: if has_groups {
+                    explanation.into()
+                } else {
+                    String::new()
+                },
+                noun: "table",
+            });
+            document.list("Other flags", movers.notes.iter().cloned());
         }
+        document.push(Section {
+            priority: Priority::Detail,
+            start: "<details><summary>Differences</summary>\n\n".into(),
+            items: self.differences.iter().filter_map(diff).collect(),
+            end: "</details>".into(),
+            noun: "difference",
+        });
         document.finish()
-    }
-
-    fn diff(&self) -> String {
-        let mut lines = Vec::new();
-        for one in self.differences.iter().take(SHOWN_MAX) {
-            lines.push(format!("{} {}", one.op(), one.object));
-            if let [Some(now), Some(then)] = one.values() {
-                lines.extend(differ::lines(Some(&now), Some(&then)));
-            }
-        }
-        if let more @ 1.. = self.differences.len().saturating_sub(SHOWN_MAX) {
-            lines.push(format!("… and {more} more"));
-        }
-        lines.join("\n")
     }
 }
 
+fn line(one: &Difference, has_title: bool) -> String {
+    let line = format!("{} {}", one.op(), one.object);
+    match has_title.then(|| one.values()) {
+        Some([Some(now), Some(then)]) => {
+            format!(
+                "{line}: {}",
+                title::with_flag(None, &one.object, &now, &then)
+            )
+        }
+        _ => line,
+    }
+}
+
+fn diff(one: &Difference) -> Option<String> {
+    let [Some(now), Some(then)] = one.values() else {
+        return None;
+    };
+    let all = differ::lines(Some(&now), Some(&then));
+    let mut lines = vec![format!("{} {}", one.op(), one.object)];
+    lines.extend(
+        all.iter()
+            .take(DIFF_LINES_MAX)
+            .map(|line| cut(line, LINE_CHARS_MAX)),
+    );
+    if let more @ 1.. = all.len().saturating_sub(DIFF_LINES_MAX) {
+        lines.push(format!("… and {}", counted(more, "more line")));
+    }
+    Some(fenced("diff", &lines.join("\n")) + "\n\n")
+}
+
 fn table(flag: &FlagMovers) -> String {
-    let mut text = format!("### {}\n", code(&flag.title));
+    let row = |cells: &[&String]| {
+        let cells = Vec::from_iter(cells.iter().map(|cell| code(cell)));
+        format!("| {} |\n", cells.join(" | "))
+    };
+    let mut text = format!("### {}\n\n", code(&flag.title));
     if !flag.groups.is_empty() {
-        text += "\n| Change | Share of group | Was | Now | Example |\n|---|---|---|---|---|\n";
+        text += "| Change | Share of group | Was | Now | Example |\n|---|---|---|---|---|\n";
+        for one in &flag.groups {
+            text += &row(&[&one.change, &one.share, &one.was, &one.now, &one.example]);
+        }
+        text += "\n";
     }
-    for group in &flag.groups {
-        let cells = [
-            &group.change,
-            &group.share,
-            &group.was,
-            &group.now,
-            &group.example,
-        ]
-        .map(|cell| code(cell));
-        text += &format!("| {} |\n", cells.join(" | "));
+    for subjects in flag.unreached.iter().flatten() {
+        text += &format!("{}\n\n", code(&subjects.title));
+        text += "| Result | Share of group | Decided by | Example |\n|---|---|---|---|\n";
+        for one in &subjects.groups {
+            text += &row(&[&one.result, &one.share, &one.by, &one.example]);
+        }
+        // A command would be a manual change, so the remedy is an edit of the file.
+        if let Some(position) = subjects.move_to {
+            text += &format!("\nTo reach them, move the rule to position {position}.\n");
+        }
+        text += "\n";
     }
-    (text + &bullets(&flag.notes)).trim_end().into()
+    text.extend(flag.notes.iter().map(|note| bullet(note)));
+    format!("{}\n\n", text.trim_end())
 }

@@ -82,7 +82,7 @@ fn edit(wish: Wish, record: &Record) -> Step {
     let name = |audience| rule_name(audience, record);
     let split = |variant: Variant, percent: u8| Split {
         percentages: [(VARIANTS[variant as usize].into(), percent.into())].into(),
-        bucket_by: None,
+        bucket_by: record.bucket_by.map(Into::into),
     };
     Step::Edit(match wish {
         Wish::Percent(rule, variant, percent) => Edit::Rollout {
@@ -126,6 +126,7 @@ fn ramp(plan: Plan, record: &Record) -> Value {
     json!({
         "steps": plan.steps,
         "every_seconds": 60,
+        "bucket_by": record.bucket_by,
         "variant": VARIANTS[plan.variant as usize],
         "metric": plan.is_guarded.then_some("m"),
         "rule": plan.rule.map(|audience| rule_name(audience, record)),
@@ -241,6 +242,19 @@ impl Cluster {
             Command::StopExperiment => world.take(here, &Step::StopExperiment { ship: false }),
             Command::Ship => world.take(here, &Step::StopExperiment { ship: true }),
             Command::Promote => world.take(here, &Step::Promote),
+            Command::CopyRule(audience) => {
+                let position = record.other().served().position(audience)? + 1;
+                let copy = api::TargetingEdit::copy_rule(
+                    ENVIRONMENTS[1 - record.here],
+                    &position.to_string(),
+                );
+                let edit = build!(api::FlagEdit {
+                    environment: here.into(),
+                    flag: FLAG.into(),
+                    edits: vec![copy]
+                });
+                world.save(world.editor().edit(&edit).ok()?)
+            }
             Command::SwitchEnvironment => Some(Done::default()),
             Command::Duplicate => {
                 let edit = build!(api::DuplicateEdit {

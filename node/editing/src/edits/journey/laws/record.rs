@@ -106,6 +106,8 @@ pub(super) struct Response {
 #[derive(Clone)]
 pub(super) struct Record {
     pub(super) variants: usize,
+    /// The attribute that every split is asked to hash.
+    pub(super) bucket_by: Option<&'static str>,
     /// The index of the current environment.
     pub(super) here: usize,
     environments: [EnvironmentRecord; 2],
@@ -347,6 +349,7 @@ impl Record {
         };
         Self {
             variants,
+            bucket_by: None,
             here: 0,
             environments: [environment.clone(), environment],
             rollouts: Vec::new(),
@@ -359,6 +362,10 @@ impl Record {
 
     pub(super) fn now(&self) -> &Situation {
         &self.environment().now
+    }
+
+    pub(super) fn other(&self) -> &Situation {
+        &self.environments[1 - self.here].now
     }
 
     pub(super) fn has_stored_salts(&self) -> bool {
@@ -400,6 +407,17 @@ impl Record {
             Command::Edit(wish) => now.can_grant(wish),
             Command::Later(_, wish) => waiting.is_none() && now.can_grant(wish),
             Command::Land => waiting.is_some(),
+            Command::CopyRule(audience) => {
+                self.other().asked.rule(audience).is_some_and(|copied| {
+                    // The rule without an id is known by its conditions, and the record has room for only one.
+                    let is_known = |own: AskedRule| {
+                        audience == Audience::Germany || own.is_wide == copied.is_wide
+                    };
+                    now.rollout.is_none()
+                        && self.other().rollout.is_none()
+                        && now.asked.rule(audience).is_none_or(is_known)
+                })
+            }
             Command::StartRollout(plan) => {
                 plan.rule.is_none_or(|one| now.asked.rule(one).is_some())
             }
@@ -419,6 +437,7 @@ impl Record {
         let environment = self.environment();
         match command {
             Command::Enable | Command::Disable | Command::Hold | Command::Duplicate => true,
+            Command::CopyRule(_) => true,
             Command::Cancel | Command::RollBack | Command::Keep | Command::StopExperiment => true,
             Command::Edit(_) | Command::Later(..) => environment.now.rollout.is_none(),
             Command::Land => environment.waiting.as_ref().unwrap().is_undisturbed(),
@@ -526,6 +545,13 @@ impl Record {
                 copy.experiment = now.asked.experiment;
                 now.asked = copy;
                 now.stage = Stage::Configured;
+            }
+            Command::CopyRule(audience) => {
+                let copy = self.other().asked.rule(audience).unwrap();
+                match now.asked.position(audience) {
+                    Some(at) => now.asked.rules[at] = copy,
+                    None => now.asked.rules.push(copy),
+                }
             }
             Command::Undo(back) => self.undo(now, self.entry(back), response)?,
             Command::UndoSince(back) => self.undo_since(now, &self.entry(back).before, response),

@@ -14,6 +14,7 @@ use super::record::{Asked, Shares, Stage, only};
 use super::{Audience, Command, Journey, Stop, Variant, Wish};
 use crate::edits::journey::world::{ENVIRONMENTS, FLAG};
 use crate::lint::Objects;
+use crate::splits::shared_attribute;
 
 const GROUP_SIZE: usize = 500;
 
@@ -31,8 +32,9 @@ static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
             Some(at) => vec![CUSTOMERS[at].to_owned()],
             None => Vec::from_iter((0..GROUP_SIZE).map(|n| format!("user-{n}"))),
         };
-        let subject = |key| {
-            Subject::new(key)
+        let subject = |key: String| {
+            Subject::new(key.clone())
+                .with("org", format!("org of {key}"))
                 .with("country", country)
                 .with("plan", plan)
         };
@@ -126,7 +128,42 @@ pub(super) fn check(command: Command, before: &Journey, after: &Journey) -> Resu
             "E2: keeping a rollout moved subjects".into(),
         ));
     }
+    check_attribute(command, before, after)?;
     check_raise(command, before, after)
+}
+
+/// Changing a percentage never makes a flag forget what it splits by, and at 100% the attribute does not matter.
+fn check_attribute(command: Command, before: &Journey, after: &Journey) -> Result<(), Stop> {
+    let environment = ENVIRONMENTS[after.record.here];
+    let attribute =
+        |journey: &Journey| shared_attribute(&journey.cluster.world.policy(environment)?);
+    let changes_share = matches!(
+        command,
+        Command::Edit(Wish::Percent(..) | Wish::AddRule(..))
+            | Command::StartRollout(_)
+            | Command::Advance
+            | Command::Keep
+    );
+    if changes_share && attribute(before).is_some() && attribute(after) != attribute(before) {
+        return Err(Stop::Violation(
+            "E2: the flag forgot what it splits by".into(),
+        ));
+    }
+    let expected = GROUPS[0].expected(&after.record.now().served(), after.record.variants);
+    let Some(only) = expected.iter().position(|share| *share == 100.0) else {
+        return Ok(());
+    };
+    // These subjects have no attributes.
+    if after.record.bucket_by.is_some() {
+        let results = after.cluster.world.results(environment);
+        let got = results["anonymous-0"].as_deref().unwrap_or("off");
+        if got != VARIANTS[only] {
+            return Err(Stop::Violation(format!(
+                "E1: without an org, {got} instead of {expected:?}"
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// A share of none or all is exact. Any other may be off by four standard deviations, which is at most 9 points.
@@ -179,7 +216,7 @@ fn check_raise(command: Command, before: &Journey, after: &Journey) -> Result<()
         };
         let sets_share = match command {
             Command::Edit(Wish::Percent(..)) | Command::StartRollout(_) | Command::Advance => true,
-            Command::Edit(Wish::AddRule(..)) => !is_in_both,
+            Command::Edit(Wish::AddRule(..)) | Command::CopyRule(_) => !is_in_both,
             Command::Promote => !is_in_both && (has_rule(&new) || !has_rule(&old)),
             _ => false,
         };

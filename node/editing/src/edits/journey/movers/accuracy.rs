@@ -29,6 +29,16 @@ struct Author {
     random: StdRng,
     variants: Vec<String>,
     has_segment: bool,
+    /// Whether it also writes lists of 5,000 values and future times.
+    has_lists: bool,
+}
+
+/// A list has 5,000 consecutive ids. So two of them share none, one, or all but one.
+const LIST_STARTS: [usize; 4] = [0, 1, 4_999, 9_998];
+const LIST_LEN: usize = 5_000;
+
+fn tenant(n: usize) -> Value {
+    format!("t{n}").into()
 }
 
 impl Author {
@@ -38,7 +48,23 @@ impl Author {
     }
 
     fn clause(&mut self) -> Value {
-        let clause = match self.random.random_range(0..10) {
+        let clause = match self
+            .random
+            .random_range(0..if self.has_lists { 20 } else { 10 })
+        {
+            10..17 => {
+                let start = *LIST_STARTS.choose(&mut self.random).unwrap();
+                clause(
+                    "tenant",
+                    "in",
+                    (start..start + LIST_LEN).map(tenant).collect(),
+                )
+            }
+            17..20 => {
+                let op = *["after", "before"].choose(&mut self.random).unwrap();
+                let year = 2_030 + 10 * self.random.random_range(0..2);
+                clause("$now", op, json!([format!("{year}-01-01T00:00:00Z")]))
+            }
             0..3 => clause("country", "in", self.some(&["DE", "FR", "US", "AT"])),
             3 => clause(
                 "seats",
@@ -106,8 +132,11 @@ impl Author {
         let [at, other] = [(); 2].map(|()| self.random.random_range(0..rules.len().max(1)));
         match self
             .random
-            .random_range(0..if rules.is_empty() { 5 } else { 13 })
+            .random_range(0..if rules.is_empty() { 5 } else { 16 })
         {
+            13.. => {
+                rules.push(json!({"when": self.when(), "serve": {"variant": self.variants.last()}}))
+            }
             0 => policy["default"] = self.serve(),
             1 => {
                 policy["targets"] =
@@ -184,6 +213,20 @@ impl Domain {
         if let Some((name, op)) = part["attribute"].as_str().zip(part["op"].as_str()) {
             let mut values = Vec::from_iter(items("values"));
             match (op, values.first().cloned().unwrap_or_default()) {
+                // Only at the end of a list can two neighbors be in different lists.
+                _ if values.len() >= LIST_LEN => {
+                    values.retain(|value| value == "IT");
+                    let ends = LIST_STARTS
+                        .into_iter()
+                        .flat_map(|start| [start, start + 1, start + LIST_LEN]);
+                    values.extend(ends.map(tenant));
+                }
+                // The past does not come back.
+                _ if name == "$now" => {
+                    values = [2_035, 2_045]
+                        .map(|year| format!("{year}-01-01T00:00:00Z").into())
+                        .into()
+                }
                 ("before" | "after", _) => {
                     values.extend(["1990-01-01T00:00:00Z", "2090-01-01T00:00:00Z"].map(Value::from))
                 }
@@ -241,7 +284,9 @@ struct Tally {
     moving: usize,
     sampled: usize,
     examples: usize,
-    /// The seeds of the edits whose review lacks a direction.
+    /// The edits with a blocking rule that misses some of its subjects.
+    incomplete: usize,
+    /// The seeds of the edits whose review lacks a direction or an unreached group.
     missed: Vec<u64>,
 }
 
@@ -284,7 +329,7 @@ impl Tally {
             all.min(COMBINATIONS_MAX * keys)
         };
         let mut random = StdRng::seed_from_u64(seed);
-        let subjects = (0..count).map(|n| {
+        let subjects = Vec::from_iter((0..count).map(|n| {
             domain.subject(
                 if count < all {
                     random.random_range(0..all)
@@ -293,28 +338,22 @@ impl Tally {
                 },
                 n,
             )
-        });
+        }));
         let mut directions = BTreeSet::new();
         directions.extend(
             subjects
-                .map(|subject| variants(&subject))
+                .iter()
+                .map(variants)
                 .filter(|[old, new]| old != new),
         );
         self.edits += 1;
         self.sampled += usize::from(count < all);
         self.moving += usize::from(!directions.is_empty());
 
-        let reviewed = review(before, write, WORK_MAX)
-            .flags
-            .into_iter()
-            .filter(|one| one.flag == flag && !one.if_enabled);
-        for group in reviewed.flat_map(|one| one.groups) {
-            let key = group.subject["subject_key"].as_str().unwrap();
-            let actual = variants(
-                &Subject::from_json(key, group.subject["attributes"].as_object().unwrap())
-                    .unwrap()
-                    .at(0),
-            );
+        let mut reviewed = review(before, write, WORK_MAX).flags;
+        reviewed.retain(|one| one.flag == flag && !one.if_enabled);
+        for group in reviewed.iter().flat_map(|one| &one.groups) {
+            let actual = variants(&subject_of(&group.subject));
             assert_eq!(
                 actual,
                 [group.before.as_deref(), group.after.as_deref()],
@@ -323,16 +362,76 @@ impl Tally {
             directions.remove(&actual);
             self.examples += 1;
         }
-        self.missed.extend((!directions.is_empty()).then_some(seed));
+        let mut is_missed = !directions.is_empty();
+        let unreached = Vec::from_iter(
+            reviewed
+                .iter()
+                .flat_map(|one| one.unreached.iter().flatten()),
+        );
+        let policy = ObjectId::policy(here.clone(), flag);
+        let [old, new] = [before, &after].map(|world| stored::value(&world.machine, &policy));
+        let parent = stored::value(&after.machine, &ObjectId::policy(here.clone(), "parent"));
+        // A flag that is off is reviewed as if it were on, which these snapshots are not.
+        let is_served =
+            new["enabled"] == true && (new["prerequisites"].is_null() || parent["enabled"] == true);
+        let rules = new["rules"].as_array().filter(|_| is_served);
+        for (at, rule) in rules.into_iter().flatten().enumerate() {
+            let named = unreached.iter().find(|one| one.rule == Some(at + 1));
+            let is_new = !old["rules"]
+                .as_array()
+                .is_some_and(|rules| rules.contains(rule));
+            let blocks = is_new && flag == FLAG && rule["serve"]["variant"] == "off";
+            if named.is_none() && !blocks {
+                continue;
+            }
+            // With this rule alone, the evaluator says who matches it.
+            let mut alone = after.clone();
+            let only = with(
+                with(new.clone(), "rules", json!([rule])),
+                "targets",
+                json!([]),
+            );
+            alone.commit(vec![put(policy.clone(), only)]).unwrap();
+            let alone = Snapshot::load(&alone.machine.config_snapshot(&here).unwrap()).unwrap();
+            let is_unreached = |subject: &Subject| {
+                let rule_of = |snapshot: &Snapshot| {
+                    snapshot.decide_unreported(flag, subject, &|| None).rule()
+                };
+                rule_of(&alone) == Some(0) && rule_of(&snapshots[1]) != Some(at as u32)
+            };
+            for group in named.iter().flat_map(|one| &one.groups) {
+                let subject = subject_of(&group.subject);
+                assert!(is_unreached(&subject), "seed {seed}: {group:?}");
+                assert_eq!(
+                    variants(&subject)[1],
+                    group.variant.as_deref(),
+                    "seed {seed}"
+                );
+                self.examples += 1;
+            }
+            let keeps_it =
+                |subject: &Subject| is_unreached(subject) && variants(subject)[1] == Some("on");
+            if blocks && subjects.iter().any(keeps_it) {
+                self.incomplete += 1;
+                is_missed |= named.is_none();
+            }
+        }
+        self.missed.extend(is_missed.then_some(seed));
     }
 
     fn check(&self, missed_percent_max: usize) {
         eprintln!("{self:?}");
         assert!(
             self.moving * 3 > self.edits
-                && self.missed.len() * 100 <= self.moving * missed_percent_max
+                && self.missed.len() * 100 <= self.edits * missed_percent_max
         );
     }
+}
+
+fn subject_of(request: &Value) -> Subject {
+    let key = request["subject_key"].as_str().unwrap();
+    let attributes = request["attributes"].as_object().unwrap();
+    Subject::from_json(key, attributes).unwrap().at(0)
 }
 
 fn ordinary(seeds: Range<u64>, keys: usize) -> Tally {
@@ -342,6 +441,7 @@ fn ordinary(seeds: Range<u64>, keys: usize) -> Tally {
             random: StdRng::seed_from_u64(seed),
             variants: vec!["on".into(), "off".into()],
             has_segment: true,
+            has_lists: seed % 4 == 0,
         };
         let mut writes = other_flag("parent", author.policy(1));
         let mut policy = author.policy(4);
@@ -406,6 +506,7 @@ fn imported(folder: &Path, mut seed: u64, keys: usize) -> Tally {
                 random: StdRng::seed_from_u64(seed),
                 variants,
                 has_segment: false,
+                has_lists: false,
             };
             let value = author.edit(stored::value(&world.machine, &object));
             tally.judge(&world, key, (object, value), seed, keys);
@@ -420,7 +521,9 @@ fn own_samples() -> PathBuf {
 
 #[test]
 fn reviews_of_ordinary_edits_find_every_direction_and_true_examples() {
-    ordinary(0..60, 1).check(2);
+    let tally = ordinary(0..60, 1);
+    tally.check(2);
+    assert!(tally.incomplete > 0);
 }
 
 #[test]
@@ -434,6 +537,8 @@ fn reviews_of_imported_flags_do_too() {
 fn reviews_of_many_edits_rarely_miss_a_direction() {
     let first = std::env::var("PENNON_SEED").map_or(0, |seed| seed.parse().unwrap());
     let folder = std::env::var_os("PENNON_IMPORTS").map_or_else(own_samples, PathBuf::from);
-    imported(&folder, first, 20).check(5);
-    ordinary(first..first + 2_100, 20).check(2);
+    imported(&folder, first, 20).check(1);
+    let tally = ordinary(first..first + 2_100, 20);
+    tally.check(1);
+    assert!(tally.incomplete >= 50);
 }

@@ -10,8 +10,8 @@ use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{Obstacle, PendingChange, PendingState};
 use serde_json::{Value, json};
 
-use crate::commands::objects::lists::print_rows;
-use crate::failure::{Exit, Failure};
+use crate::commands::lists::print_rows;
+use crate::failure::Failure;
 use crate::output::differ::print_diff;
 use crate::output::terminal::{Cell, Paint, object_name, shown};
 use crate::output::warnings;
@@ -68,7 +68,7 @@ fn status(change: &PendingChange) -> String {
     }
 }
 
-/// What the guards see now, unless the rollout is over or the node is too old to say.
+/// What the guards see now, unless the rollout is over.
 async fn guards(
     asking: &Asking,
     id: &str,
@@ -82,10 +82,9 @@ async fn guards(
     {
         return Ok(None);
     }
-    match asking.call(ops::ReadGuards::new(id)).await {
-        Err(failure) if failure.exit() == Exit::NotFound => Ok(None),
-        found => Ok(Some(found?.into_inner())),
-    }
+    Ok(Some(
+        asking.call(ops::ReadGuards::new(id)).await?.into_inner(),
+    ))
 }
 
 /// Why it stands where it does.
@@ -130,7 +129,7 @@ pub(super) async fn list(
             .terminal
             .value(&json!({"items": Vec::from_iter(found.iter().map(|(object, _)| object))}));
     }
-    // Only the node has the flags' values at hand. An old one has no agenda, and then titles name variants.
+    // Only the node has the flags' values at hand. Without its agenda, titles name variants.
     let agenda = asking.call(ops::GetAgenda::new()).await;
     let items = agenda
         .into_iter()
@@ -194,7 +193,7 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         .diffs
         .iter()
         .try_for_each(|diff| print_diff(terminal, &object_name(&diff.object), &diff.lines))?;
-    crate::commands::review::print_effects(terminal, review.movers.as_ref(), &review.effects)?;
+    crate::output::review::print_effects(terminal, review.movers.as_ref(), &review.effects)?;
     if !review.differences.is_empty() {
         terminal.line("\nThis differs from what it showed:")?;
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use pennon_client::admin::Response;
 use pennon_client::api::{
-    Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Token, ops,
+    Application, Environment, FlagConfig, FlagDescription, Object, ObjectName, Origin, Token, ops,
 };
 use pennon_editing::edits::list;
 use pennon_editing::present::{diff, words};
@@ -16,12 +16,12 @@ use pennon_raft_store::values::{AlertRecord, ExperimentConfig, KillSwitch, Ramp}
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use crate::commands::change_sets::id_of;
-use crate::commands::edit::document;
 use crate::failure::Failure;
 use crate::output::terminal::{Cell, Paint, cut, or_dash};
 use crate::remote::connection::{Asking, decode, objects, unexpected};
 use crate::remote::describe;
+use crate::remote::documents::document;
+use crate::remote::documents::id_of;
 use pennon_editing::compact::Compact;
 
 /// The longest description or value shown in a table, in characters.
@@ -299,7 +299,7 @@ pub(crate) async fn history(
             line.version.to_string().into(),
             or_dash(line.previous_version).into(),
             Cell::painted(moment(&line.origin.updated_at), Paint::Dim),
-            crate::commands::audit::who(&line.origin).into(),
+            who(&line.origin).into(),
             line.origin.reason.unwrap_or_default().into(),
             value,
         ]
@@ -408,6 +408,16 @@ pub(crate) fn token_roles(token: &Token) -> Vec<String> {
         "*" => role.to_string(),
         _ => format!("{role} in {name}"),
     }))
+}
+
+/// The actor with the approval. It is in this column because nobody can write it there, unlike in a reason.
+pub(crate) fn who(origin: &Origin) -> String {
+    let actor = &origin.updated_by;
+    match (&origin.approved_by, origin.is_override) {
+        (Some(admin), Some(true)) => format!("{actor}, override by {admin}"),
+        (Some(approver), _) => format!("{actor}, approved by {approver}"),
+        (None, _) => actor.clone(),
+    }
 }
 
 fn updated(item: &Object) -> Cell {
