@@ -11,6 +11,7 @@ use pennon_editing::live::gate::{Gate, Objection};
 use pennon_editing::time::moment;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::commands::edit::node_0_6::without_future;
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
 use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
@@ -161,7 +162,8 @@ impl LiveArgs {
                         .live()
                         .future(self.include_future),
                 )
-                .await?
+                .await
+                .map_err(without_future)?
                 .into_inner();
             let known = first_lifts.get_or_init(|| preview.warnings.clone());
             if let Some(lift) = preview.warnings.iter().find(|lift| !known.contains(lift)) {
@@ -186,7 +188,8 @@ impl LiveArgs {
                 .question(
                     ops::ReviewPendingLive::new(id).future(self.include_future.then_some(true)),
                 )
-                .await?
+                .await
+                .map_err(without_future)?
                 .into_inner())
         };
         self.run(asking, asks, poll).await.map(drop)

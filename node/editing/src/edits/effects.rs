@@ -44,14 +44,15 @@ pub(crate) fn affected<'a>(
 }
 
 impl Editor {
-    /// Adds the effects of a change at a time. `views` are the states before and after, and `notes` gives more for a policy.
+    /// Adds the effects of a change at a time. `views` are the states before and after.
+    /// `adapt` completes the entry of a policy.
     pub(crate) fn compare(
         &self,
         preview: &mut Preview,
         views: [&Machine; 2],
         mut flags: Vec<(&EnvironmentKey, &StateKey)>,
         at_ms: u64,
-        notes: impl Fn(&ObjectId) -> Vec<String>,
+        adapt: impl Fn(&ObjectId, &mut FlagMovers),
     ) {
         let policy = |environment: &EnvironmentKey, key: &StateKey| {
             ObjectId::policy(environment.clone(), key.key())
@@ -97,11 +98,8 @@ impl Editor {
                 abridged += usize::from(found.is_abridged);
                 entries = found.entries;
                 warnings.extend(found.warnings);
-                entries[0].notes.extend(
-                    status_change(views, &policy)
-                        .into_iter()
-                        .chain(notes(&policy)),
-                );
+                entries[0].notes.extend(status_change(views, &policy));
+                adapt(&policy, &mut entries[0]);
             }
             if at < EFFECTS_MAX {
                 preview

@@ -159,7 +159,9 @@ impl Examined {
                 &example.subject,
                 evaluations_max / GROUPS_MAX as u64,
             );
-            if group[0].place == Place::Target && comparison.moves(&group) {
+            // Removing a target also affects it where the rule's conditions do not hold, such as in another country.
+            let is_key_enough = example.subject.values().next().is_none();
+            if group[0].place == Place::Target && comparison.moves(&group) && is_key_enough {
                 let keys = Vec::from_iter(size.keys.iter().map(String::as_str));
                 commands
                     .extend(target_command(key.key(), &keys, None).filter(|_| !keys.is_empty()));
@@ -195,13 +197,15 @@ impl<'a> Compared<'_, 'a> {
             let is_new = !old_rules
                 .iter()
                 .any(|old| old.when == rule.when && old.serve == rule.serve);
+            // Taking a rule to 0% ends a promotion. It is not meant to take the feature from those who have it otherwise.
+            let is_added = !old_rules.iter().any(|old| old.when == rule.when);
             let blocks = rule.serve.variants().all(|variant| is_off(flag, variant));
             // An edited rule can move subjects away from itself, so only an added one is judged by who arrives.
             let is_idle = self.destinations.is_empty()
                 || policy.rules.len() > old_rules.len()
                     && !self.destinations.contains(&Place::Rule(at));
             let changed_members = match self.changed_segments(rule) {
-                _ if is_new && (blocks || is_idle) => None,
+                _ if is_added && blocks || is_new && is_idle && !blocks => None,
                 segments if blocks && !segments.is_empty() => self.changed_members(&segments),
                 _ => continue,
             };

@@ -46,6 +46,8 @@ pub fn lines(flag: &FlagMovers, width_max: usize) -> Vec<String> {
                 .iter()
                 .map(|command| format!("  To reach them, then run: {command}")),
         );
+        let position = subjects.move_to.filter(|_| subjects.commands.is_empty());
+        lines.extend(position.map(|at| format!("  To reach them, put the rule at position {at}.")));
     }
     lines.extend_from_slice(&flag.notes);
     lines

@@ -107,6 +107,47 @@ fn apply_lists_its_cancellations_and_keep_pending_prevents_them() {
 }
 
 #[test]
+fn a_trial_cannot_be_moved_past_its_end() {
+    let site = Site::new();
+    site.all(&["segment add trial ada -e prod"]);
+    for [begin, finish, other] in [
+        [
+            "flag target f c3 --serve on",
+            "flag target f c3 --remove",
+            "flag target f c4 --serve on",
+        ],
+        [
+            "segment add trial c3",
+            "segment remove trial c3",
+            "segment add trial c4",
+        ],
+    ] {
+        let start = schedule(&site, &format!("{begin} -e prod --at +2d"));
+        let end = schedule(&site, &format!("{finish} -e prod --at +5d"));
+        site.run(&format!("pending move {start} --at +7d"))
+            .complains(&format!("cannot pass {end}"));
+        site.run(&format!("pending move {end} --at +1d"))
+            .complains(&format!("cannot pass {start}"));
+        let other = schedule(&site, &format!("{other} -e prod --at +6d"));
+        site.all(&[&format!("pending move {other} --at +1d")]);
+    }
+}
+
+#[test]
+fn a_scheduled_rule_gets_a_position_instead_of_a_command_that_acts_now() {
+    let site = Site::new();
+    let add = |options: &str, when| {
+        let line = format!("rule add f -e prod --yes {options} --when");
+        site.node.run_with(&line, &[when])
+    };
+    add("--serve on", "plan in pro").exits(0);
+    add("--serve off --dry-run", "country in FR").prints("pennon rule move f 2 --to 1");
+    let run = add("--serve off --dry-run --at +1d", "country in FR");
+    let run = run.exits(0).prints("put the rule at position 1");
+    assert!(!run.out.contains("rule move"), "{}", run.out);
+}
+
+#[test]
 fn a_sale_cannot_be_moved_past_its_end() {
     let site = Site::new();
     site.all(&["flag create sale"]);

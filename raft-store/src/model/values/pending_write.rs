@@ -236,6 +236,36 @@ impl PendingWrite {
         }
     }
 
+    /// Whether it and another write of its object decide the same thing differently, so that the later one wins.
+    pub(crate) fn opposes(&self, other: &Self) -> bool {
+        let [own, others] = [self, other].map(Self::subjects);
+        let differs = |(key, result)| others.get(key).is_some_and(|other| other != result);
+        self.enables() && other.only_disables()
+            || self.only_disables() && other.enables()
+            || own.iter().any(differs)
+    }
+
+    /// The subject keys that it names, each with the action on that member or the variant of that target.
+    fn subjects(&self) -> BTreeMap<String, Option<String>> {
+        if self.op == PendingOp::Members {
+            let action = self.value["action"].as_str().map(String::from);
+            let ids = Vec::<String>::deserialize(&self.value["ids"]).unwrap_or_default();
+            return ids.into_iter().map(|id| (id, action.clone())).collect();
+        }
+        let [before, after] = self.policies().map(|policy| {
+            let mut variants = BTreeMap::new();
+            for target in policy.into_iter().flat_map(|policy| policy.targets) {
+                let keys = target.subjects.into_iter();
+                variants.extend(keys.map(|key| (key, target.variant.clone())));
+            }
+            variants
+        });
+        let keys = before.keys().chain(after.keys());
+        keys.filter(|key| before.get(*key) != after.get(*key))
+            .map(|key| (key.clone(), after.get(key).cloned()))
+            .collect()
+    }
+
     /// Whether it can turn a flag on.
     pub fn enables(&self) -> bool {
         match (self.op, self.policies()) {

@@ -16,7 +16,7 @@ impl Transition<'_> {
         }
         if let Some(key) = self.opposite_between(at_ms) {
             return Err(self.blocked(format!(
-                "cannot pass {key}, which switches the flag back; move or cancel that first"
+                "cannot pass {key}, which takes it back; move or cancel that first"
             )));
         }
         let time = |ms: u64| jiff::Timestamp::from_second((ms / 1_000) as i64).unwrap_or_default();
@@ -56,20 +56,17 @@ impl Transition<'_> {
         }
     }
 
-    /// A disable that an enable would pass on its way to a time, or the reverse. A sale would then never end.
+    /// A change with the opposite effect that this one would pass on its way to a time. A sale or a trial would then never end.
     fn opposite_between(&self, at_ms: u64) -> Option<String> {
         let from_ms = self.change.at_ms?;
         let passed = from_ms.min(at_ms)..=from_ms.max(at_ms);
         self.change.writes.iter().find_map(|own| {
-            let policy = own.object()?;
-            let (key, _) = self.draft.machine.pending_on(&policy).find(|(_, other)| {
-                let mut writes = other.writes.iter().filter(|write| write.is_of(&policy));
+            let object = own.object()?;
+            let (key, _) = self.draft.machine.pending_on(&object).find(|(_, other)| {
+                let mut writes = other.writes.iter().filter(|write| write.is_of(&object));
                 other.step == 0
                     && other.at_ms.is_some_and(|ms| passed.contains(&ms))
-                    && writes.any(|write| {
-                        own.enables() && write.only_disables()
-                            || own.only_disables() && write.enables()
-                    })
+                    && writes.any(|write| own.opposes(write))
             })?;
             Some(key.to_string())
         })

@@ -16,6 +16,19 @@ pub(super) fn is_unknown_field(failure: &Failure) -> bool {
     failure.is(Code::Validation) && failure.refusal().detail.contains("unknown field")
 }
 
+pub(crate) fn too_old(what: &str) -> Failure {
+    Failure::other(format!("{what} needs a node of release 0.7.0 or later"))
+        .hint("Put an upgraded node first in --url. To find one: pennon cluster status")
+}
+
+/// Rewords the refusal of the parameter `future`.
+pub(crate) fn without_future(failure: Failure) -> Failure {
+    match failure.text().contains("future: unknown query parameter") {
+        true => too_old("--include-future"),
+        false => failure,
+    }
+}
+
 /// Previews an edit that waits as if it were applied now, and adapts the result.
 pub(super) async fn preview(
     asking: &Asking,
@@ -28,12 +41,7 @@ pub(super) async fn preview(
         edit.at.clone_from(&at);
     }
     let response = match asking.question(ops::PreviewChanges::new(&plain)).await {
-        Err(failure) if is_unknown_field(&failure) => {
-            let hint = "Put an upgraded node first in --url. To find one: pennon cluster status";
-            return Err(
-                Failure::other("this command needs a node of release 0.7.0 or later").hint(hint),
-            );
-        }
+        Err(failure) if is_unknown_field(&failure) => return Err(too_old("this command")),
         response => response?,
     };
     // Members are added or removed whatever the segment has by then. Only a put can set a project.

@@ -17,7 +17,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean}} Action */
+/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;

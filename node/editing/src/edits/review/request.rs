@@ -104,26 +104,30 @@ impl Editor {
     pub fn add_pending_effects(&self, preview: &mut api::Preview, review: &Review<'_>) {
         let change = review.change;
         let own = BTreeSet::from_iter(change.objects());
-        let notes = |policy: &ObjectId| {
-            let mut inputs = policy
-                .environment()
-                .into_iter()
-                .flat_map(|key| stored::inputs(review.view, key, policy.key()));
-            let moving = inputs.find(|object| {
-                !own.contains(object) && review.view.pending_on(object).next().is_some()
-            });
-            let mut notes =
-                Vec::from_iter(moving.map(|object| {
+        let adapt =
+            |policy: &ObjectId, entry: &mut api::FlagMovers| {
+                // A command would act on today's policy, in which the rule's position is another rule's.
+                for subjects in entry.unreached.iter_mut().flatten() {
+                    subjects.commands.clear();
+                }
+                let mut inputs = policy
+                    .environment()
+                    .into_iter()
+                    .flat_map(|key| stored::inputs(review.view, key, policy.key()));
+                let moving = inputs.find(|object| {
+                    !own.contains(object) && review.view.pending_on(object).next().is_some()
+                });
+                let notes = &mut entry.notes;
+                notes.extend(moving.map(|object| {
                     format!("these figures ignore the pending changes of the {object}")
                 }));
-            notes.extend(
-                change
-                    .rollout
-                    .as_ref()
-                    .map(|_| "this is only the first step of the rollout".into()),
-            );
-            notes
-        };
+                notes.extend(
+                    change
+                        .rollout
+                        .as_ref()
+                        .map(|_| "this is only the first step of the rollout".into()),
+                );
+            };
         let [earlier, own] = self.plan_steps(review);
         for environment in BTreeSet::from_iter(own.compiled.iter().map(|one| &one.environment)) {
             add_if_protected(preview, review.view, environment.as_str());
@@ -134,7 +138,7 @@ impl Editor {
             [&earlier.state, &own.state],
             effects::affected(&own.state, own.compiled.iter()),
             at_ms,
-            notes,
+            adapt,
         );
         // A rollout moves subjects between its rule and the default, so the share within either misleads.
         if change.rollout.is_some() {
@@ -429,7 +433,7 @@ impl Editor {
             }
         });
         let flags = effects::affected(after, changed);
-        self.compare(preview, [before, after], flags, self.now_ms, |_| Vec::new());
+        self.compare(preview, [before, after], flags, self.now_ms, |_, _| ());
     }
 
     /// Adds the new state of a pending change and, while it is open, what it will do.

@@ -82,6 +82,22 @@ fn an_edit_of_another_rule_does_not_repeat_the_warning() {
 }
 
 #[test]
+fn a_rule_that_is_taken_to_zero_excludes_nobody() {
+    let with_share = |percent| own(policy(&[(&[pro()], 100.0), (&[french()], percent)], 0.0));
+    check(vec![with_share(80.0)], with_share(0.0), &[], false);
+}
+
+#[test]
+fn a_blocked_country_does_not_advise_removing_targets_everywhere() {
+    check(
+        vec![own(targeting(policy(&[], 0.0), &["ada"]))],
+        own(targeting(policy(&[(&[french()], 0.0)], 0.0), &["ada"])),
+        &["keep it | up to 1 subject | individual target | key=ada country=FR"],
+        true,
+    );
+}
+
+#[test]
 fn a_blocked_segment_names_its_targeted_members() {
     let members = segment(json!({"included": ["ada", "bob"]}));
     let blocked = policy(&[(&[in_segment("beta")], 0.0)], 0.0);
