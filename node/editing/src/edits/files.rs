@@ -57,7 +57,7 @@ pub enum Cause {
     Unknown,
     /// With the change that turned the flag off, if the history has that.
     KillSwitch(KillSwitch, Option<Box<HistoryLine>>),
-    /// The flag would be enabled without the rest of its commit.
+    /// Another part of the policy is in conflict, and half of an edit can serve what neither side said.
     Incomplete,
 }
 
@@ -150,20 +150,24 @@ impl Past {
             }
             set_field(&mut merged.value, name, result);
         }
-        if object.stored_kind() == Kind::Policy
-            && current[ENABLED] == false
+        if object.stored_kind() != Kind::Policy {
+            return merged;
+        }
+        let is_split = merged.has_conflict();
+        // A disable without a record counts as a kill switch too, even if it restored what the file had.
+        if current[ENABLED] == false
             && merged.value[ENABLED] == true
+            && let Some(line) = self.last_change(ENABLED)
+            && !is_applied(&line.origin)
         {
-            // A disable without a record counts as a kill switch too, even if it restored what the file had.
-            match self
-                .last_change(ENABLED)
-                .filter(|line| !is_applied(&line.origin))
-            {
-                Some(line) => merged.keep(Some(ENABLED), Cause::Manual(line.clone().into()), true),
-                None if merged.has_conflict() => {
-                    merged.keep(Some(ENABLED), Cause::Incomplete, true)
+            merged.keep(Some(ENABLED), Cause::Manual(line.clone().into()), true);
+        }
+        if is_split {
+            let edited = merged.value.clone();
+            for name in differing(&edited, current) {
+                if name != ENABLED || edited[name] == true {
+                    merged.keep(Some(name), Cause::Incomplete, true);
                 }
-                None => {}
             }
         }
         merged
@@ -290,3 +294,6 @@ pub fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
         flag.note(Some("variants"), cause(), true);
     }
 }
+
+#[cfg(test)]
+mod tests;

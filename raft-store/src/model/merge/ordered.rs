@@ -64,6 +64,20 @@ impl<'a> Item<'a> {
         self.rule.as_ref().zip(other.rule.as_ref())
     }
 
+    /// Whether it may be an edit of an item of the base that was not recognized. A rule that tests other attributes, or
+    /// has another id and other conditions, is a new one.
+    fn may_rewrite(&self, old: &Self) -> bool {
+        let Some((new, was)) = self.rule.as_ref().zip(old.rule.as_ref()) else {
+            return !self.is_identified;
+        };
+        let is_tested = |a: &Clause| was.when.iter().any(|b| a.attribute == b.attribute);
+        let is_related = match self.id().and(old.id()) {
+            Some(_) => new.when == was.when,
+            None => new.when.is_empty() || was.when.is_empty() || new.when.iter().any(is_tested),
+        };
+        !self.is_identified && is_related
+    }
+
     fn has_same_conditions(&self, other: &Self) -> bool {
         self.comparable(other)
             .is_some_and(|(one, other)| one.when == other.when)
@@ -140,13 +154,28 @@ fn align<'a>(base: &[Item<'a>], values: &'a [Value]) -> Vec<Item<'a>> {
     side
 }
 
+/// A new rule that stands in the place of one that the other side removes is an addition, and no conflict.
+fn release_places(base: &[Item<'_>], side: &mut [Item<'_>], other: &[Item<'_>]) {
+    for item in side.iter_mut().filter(|item| !item.is_identified) {
+        let stays = |at: &usize| item.may_rewrite(&base[*at]) || position(other, *at).is_some();
+        item.origin = item.origin.filter(stays);
+    }
+}
+
 /// What becomes of an item of the base; null if it is removed. `None` on a conflict.
 fn merge_item(old: &Item<'_>, origin: usize, sides: [&[Item<'_>]; 2]) -> Option<Value> {
     let items = sides.map(|side| position(side, origin).map(|at| &side[at]));
     let [edited, current] = items.map(|item| item.map_or(&Value::Null, |item| item.value));
     match items {
         // One side may have rewritten and moved it, and then the removal would not happen.
-        [None, None] if sides.into_iter().flatten().any(|item| !item.is_identified) => None,
+        [None, None]
+            if sides
+                .into_iter()
+                .flatten()
+                .any(|item| item.may_rewrite(old)) =>
+        {
+            None
+        }
         [Some(one), Some(other)]
             if one.is_identified && other.is_identified && old.rule.is_some() =>
         {
@@ -161,14 +190,15 @@ fn merge_item(old: &Item<'_>, origin: usize, sides: [&[Item<'_>]; 2]) -> Option<
 /// `None` on a conflict.
 pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Option<Value> {
     let base = Vec::from_iter(base.iter().map(Item::new));
-    let [edited, current] = [edited, current].map(|side| align(&base, side));
+    let [mut edited, mut current] = [edited, current].map(|side| align(&base, side));
+    release_places(&base, &mut edited, &current);
+    release_places(&base, &mut current, &edited);
     let values = base
         .iter()
         .enumerate()
         .map(|(origin, old)| merge_item(old, origin, [&edited, &current]));
     let values: Vec<Value> = values.collect::<Option<_>>()?;
 
-    let [mut edited, mut current] = [edited, current];
     for side in [&mut edited, &mut current] {
         side.retain(|item| item.origin.is_none_or(|origin| !values[origin].is_null()));
     }

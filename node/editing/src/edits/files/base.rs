@@ -99,11 +99,9 @@ impl<'a> Base<'a> {
         }
         let known = Value::from(self.fields.clone());
         for name in &differing(before, after) | &differing(&known, after) {
-            let is_edited = before[name] != after[name];
             let next = match self.field(name) {
                 _ if marks.contains(&self.mark(json!([name]))) => None,
-                None if !is_edited => continue,
-                None => None,
+                None => continue,
                 Some(base) => {
                     let before = self.without_marked(name, base, &before[name], marks);
                     // The apply's edit on top of the base, or else its result without the manual changes.

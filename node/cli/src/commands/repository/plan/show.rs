@@ -21,7 +21,7 @@ pub(super) fn in_words(kept: &Kept) -> String {
         Cause::Unknown => "changed by an unknown actor (history no longer retained)".into(),
         Cause::KillSwitch(record, _) if kept.fields == ["enabled"] => return record.to_string(),
         Cause::KillSwitch(record, _) => record.to_string(),
-        Cause::Incomplete => "not enabled without the other edits in its file".into(),
+        Cause::Incomplete => "not applied without the other edits in its file".into(),
     };
     match kept.fields.is_empty() {
         true => cause,
