@@ -14,6 +14,7 @@
 //! written and the Writer's draft are all clones.
 
 mod application;
+mod applied_files;
 mod derived;
 mod downgrade;
 mod excerpt;
@@ -389,14 +390,17 @@ impl Machine {
         let mut results = unchanged;
         for write in writes {
             let previous = self.put_object(version, origin, &write);
-            changes.push(Change {
-                object: write.object.clone(),
-                version,
-                previous,
-                time_ms: self.time_ms,
-                origin: origin.clone(),
-                value: write.value,
-            });
+            // These records have no history, so no audit, webhook or undo meets them, and they displace no change.
+            if write.object.stored_kind() != Kind::AppliedFile {
+                changes.push(Change {
+                    object: write.object.clone(),
+                    version,
+                    previous,
+                    time_ms: self.time_ms,
+                    origin: origin.clone(),
+                    value: write.value,
+                });
+            }
             results.push(WriteResult {
                 object: write.object,
                 version,

@@ -13,6 +13,7 @@
 //!
 //! Left out: when a batch is closed, proposed and answered (the node's Writer).
 
+mod applied_files;
 mod approvals;
 mod binding;
 mod bounds;
@@ -28,6 +29,7 @@ mod metrics;
 mod pauses;
 mod pending;
 mod phases;
+mod previews;
 mod projects;
 mod reach;
 mod rebuilt;
@@ -406,6 +408,7 @@ impl Draft {
             }
             self.resolve(at as u32, asked, &mut decided)?;
         }
+        previews::update(self, &mut decided);
         if authority.pending.is_none() && request.onto.is_none() {
             displacement::update(&self.machine, &mut decided);
         }
@@ -419,6 +422,7 @@ impl Draft {
         kill_switches::update(self, request, authority, &mut decided)?;
         pauses::update(self, &mut decided)?;
         watermarks::update(self, &mut decided)?;
+        applied_files::update(self, request, &mut decided)?;
         tokens::make_room(&self.machine, self.time_ms, &mut decided);
         let mut next = self.machine.clone();
         for write in &decided.writes {
@@ -537,7 +541,8 @@ impl Draft {
                 let invalid = |faults| Refusal::Invalid { write: at, faults };
                 Some(compact_json(text).map_err(invalid)?.into())
             }
-            Operation::Delete if found.is_none() => {
+            // A record may have been invalidated since it was read.
+            Operation::Delete if found.is_none() && object.stored_kind() != Kind::AppliedFile => {
                 return Err(Refusal::NotFound {
                     object: object.clone(),
                 });
@@ -841,6 +846,7 @@ impl Decided {
         objects.filter(|object| {
             let kind = object.stored_kind();
             self.is_action
+                || kind == Kind::Policy && !self.index.contains_key(object)
                 || matches!(
                     kind,
                     Kind::Experiment
@@ -849,6 +855,7 @@ impl Decided {
                         | Kind::Alert
                         | Kind::Pause
                         | Kind::Watermark
+                        | Kind::AppliedFile
                 )
         })
     }
@@ -933,7 +940,8 @@ fn flag_of(machine: &Machine, object: &ObjectId) -> Result<Flag, Refusal> {
 }
 
 fn check_shape(request: &Request, is_bounded: bool) -> Result<(), Refusal> {
-    if is_bounded && request.onto.is_none() && request.changes().count() > WRITES_MAX {
+    let counted = written(request).filter(|object| object.stored_kind() != Kind::AppliedFile);
+    if is_bounded && request.onto.is_none() && counted.count() > WRITES_MAX {
         return Err(Refusal::Quota {
             what: "writes in one change set".into(),
             max: WRITES_MAX as u64,

@@ -36,6 +36,8 @@ api_types! {
         created_at?: String,
         /// By whom, as in the history.
         created_by?: String,
+        /// With `detailed`: the directories whose files own its definition or its policy here.
+        directories?: Vec<String>,
         /// `unconfigured` if it has no policy here.
         state: String [extend("enum" = ["on", "off", "archived", "unconfigured"])],
         /// Whether its policy is enabled; null without one.

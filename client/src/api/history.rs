@@ -61,7 +61,9 @@ api_types! {
         is_override?: bool,
         /// Whether it applied files from version control. If absent, a reason that starts with "applied from files" says so.
         from_files?: bool,
-        /// Hashes of the parts in which those files have adopted a manual change.
+        /// The name of the directory that `pennon sync` applied.
+        directory?: String,
+        /// Hashes of the parts in which the applied files have adopted a manual change.
         agreed?: Vec<u32>,
         /// The idempotency key, if one was given.
         request_id?: String,

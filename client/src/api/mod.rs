@@ -40,6 +40,7 @@ mod releases;
 mod requests;
 #[cfg(feature = "schema")]
 pub mod schema;
+mod sync;
 mod usage;
 mod values;
 
@@ -47,5 +48,5 @@ pub use self::{
     alerts::*, cluster::*, delivery::*, descriptions::*, edits::*, evaluation::*, events::*,
     experiments::*, exposures::*, findings::*, history::*, import::*, live::*, movers::*,
     objects::*, operation::*, outlines::*, preview::*, problems::*, releases::*, requests::*,
-    usage::*, values::*,
+    sync::*, usage::*, values::*,
 };

@@ -86,6 +86,9 @@ operations! {
     /// Reviews a change set of any size, also for a caller who may not make it.
     ReviewChanges "reviewChanges": Read Post "/v1/changes:review"
         new(; changes: Value as "ChangeSet") -> Preview;
+    /// Merges a directory of files with the cluster, and returns the writes for [`PostChanges`].
+    PlanSync "planSync": Read Post "/v1/changes:merge"
+        new(; directory: SyncRequest) -> SyncPlan;
     /// Turns an edit into a change set and shows its effects.
     PreviewChanges "previewChanges": Read Post "/v1/changes:preview"
         new(; edit: PreviewRequest) -> Preview;

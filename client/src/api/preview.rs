@@ -132,6 +132,8 @@ api_types! {
         from: String,
         /// The new environment.
         to: String,
+        /// Whether that is a preview.
+        preview?: bool,
     }
 
     /// A protected environment and a hold refuse it.

@@ -64,6 +64,8 @@ api_types! {
         protected?: bool,
         /// If it is protected: whether the CLI also asks on a terminal before an enable, a put or a delete.
         always_confirm?: bool,
+        /// Whether it is a short-lived copy. It is not exported, and has no say in the definitions of flags.
+        preview?: bool,
         /// Whether changes to what it serves need another person's approval.
         require_approval?: bool,
         /// Whether every disable is a hold, which only an explicit enable lifts.

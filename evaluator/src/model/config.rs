@@ -237,11 +237,12 @@ pub struct Environment {
 }
 
 impl Environment {
-    const FIELDS: [&'static str; 10] = [
+    const FIELDS: [&'static str; 11] = [
         "key",
         "name",
         "description",
         "protected",
+        "preview",
         "always_confirm",
         "require_approval",
         "hold_disables",
@@ -284,6 +285,7 @@ impl Environment {
         fields.boolean_or("hold_disables", false, faults);
         fields.boolean_or("protect_read_flags", false, faults);
         fields.boolean_or("always_confirm", false, faults);
+        fields.boolean_or("preview", false, faults);
         fields.boolean_or("live_review", true, faults);
         Some(Environment {
             name: fields.string("name", faults),

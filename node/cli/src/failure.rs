@@ -182,7 +182,7 @@ impl Failure {
         self.text_as("error")
     }
 
-    pub(crate) fn text_as(&self, severity: &str) -> String {
+    pub fn text_as(&self, severity: &str) -> String {
         // The faults follow below.
         let message = self.message.replace("; see faults)", ")");
         let mut text = format!("{severity}: {}", shown(&message));

@@ -6,7 +6,7 @@ use pennon_evaluator::{SecretHash, Token, TokenKind, TokenRole};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
-use pennon_raft_store::values::{PendingChange, PendingScope, StoredValue};
+use pennon_raft_store::values::{AppliedFile, PendingChange, PendingScope, StoredValue};
 
 use crate::kinds::KindSpec;
 
@@ -94,6 +94,9 @@ impl Caller {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
             (TokenKind::Writer, kind) if KindSpec::of(kind).is_admin_only() => false,
+            (TokenKind::Writer, Kind::AppliedFile) => {
+                AppliedFile::subject(object).is_some_and(|(_, object)| self.may_see(&object))
+            }
             (TokenKind::Writer, Kind::Environment) => token.covers(object.key()),
             (TokenKind::Writer, Kind::Pending) => match PendingScope::of(object.key()) {
                 PendingScope::Shared => true,
@@ -115,6 +118,9 @@ impl Caller {
         match (token.kind, object.stored_kind()) {
             (TokenKind::Admin, _) => true,
             (TokenKind::Server | TokenKind::Browser, _) => false,
+            (TokenKind::Writer, Kind::AppliedFile) => {
+                AppliedFile::subject(object).is_some_and(|(_, object)| self.may_write(&object))
+            }
             // An undo brings back a record with its policy.
             (TokenKind::Writer, Kind::KillSwitch) => self.may_write(&object.sibling(Kind::Policy)),
             (TokenKind::Writer, kind) if KindSpec::of(kind).write_requires_admin(object.key()) => {
@@ -138,6 +144,7 @@ impl Caller {
         object: &ObjectId,
         value: Option<&str>,
     ) -> Option<String> {
+        let object = &AppliedFile::subject_or_self(object);
         let is_checked = match object.stored_kind() {
             Kind::Flag | Kind::Application => !self.has_limited_roles(),
             kind => kind == Kind::Setting,

@@ -15,6 +15,11 @@ impl Compact {
         Self(value.to_string().into())
     }
 
+    /// A text that has no spaces, such as a stored one.
+    pub fn from_text(text: Arc<str>) -> Self {
+        Self(text)
+    }
+
     pub fn value(&self) -> Value {
         serde_json::from_str(self).unwrap_or_default()
     }

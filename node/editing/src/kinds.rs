@@ -5,8 +5,8 @@
 
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::values::{
-    AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch, Metric,
-    PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
+    AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
+    KillSwitch, Metric, PauseRecord, PendingChange, Predecessor, Watermark, Webhook,
 };
 use schemars::{Schema, SchemaGenerator};
 
@@ -280,6 +280,18 @@ pub static KINDS: [KindSpec; Kind::ALL.len()] = [
         exported: false,
         command: "watermark",
         about: "Show or clear how far imported outcomes are complete",
+    },
+    KindSpec {
+        kind: Kind::AppliedFile,
+        plural: "applied-files",
+        key_parameter: "record",
+        schema: "AppliedFile",
+        generate: Some(SchemaGenerator::subschema_for::<AppliedFile>),
+        value_len_max: 0,
+        access: Access::Actions,
+        exported: false,
+        command: "applied-file",
+        about: "Show the files that sync and apply have recorded",
     },
 ];
 

@@ -7,10 +7,10 @@ use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::backup::differences;
-use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::lifted;
-use pennon_raft_store::values::{ExperimentConfig, PendingChange, Ramp, StoredValue};
+use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
+use pennon_raft_store::values::{AppliedFile, ExperimentConfig, PendingChange, Ramp, StoredValue};
 
 use crate::lint::Objects;
 use crate::rollouts;
@@ -73,6 +73,57 @@ pub fn skip(
     }
     returned.extend(skipped);
     returned.into_values().collect()
+}
+
+/// The writes that take the records of a backup's directories back to it, so that their next runs apply again what was
+/// committed since. `backed_up` has the backup's other objects, and `wanted` what the restore leaves of them.
+pub fn applied_files(
+    view: &Machine,
+    records: &Wanted,
+    backed_up: &Wanted,
+    wanted: &Wanted,
+) -> Vec<RequestedWrite> {
+    let directories = BTreeSet::from_iter(
+        records
+            .keys()
+            .filter_map(|id| Some(AppliedFile::subject(id)?.0)),
+    );
+    let stored = directories.iter().flat_map(|name| {
+        view.applied_by(name)
+            .map(|object| AppliedFile::id(name, &object))
+    });
+    let ids = BTreeSet::from_iter(stored.chain(records.keys().cloned()));
+    let writes = ids.into_iter().filter_map(|id| {
+        let object = AppliedFile::subject_or_self(&id);
+        let after = wanted.get(&object).map(|text| &**text);
+        let text = records
+            .get(&id)
+            .map_or(r#"{"is_removed":true}"#, |text| text);
+        let text = match AppliedFile::parse(text) {
+            Ok(mut record) => {
+                // An object that the restore skips no longer equals its file.
+                if let Some(file) = record
+                    .text(backed_up.get(&object).map(|text| &**text))
+                    .map(str::to_owned)
+                {
+                    record.set_text(&file, after);
+                }
+                // Otherwise an export since the backup would count as new, and become the base.
+                if let Some(now) = view
+                    .text(&id)
+                    .and_then(|text| AppliedFile::parse(text).ok())
+                {
+                    (record.cluster, record.exported_version) = (now.cluster, now.exported_version);
+                }
+                record.to_text()
+            }
+            Err(_) => text.into(), // The planner reports it.
+        };
+        // Without its record, the write of an object would count as a manual change.
+        let is_needed = view.text(&id) != Some(&*text) || view.text(&object) != after;
+        is_needed.then(|| RequestedWrite::new(id, Operation::Put(text.into()), Expected::Any))
+    });
+    writes.collect()
 }
 
 /// The policies that would get back the rule of a rollout, each with that rollout and its text without it.

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 7] = [
     ),
     (
         "Files and migration",
-        "export diff apply change import replay schema",
+        "export sync diff apply change import replay schema",
     ),
     ("Access", "login logout whoami token"),
     ("Settings", "app webhook setting retention autopilot"),

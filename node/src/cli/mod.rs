@@ -114,6 +114,8 @@ enum Command {
     Change(write::ChangeCommand),
     /// Export the configuration to files for version control
     Export(repository::ExportCommand),
+    /// Merge the edits in local files into the cluster, all or nothing
+    Sync(repository::SyncCommand),
     /// Compare local files with the cluster
     Diff(repository::CompareCommand),
     /// Apply local files to the cluster
@@ -341,6 +343,7 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Change(command) => write::change(command, asking()?).await,
         Command::Export(command) => repository::export(command, asking()?).await,
         Command::Diff(command) => repository::compare(command, asking()?).await,
+        Command::Sync(command) => repository::sync(command, asking()?).await,
         Command::Apply(command) => repository::apply(command, asking()?).await,
         Command::Import(command) => command.run(&asking()?).await,
         Command::Replay(command) => command.run(&asking()?).await,

@@ -154,3 +154,99 @@ fn a_client_that_refuses_the_node_is_named() {
         dev.err().contains("refuses this node").then_some(())
     });
 }
+
+#[test]
+fn valid_files_are_served_whatever_the_last_run_left() {
+    let laptop = Laptop::new();
+    let segment = laptop
+        .folder
+        .path("flags/environments/prod/segments/beta.json");
+    fs::create_dir_all(segment.parent().unwrap()).unwrap();
+    fs::write(&segment, r#"{"included": ["ada"]}"#).unwrap();
+    let stop = |mut dev: Process| {
+        dev.signal(Signal::TERM);
+        assert_eq!(dev.ended(), Some(0));
+    };
+    let dev = laptop.start();
+    let add = format!(
+        "rule add b -e prod --serve off --yes --url {} --when",
+        laptop.url()
+    );
+    let args = Vec::from_iter(add.split(' ').chain(["in_segment beta"]));
+    crate::support::run(&args, &[]).exits(0);
+    laptop
+        .folder
+        .run(&format!("token create --kind admin --url {}", laptop.url()))
+        .exits(0);
+    stop(dev);
+
+    let mut dev = laptop.start();
+    dev.says("overridden, until you save or create the file: policy b in prod");
+    sees(&laptop.connect(), [true, false]);
+    stop(dev);
+
+    fs::remove_file(segment).unwrap();
+    let mut dev = laptop.start();
+    dev.says("so those were dropped");
+    sees(&laptop.connect(), [true, true]);
+}
+
+#[test]
+fn linked_files_without_an_environment_are_served_with_their_warnings() {
+    let laptop = Laptop::new();
+    fs::remove_file(
+        laptop
+            .folder
+            .path("flags/environments/prod/environment.json"),
+    )
+    .unwrap();
+    fs::rename(
+        laptop.folder.path(POLICY),
+        laptop.folder.path("linked.json"),
+    )
+    .unwrap();
+    std::os::unix::fs::symlink(
+        laptop.folder.path("linked.json"),
+        laptop.folder.path(POLICY),
+    )
+    .unwrap();
+    let mut dev = laptop.start();
+    let client = laptop.connect();
+    sees(&client, [true, true]);
+    let rule = json!({"when": [{"attribute": "host", "op": "in", "values": ["shop-*"]}], "serve": {"variant": "on"}});
+    let policy = json!({"enabled": true, "rules": [rule], "default": {"variant": "off"}});
+    fs::write(laptop.folder.path("linked.json"), policy.to_string()).unwrap();
+    sees(&client, [false, true]);
+    dev.says("policies/a.json /rules/0");
+}
+
+#[test]
+fn an_export_writes_only_the_overrides() {
+    let laptop = Laptop::new();
+    let read = |name: &str| fs::read_to_string(laptop.folder.path(name)).unwrap();
+    let marker = read("flags/pennon.json");
+    let _dev = laptop.start();
+    laptop.run("flag disable a");
+    let url = laptop.url();
+    laptop
+        .folder
+        .run(&format!("env edit prod --description live --url {url}"))
+        .exits(0);
+    let export = format!("export -f flags --url {url}");
+    laptop
+        .folder
+        .run(&export)
+        .exits(4)
+        .complains("policy a in prod");
+    laptop
+        .folder
+        .run(&format!("{export} --force"))
+        .exits(0)
+        .prints("2 files written");
+    assert!(read(POLICY).contains(r#""enabled": false"#));
+    let environment = read("flags/environments/prod/environment.json");
+    for field in ["live", "require_approval", "hold_disables", "protected"] {
+        assert!(environment.contains(field), "{environment}");
+    }
+    assert_eq!(read("flags/pennon.json"), marker);
+}

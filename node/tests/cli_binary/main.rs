@@ -53,6 +53,7 @@ mod replay;
 mod retention;
 mod rules;
 mod support;
+mod sync;
 mod tokens;
 mod unread_log;
 mod webhooks;

@@ -91,10 +91,9 @@ pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
     };
     let mut records = vec![record(HORIZON.to_vec(), encode(&horizon)?)];
     let since_ms = Keep::by(machine).since_ms;
-    for (id, object) in machine
-        .all_objects()
-        .filter(|(_, object)| object.updated_ms < since_ms)
-    {
+    for (id, object) in machine.all_objects().filter(|(id, object)| {
+        object.updated_ms < since_ms && id.stored_kind() != crate::command::Kind::AppliedFile
+    }) {
         let omits_value = is_large(&object.value);
         let change = Change {
             object: id.clone(),

@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
-use crate::model::level::{ALWAYS_CONFIRM, LIVE_REVIEWS, SERVICES};
+use crate::model::level::{ALWAYS_CONFIRM, LIVE_REVIEWS, PREVIEWS, SERVICES};
 use crate::storage::codec;
 
 /// Begins a patch and the hash of its result, in place of a state. No state has this format.
@@ -63,6 +63,9 @@ impl Excerpt {
         for (id, _, value) in self.objects.iter_mut().flatten() {
             if level < SERVICES && id.stored_kind() == Kind::Token {
                 *value = with_fields(value, |name| name != "service");
+            }
+            if level < PREVIEWS && id.stored_kind() == Kind::Environment {
+                *value = with_fields(value, |name| name != "preview");
             }
             if level < ALWAYS_CONFIRM && id.stored_kind() == Kind::Environment {
                 *value = with_fields(value, |name| name != "always_confirm");

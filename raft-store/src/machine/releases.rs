@@ -19,6 +19,7 @@ type Users = OrdMap<ObjectId, OrdSet<(ObjectId, Arc<str>)>>;
 pub(super) struct Releases {
     /// The environments that require approval.
     gated: OrdSet<Arc<str>>,
+    previews: OrdSet<Arc<str>>,
     /// The pending changes that are open or await a receipt.
     unfinished: OrdMap<Arc<str>, Arc<PendingChange>>,
     lapsed: OrdMap<Arc<str>, Arc<PendingChange>>,
@@ -35,10 +36,18 @@ pub(super) struct Releases {
 
 impl Releases {
     pub(super) fn note_environment(&mut self, id: &ObjectId, now: Option<&str>) {
-        match now.and_then(|text| serde_json::from_str::<Value>(text).ok()) {
-            Some(value) if value["require_approval"] == true => self.gated.insert(id.key_arc()),
-            _ => self.gated.remove(id.key()),
-        };
+        let settings: Value = now
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
+        for (name, keys) in [
+            ("require_approval", &mut self.gated),
+            ("preview", &mut self.previews),
+        ] {
+            match settings[name] == true {
+                true => keys.insert(id.key_arc()),
+                false => keys.remove(id.key()),
+            };
+        }
     }
 
     pub(super) fn note_pending(&mut self, id: &ObjectId, before: Option<&str>, now: Option<&str>) {
@@ -208,11 +217,19 @@ impl Machine {
         !self.releases.gated.is_empty()
     }
 
-    /// The environments in which a write of this object can change what is served.
+    /// Whether an environment is a short-lived copy, which has no say in the definitions of flags.
+    #[doc(hidden)]
+    pub fn is_preview(&self, environment: &str) -> bool {
+        // Otherwise this setting would be a way round the approval.
+        self.releases.previews.contains(environment) && !self.requires_approval(environment)
+    }
+
+    /// The environments in which a write of this object can change what is served. For a flag, previews do not count.
     pub fn served_by(&self, object: &ObjectId) -> Vec<EnvironmentKey> {
         let is_affected = |environment: &&EnvironmentKey| match object.stored_kind() {
             Kind::Policy | Kind::Segment => object.environment() == Some(environment),
             Kind::Environment => object.key() == environment.as_str(),
+            Kind::Flag if self.is_preview(environment.as_str()) => false,
             Kind::Flag => {
                 let policy = ObjectId::policy((*environment).clone(), object.key_arc());
                 self.object(&policy).is_some() || self.pending_on(&policy).next().is_some()

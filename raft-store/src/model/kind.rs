@@ -12,11 +12,13 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES, WATERMARKS};
+use super::level::{
+    APPLIED_FILES, AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES, WATERMARKS,
+};
 use super::values::{
-    AlertRecord, AutopilotConfig, Erasure, EventRetention, ExperimentConfig, KillSwitch,
-    MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue, Watermark, Webhook,
-    check_event_name,
+    AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
+    KillSwitch, MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue,
+    Watermark, Webhook, check_event_name,
 };
 
 /// One row of the table.
@@ -211,6 +213,15 @@ object_kinds! {
         check_key: check_event_name,
         check_value: |_, json| Watermark::parse(json).map(drop),
     },
+    /// What a directory of files said last about an object.
+    #[doc(hidden)]
+    AppliedFile => KindSpec {
+        name: "applied-file",
+        scoped: false,
+        level: APPLIED_FILES,
+        check_key: AppliedFile::check_key,
+        check_value: |_, json| AppliedFile::parse(json).map(drop),
+    },
 }
 
 impl Kind {
@@ -219,7 +230,7 @@ impl Kind {
         self.spec().name
     }
 
-    /// Whether its objects belong to one running cluster, so that a restore leaves them as they are.
+    /// Whether its objects belong to one running cluster, so that a restore does not compare them.
     pub const fn is_operational(self) -> bool {
         matches!(
             self,
@@ -233,6 +244,7 @@ impl Kind {
                 | Self::Pause
                 | Self::Erasure
                 | Self::Watermark
+                | Self::AppliedFile
         )
     }
 

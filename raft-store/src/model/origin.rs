@@ -10,6 +10,7 @@ use crate::storage::tail::{Field, SEPARATOR};
 
 const APPROVAL: Field<Approval> = Field::new("approval");
 const FROM_FILES: Field<bool> = Field::new("files");
+const DIRECTORY: Field<String> = Field::new("directory");
 const AGREED: Field<Vec<u32>> = Field::new("agreed");
 const HOLD: Field<bool> = Field::new("hold");
 const BASE: Field<u64> = Field::new("base");
@@ -77,6 +78,18 @@ impl Origin {
         {
             self.set(&FROM_FILES, &from_files);
         }
+    }
+
+    /// The name of the directory that `pennon sync` has applied.
+    #[doc(hidden)]
+    pub fn directory(&self) -> Option<String> {
+        DIRECTORY.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::directory`].
+    #[doc(hidden)]
+    pub fn set_directory(&mut self, name: &str) {
+        self.set(&DIRECTORY, &name.to_owned());
     }
 
     /// Hashes of the parts in which the applied files have adopted a manual change.

@@ -1,6 +1,7 @@
 //! Stored values that only nodes read. One serde type gives each its parser and its JSON Schema.
 
 mod alert;
+mod applied_file;
 mod autopilot;
 mod canary;
 mod erasure;
@@ -23,9 +24,9 @@ use serde::de::DeserializeOwned;
 use serde_path_to_error::Segment;
 
 pub use self::{
-    alert::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*, kill_switch::*,
-    metric::*, pause::*, pending::*, pending_write::*, predecessor::*, ramp::*, retention::*,
-    sums::*, watermark::*, webhook::*,
+    alert::*, applied_file::*, autopilot::*, canary::*, erasure::*, experiment::*, guard::*,
+    kill_switch::*, metric::*, pause::*, pending::*, pending_write::*, predecessor::*, ramp::*,
+    retention::*, sums::*, watermark::*, webhook::*,
 };
 
 /// The value of an object kind.

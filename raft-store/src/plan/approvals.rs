@@ -56,6 +56,7 @@ fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
             ("hold_disables", KILL_SWITCHES),
             ("protect_read_flags", crate::model::level::USAGE_COUNTS),
             ("live_review", crate::model::level::LIVE_REVIEWS),
+            ("preview", crate::model::level::PREVIEWS),
             ("require_approval", RELEASES),
         ] {
             if level < needs && settings.get(field).is_some() {

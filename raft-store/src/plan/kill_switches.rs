@@ -146,7 +146,11 @@ pub(super) fn update(
     let alerted = alerted.filter(|record| machine.object(record).is_some());
     let mut records = Vec::from_iter(alerted.map(|record| (record, None)));
     for lifted in lifted(machine, &values) {
-        if !machine.features().has(Planted::IgnoresKillSwitch) {
+        // A preview follows the definitions of its flags.
+        let environment = lifted.policy.environment();
+        let follows = environment.is_some_and(|key| machine.is_preview(key.as_str()))
+            && !decided.index.contains_key(&lifted.policy);
+        if !follows && !machine.features().has(Planted::IgnoresKillSwitch) {
             check(&lifted, &request.origin, own, decided)?;
         }
         if matches!(lifted.lift, Lift::Enables | Lift::Deletes) {

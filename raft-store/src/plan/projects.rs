@@ -14,7 +14,7 @@ use serde::Deserialize;
 use crate::machine::{Machine, project_in};
 use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
-use crate::model::values::{PendingAction, PendingChange, PendingOp, StoredValue};
+use crate::model::values::{AppliedFile, PendingAction, PendingChange, PendingOp, StoredValue};
 
 /// The name of a project, or `None` for what belongs to none.
 type Project = Option<String>;
@@ -187,6 +187,15 @@ impl<'a> Rights<'a> {
                 if self.token.is_sign_in() && object.key() == self.token.id.as_str() =>
             {
                 Ok(())
+            }
+            // A record decides what its directory's next run does to the object.
+            (_, Kind::AppliedFile) => {
+                let object = AppliedFile::subject_or_self(object);
+                self.check_edit(&RequestedWrite::new(
+                    object,
+                    Operation::Delete,
+                    Expected::Any,
+                ))
             }
             _ => self.check_edit(write),
         }

@@ -37,6 +37,7 @@ pub fn definitions() -> Map<String, Value> {
         super::edits::register,
         super::import::register,
         super::descriptions::register,
+        super::sync::register,
         super::usage::register,
         super::exposures::register,
         super::history::register,

@@ -31,6 +31,9 @@ const PART_BYTES: usize = 2 << 20;
 /// The JSON values and names that a node reads in one review, with its default limits.
 const REVIEW_VALUES_MAX: usize = 2_400_000;
 
+/// By object, the writes of the records of its file.
+pub(crate) type RecordChanges = BTreeMap<ObjectId, Vec<Change>>;
+
 /// One conditional write.
 pub struct Write<'a> {
     pub object: &'a ObjectId,
@@ -62,6 +65,8 @@ pub struct ChangeSets<'a> {
     writes: Vec<Write<'a>>,
     /// Indexes into `writes`.
     sets: Vec<Vec<usize>>,
+    /// Each is posted with the write of its object.
+    records: Option<&'a RecordChanges>,
 }
 
 impl<'a> ChangeSets<'a> {
@@ -74,6 +79,7 @@ impl<'a> ChangeSets<'a> {
             return Self {
                 sets: vec![(0..writes.len()).collect()],
                 writes,
+                records: None,
             };
         }
         let depths = [depths(&writes, false), depths(&writes, true)];
@@ -107,7 +113,18 @@ impl<'a> ChangeSets<'a> {
                 }
             }
         }
-        Self { writes, sets }
+        Self {
+            writes,
+            sets,
+            records: None,
+        }
+    }
+
+    pub(crate) fn recording(self, records: &'a RecordChanges) -> Self {
+        Self {
+            records: Some(records),
+            ..self
+        }
     }
 
     pub fn count(&self) -> usize {
@@ -148,7 +165,8 @@ impl<'a> ChangeSets<'a> {
             } else {
                 why.committed()
             };
-            let post = ops::PostChanges::new(&self.body(set)).restore(restores.then_some(true));
+            let post =
+                ops::PostChanges::new(&self.recorded_body(set)).restore(restores.then_some(true));
             // Only a cluster that takes a base knows that parameter.
             let continues = restores && !is_last && why.base.is_some();
             let post = post.base(why.base).continues(continues.then_some(true));
@@ -347,6 +365,18 @@ impl<'a> ChangeSets<'a> {
         Ok(warnings
             .filter(|one| one.is(Code::PendingConflict) || one.is(Code::PendingChange))
             .collect())
+    }
+
+    /// The records come last, so that a pointer into the change set still names its write.
+    fn recorded_body(&self, set: &[usize]) -> Value {
+        let mut body = self.body(set);
+        let records = set
+            .iter()
+            .filter_map(|at| self.records?.get(self.writes[*at].object));
+        if let Some(changes) = body.as_array_mut() {
+            changes.extend(records.flatten().map(|record| json!(record)));
+        }
+        body
     }
 
     fn body(&self, set: &[usize]) -> Value {

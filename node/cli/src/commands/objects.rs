@@ -38,15 +38,23 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
         ObjectCommand::Environment(EnvironmentVerb::Create {
             key,
             from: Some(from),
+            preview,
             yes,
             why,
-        }) => super::edit::environment::copy(&asking, from, key, why, yes).await,
+        }) => super::edit::environment::copy(&asking, from, key, preview, why, yes).await,
         ObjectCommand::DeleteEnvironment(command) => {
             super::edit::environment::delete(&asking, command.key, command.why, command.yes).await
         }
-        ObjectCommand::Environment(EnvironmentVerb::Create { key, why, .. }) => {
+        ObjectCommand::Environment(EnvironmentVerb::Create {
+            key, preview, why, ..
+        }) => {
             let place = ObjectName::new(Kind::Environment.as_str(), None, &key);
-            write::create(&asking, &place, &json!({}), &why).await
+            let settings = if preview {
+                json!({"preview": true})
+            } else {
+                json!({})
+            };
+            write::create(&asking, &place, &settings, &why).await
         }
         ObjectCommand::Environment(EnvironmentVerb::Edit {
             key,

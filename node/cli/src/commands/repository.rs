@@ -1,4 +1,4 @@
-//! `pennon export`, `diff` and `apply`: flags in a repository.
+//! `pennon export`, `sync`, `diff` and `apply`: flags in a repository.
 //!
 //! ```text
 //!  cluster ──export──► files ──review──► diff ──► apply ──► one change set
@@ -19,6 +19,8 @@ mod files;
 pub mod import;
 mod mirror;
 mod plan;
+mod records;
+mod sync;
 mod yaml;
 
 use std::path::PathBuf;
@@ -28,8 +30,9 @@ use pennon_client::api::Preview;
 use pennon_evaluator::Code;
 
 use self::export::export_to;
-pub use self::mirror::Mirror;
+pub use self::mirror::{Mirror, SaveTimes};
 use self::plan::Plan;
+pub use self::sync::{SyncCommand, sync};
 use crate::commands::live::LiveArgs;
 use crate::commands::write::WriteArgs;
 use crate::failure::{Exit, Failure};
@@ -45,14 +48,18 @@ const ASKED_MAX: usize = 16;
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Example:
-  pennon export -f flags
+  pennon export -f flags --name shop
 
-Writes one JSON file per object, except tokens. Exporting into the same directory again merges in
+Writes one JSON file per object, except tokens and previews. Exporting into the same directory again merges in
 the cluster's changes, including deletions, and keeps local edits that have not been applied.
 A field changed both locally and in the cluster is a conflict (exit code 4).")]
 pub struct ExportCommand {
     #[command(flatten)]
     directory: DirectoryArgs,
+
+    /// Name the directory, for pennon sync. Each directory needs a name of its own
+    #[arg(long, value_parser = directory_name)]
+    name: Option<String>,
 
     /// Overwrite local files, discarding edits that have not been applied
     #[arg(long)]
@@ -79,7 +86,8 @@ Examples:
 
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
-you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.")]
+you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.
+For a new pipeline, use pennon sync.")]
 pub struct ApplyCommand {
     #[command(flatten)]
     scope: ScopeArgs,
@@ -141,13 +149,23 @@ struct ScopeArgs {
     project: Option<String>,
 }
 
+fn directory_name(text: &str) -> Result<String, String> {
+    pennon_raft_store::values::AppliedFile::check_name(text).map(|()| text.into())
+}
+
 /// What to do about one conflict.
 const SETTLE: &str = "To settle a conflict, make the file's edit by hand, as with pennon flag enable. \
                       Or revert it, run pennon export, and make it again.";
 
 /// `pennon export`.
 pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failure> {
-    export_to(&asking, &command.directory.path, command.force).await
+    export_to(
+        &asking,
+        &command.directory.path,
+        command.name,
+        command.force,
+    )
+    .await
 }
 
 /// `pennon diff`.
@@ -195,12 +213,29 @@ async fn plan(
     will_write: bool,
     is_markdown: bool,
 ) -> Result<Plan, Failure> {
-    if is_markdown && !asking.terminal.is_table() {
-        return Err(Failure::usage(
+    check_markdown(asking, is_markdown)?;
+    without_review(
+        asking,
+        is_markdown,
+        Plan::make(asking, scope, will_write).await,
+    )
+}
+
+fn check_markdown(asking: &Asking, is_markdown: bool) -> Result<(), Failure> {
+    match is_markdown && !asking.terminal.is_table() {
+        true => Err(Failure::usage(
             "--markdown cannot be combined with JSON or YAML output",
-        ));
+        )),
+        false => Ok(()),
     }
-    let plan = Plan::make(asking, scope, will_write).await;
+}
+
+/// Puts the failure to make a plan into the comment.
+fn without_review<T>(
+    asking: &Asking,
+    is_markdown: bool,
+    plan: Result<T, Failure>,
+) -> Result<T, Failure> {
     if let (Err(failure), true) = (&plan, is_markdown) {
         asking.terminal.line(format!(
             "## Pennon: no review\n\n{}",
@@ -235,28 +270,18 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         plan.keep();
     }
     plan.keeps_pending = command.keep_pending;
-    // Also what is not asked about is in the log of whoever did it.
-    let is_table = asking.terminal.is_table();
-    if is_table && !command.markdown {
-        plan.show(&asking)?;
-    }
-    let writes_nothing = plan.is_empty() || command.why.is_dry_run();
-    let why = command
-        .why
-        .applying_files()
-        .with_base(plan.base.filter(|_| !command.force));
-    let written = match plan.conflict().filter(|_| !command.force) {
-        Some(conflict) => Err(conflict),
-        None => apply::write(&asking, &mut plan, &why, &command).await,
+    let options = apply::Options {
+        why: command
+            .why
+            .applying_files()
+            .with_base(plan.base.filter(|_| !command.force)),
+        live: command.live,
+        yes: command.yes,
+        atomic: command.atomic,
+        markdown: command.markdown,
     };
-    if command.markdown {
-        print_markdown(&asking, &plan, written.as_ref().err()).await?;
-    }
-    // In JSON the plan comes last, because it lists the cancellations.
-    if !is_table && writes_nothing {
-        plan.show(&asking)?;
-    }
-    written?;
+    let conflict = plan.conflict().filter(|_| !command.force);
+    run(&asking, &mut plan, &options, conflict).await?;
     match plan.not_applied.len() {
         count @ 1.. if command.strict => {
             let text = format!(
@@ -267,6 +292,33 @@ pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure>
         }
         _ => Ok(()),
     }
+}
+
+/// Draws a plan and writes it, unless it has a conflict.
+async fn run(
+    asking: &Asking,
+    plan: &mut Plan,
+    options: &apply::Options,
+    conflict: Option<Failure>,
+) -> Result<(), Failure> {
+    // Also what is not asked about is in the log of whoever did it.
+    let is_table = asking.terminal.is_table();
+    if is_table && !options.markdown {
+        plan.show(asking)?;
+    }
+    let writes_nothing = plan.is_empty() || options.why.is_dry_run();
+    let written = match conflict {
+        Some(conflict) => Err(conflict),
+        None => apply::write(asking, plan, options).await,
+    };
+    if options.markdown {
+        print_markdown(asking, plan, written.as_ref().err()).await?;
+    }
+    // In JSON the plan comes last, because it lists the cancellations.
+    if !is_table && writes_nothing {
+        plan.show(asking)?;
+    }
+    written
 }
 
 /// Reads everything that the token may see.

@@ -62,6 +62,7 @@ pub(crate) fn describe(warning: &Warning) -> String {
 }
 
 /// The JSON text of every object.
+#[derive(Default)]
 pub struct Configuration(pub BTreeMap<ObjectId, Compact>);
 
 impl Configuration {

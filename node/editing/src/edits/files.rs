@@ -1,36 +1,31 @@
 //! Merges a file from version control with the cluster, three ways. Pure.
 //!
-//! The base is what the files said last: the exported value, with the edit of each later apply. A part in which the file
-//! differs from that is a committed edit. A part in which only the cluster differs is drift.
+//! The base is what the files said last, which the cluster records. For a file without a record, or with a newer export,
+//! it is the exported value with the edit of each later apply. A part in which the file differs from the base is a committed
+//! edit. A part in which only the cluster differs is drift.
 
 mod base;
+mod past;
+mod records;
+pub mod sync;
+mod words;
 
 use std::collections::BTreeSet;
 
 use pennon_client::api::{HistoryLine, Origin, Replaced};
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::project_in;
 use pennon_raft_store::merge::merge_field;
 use pennon_raft_store::plan::{Lift, has_applied_reason};
 use pennon_raft_store::values::KillSwitch;
 use serde_json::Value;
 
 use self::base::Base;
+pub use self::past::Past;
+pub use self::records::{Applier, Records};
 
 const ENABLED: &str = "enabled";
-
-/// What became of an object after the version that its file names.
-#[derive(Clone, Debug, Default)]
-pub struct Past {
-    /// Its changes, from the newest.
-    pub changes: Vec<HistoryLine>,
-    /// Whether there were no others.
-    pub is_whole: bool,
-    /// What the object was at that version, if it had that version and that is retained.
-    pub began_as: Option<Value>,
-    /// If only hashes of that value are retained: the version, and the fingerprints of the object.
-    pub began_like: Option<(u64, Vec<u32>)>,
-}
 
 /// A file's value, with what must stay of the cluster's. Null is an absent object.
 #[derive(Clone, Debug)]
@@ -68,6 +63,21 @@ pub fn is_applied(origin: &Origin) -> bool {
         .unwrap_or_else(|| has_applied_reason(origin.reason.as_deref()))
 }
 
+/// The project of an object, given the stored texts and the files. One that the files move belongs to the project that it leaves.
+pub fn project_of<S: AsRef<str>, F: AsRef<str>>(
+    object: &ObjectId,
+    stored: impl Fn(&ObjectId) -> Option<S>,
+    file: impl Fn(&ObjectId) -> Option<F>,
+) -> Option<String> {
+    let owner = match object.stored_kind() {
+        Kind::Policy => object.sibling(Kind::Flag),
+        Kind::Flag | Kind::Segment => object.clone(),
+        _ => return None,
+    };
+    let own = stored(&owner).and_then(|text| project_in(text.as_ref()));
+    own.or_else(|| project_in(file(&owner)?.as_ref()))
+}
+
 /// The fields in which two values differ.
 fn differing<'a>(one: &'a Value, other: &'a Value) -> BTreeSet<&'a str> {
     let names = [one, other]
@@ -80,6 +90,11 @@ fn differing<'a>(one: &'a Value, other: &'a Value) -> BTreeSet<&'a str> {
         .collect()
 }
 
+/// An empty list and an absent one mean the same.
+fn is_empty(value: &Value) -> bool {
+    value.is_null() || value.as_array().is_some_and(Vec::is_empty)
+}
+
 /// Null removes the field.
 fn set_field(object: &mut Value, name: &str, value: Value) {
     match (object.as_object_mut(), value) {
@@ -90,14 +105,17 @@ fn set_field(object: &mut Value, name: &str, value: Value) {
 }
 
 impl Past {
-    /// The past of an object that is still at the version of its file.
-    pub fn unchanged(value: Value) -> Self {
-        Self {
-            changes: Vec::new(),
-            is_whole: true,
-            began_as: Some(value),
-            began_like: None,
-        }
+    /// The recorded base, unless a newer export has replaced it. A version that the object never had counts as none.
+    pub fn recorded(&self) -> Option<&Value> {
+        let is_from_creation = self
+            .changes
+            .last()
+            .is_none_or(|oldest| oldest.previous_version.is_none());
+        let is_copy = self.is_whole && self.began_as.is_none() && is_from_creation;
+        self.applier
+            .said
+            .as_ref()
+            .filter(|_| !self.applier.is_exported_since || is_copy)
     }
 
     /// Merges a file, or null for a deleted one. `is_exported`: the file names a version.
@@ -108,17 +126,22 @@ impl Past {
         is_exported: bool,
         current: &Value,
     ) -> Merged {
-        let base = Base::of(object, self, file);
+        let recorded = self.recorded();
+        let base = match recorded {
+            Some(said) => Base::recorded(object, said),
+            None => Base::of(object, self, file),
+        };
         let mut merged = Merged {
             current: current.clone(),
             value: file.clone(),
             kept: Vec::new(),
         };
         if file.is_null() || current.is_null() {
-            let is_manual = self
-                .changes
-                .first()
-                .map_or(!self.is_whole, |last| !is_applied(&last.origin));
+            let is_manual = match (recorded, self.changes.first()) {
+                (Some(said), _) => said != current,
+                (None, Some(last)) => !self.applier.has_made(last),
+                (None, None) => !self.is_whole,
+            };
             let is_new = current.is_null() && base.is_absent() && !is_exported;
             if is_manual && !is_new && file != current {
                 let cause = self
@@ -135,9 +158,6 @@ impl Past {
                 .and_then(|base| merge_field(name, base, &file[name], &current[name]));
             let is_conflict = result.is_none();
             let mut result = result.unwrap_or_else(|| current[name].clone());
-            // An empty list and an absent one mean the same.
-            let is_empty =
-                |value: &Value| value.is_null() || value.as_array().is_some_and(Vec::is_empty);
             if let Some(side) = [file, current]
                 .into_iter()
                 .find(|side| is_empty(&result) && is_empty(&side[name]))
@@ -154,8 +174,9 @@ impl Past {
             return merged;
         }
         let is_split = merged.has_conflict();
-        // A disable without a record counts as a kill switch too, even if it restored what the file had.
-        if current[ENABLED] == false
+        // For `apply`, a disable without a record counts as a kill switch too, even if it restored what the file had.
+        if self.applier.directory.is_none()
+            && current[ENABLED] == false
             && merged.value[ENABLED] == true
             && let Some(line) = self.last_change(ENABLED)
             && !is_applied(&line.origin)
@@ -188,7 +209,7 @@ impl Past {
 
     fn changes_of(&self, field: &str) -> impl Iterator<Item = &HistoryLine> {
         self.changes.iter().filter(move |line| match &line.before {
-            Replaced::NotRetained => !is_applied(&line.origin),
+            Replaced::NotRetained => !self.applier.has_made(line),
             before => {
                 let [old, new] = [before.value(), line.value.as_ref()].map(|side| side?.get(field));
                 old != new
@@ -203,7 +224,7 @@ impl Past {
     fn cause(&self, field: &str) -> Cause {
         let manual = self
             .changes_of(field)
-            .find(|line| !is_applied(&line.origin));
+            .find(|line| !self.applier.has_made(line));
         manual.map_or(Cause::Unknown, |line| Cause::Manual(line.clone().into()))
     }
 }
@@ -216,6 +237,13 @@ impl Merged {
             current,
             kept: Vec::new(),
         }
+    }
+
+    /// Whether writing it would change more than how an empty list is spelled.
+    fn changes_anything(&self) -> bool {
+        let mut names = differing(&self.value, &self.current).into_iter();
+        self.value.is_null() != self.current.is_null()
+            || names.any(|name| !is_empty(&self.value[name]) || !is_empty(&self.current[name]))
     }
 
     pub fn has_conflict(&self) -> bool {

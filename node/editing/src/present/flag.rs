@@ -84,6 +84,9 @@ pub fn describe(
         project: flag.project.clone(),
         owner: flag.owner.clone(),
         remove_by: flag.remove_by.clone(),
+        directories: detailed
+            .then(|| directories(view, object))
+            .filter(|names| !names.is_empty()),
         status: Some(status),
         turned_off: view.kill_switch(object).map(turned_off),
         state: state.into(),
@@ -308,6 +311,14 @@ pub fn compare(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> Vec
     diff(object).into_iter().chain(differing).collect()
 }
 
+/// The directories that own a policy or its flag.
+fn directories(view: &Machine, policy: &ObjectId) -> Vec<String> {
+    let mut names = view.owners(policy);
+    names.extend(view.owners(&ObjectId::flag(policy.key_arc())));
+    names.sort_unstable();
+    names.dedup();
+    names.into_iter().map(String::from).collect()
+}
 #[cfg(test)]
 mod tests {
     use super::*;

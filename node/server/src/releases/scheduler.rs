@@ -195,6 +195,9 @@ impl Entry {
             if let Some(from_files) = change.from_files {
                 origin.set_from_files(from_files);
             }
+            if let Some(name) = &change.directory {
+                origin.set_directory(name);
+            }
         }
         let mut writes = vec![action.into_write(&self.key, expected)];
         writes.extend(preconditions);

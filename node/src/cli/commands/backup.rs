@@ -35,7 +35,7 @@ use pennon_evaluator::Code;
 use pennon_raft_store::backup::{Backup, MAGIC};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::disk::RealDisk;
-use pennon_raft_store::level::{KILL_SWITCHES, PROJECTS};
+use pennon_raft_store::level::{APPLIED_FILES, KILL_SWITCHES, PROJECTS};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
 use pennon_server::clock::{Clock, SystemClock};
@@ -265,10 +265,11 @@ fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
 pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(), Failure> {
     let backup = open(&command.file)?;
     let machine = backup.machine();
+    let has_records = machine.count_of(Kind::AppliedFile) > 0 && can_record(&asking).await?;
     // The cluster's own tokens stay as they are. (I12)
-    let wanted = machine
-        .all_objects()
-        .filter(|(id, _)| !id.stored_kind().is_operational());
+    let wanted = machine.all_objects().filter(|(id, _)| {
+        !id.stored_kind().is_operational() || has_records && id.stored_kind() == Kind::AppliedFile
+    });
     let wanted = wanted.map(|(id, _)| {
         let mut item = json!(named(id));
         item["value"] = stored::value(machine, id);
@@ -301,7 +302,12 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     if command.why.is_dry_run() || objects.is_empty() {
         report(&asking, &preview, true, sets.count())?;
         return match command.yes && !command.why.is_dry_run() {
-            true => finish(&asking, machine, is_stranding).await,
+            true => {
+                if has_records {
+                    restore_records(&asking, restore, &command.why).await?;
+                }
+                finish(&asking, machine, is_stranding).await
+            }
             false => Ok(()),
         };
     }
@@ -313,12 +319,15 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
         done.into_inner()
     } else {
-        let has_records = asking.admin.cluster().await?.feature_level >= KILL_SWITCHES;
-        let base = has_records.then(|| preview.base.unwrap_or(preview.version));
+        let takes_base = asking.admin.cluster().await?.feature_level >= KILL_SWITCHES;
+        let base = takes_base.then(|| preview.base.unwrap_or(preview.version));
         let last = sets
             .post(&asking, &command.why.with_base(base), true)
             .await?
             .written;
+        if has_records {
+            restore_records(&asking, restore, &command.why).await?;
+        }
         let mut restored = preview.into_inner();
         (restored.version, restored.delivery) = (last.version, last.delivery);
         restored
@@ -333,6 +342,30 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     }
     finish(&asking, machine, is_stranding).await?;
     delivery::report(&asking, restored.delivery)
+}
+
+async fn can_record(asking: &Asking) -> Result<bool, Failure> {
+    let can_record = asking.admin.cluster().await?.feature_level >= APPLIED_FILES;
+    if !can_record {
+        asking.terminal.note("warning: not restored: the records of applied files, which need a higher feature level");
+    }
+    Ok(can_record)
+}
+
+/// A restore that finds every object equal writes only the records of applied files.
+async fn restore_records(
+    asking: &Asking,
+    restore: ops::Restore,
+    why: &WriteArgs,
+) -> Result<(), Failure> {
+    let preview = asking.question(restore.clone().dry_run(true)).await?;
+    if !preview.objects.is_empty() {
+        let text = "the configuration has changed meanwhile, so the records of applied files are not restored";
+        return Err(Failure::new(Exit::Conflict, text).hint("Run the restore again."));
+    }
+    send(asking, restore.onto(preview.onto.as_str()), why)
+        .await
+        .map(drop)
 }
 
 /// What follows the configuration. Repeating the restore repeats what is missing of it.

@@ -28,9 +28,8 @@ impl<'a> Item<'a> {
         }
     }
 
-    /// A rule's id, or a prerequisite's flag.
     fn id(&self) -> Option<&str> {
-        self.value["id"].as_str().or(self.value["flag"].as_str())
+        id_of(self.value)
     }
 
     fn is_managed(&self) -> bool {
@@ -106,6 +105,11 @@ impl<'a> Item<'a> {
             && shared.peek().is_some()
             && shared.all(|a| on_attribute(a).iter().any(|b| overlaps(a, b)))
     }
+}
+
+/// A rule's id, or a prerequisite's flag.
+fn id_of(item: &Value) -> Option<&str> {
+    item["id"].as_str().or(item["flag"].as_str())
 }
 
 fn position(side: &[Item<'_>], origin: usize) -> Option<usize> {
@@ -219,20 +223,17 @@ pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Opti
     } else {
         return None;
     };
-    let mut ids = foldhash::HashSet::default();
-    if !merged
-        .iter()
-        .filter_map(|item| item.id())
-        .all(|id| ids.insert(id))
-    {
-        return None;
-    }
     let value = |item: &&Item<'_>| {
         item.origin
             .map_or(item.value, |origin| &values[origin])
             .clone()
     };
-    Some(merged.iter().map(value).collect())
+    let merged = Vec::from_iter(merged.iter().map(value));
+    // An item can have taken the id of one that the other side added.
+    let mut ids = foldhash::HashSet::default();
+    let are_unique = merged.iter().filter_map(id_of).all(|id| ids.insert(id));
+    drop(ids);
+    are_unique.then(|| merged.into())
 }
 
 /// The items of `first`, and those that `second` added, each between the items that surround it there.

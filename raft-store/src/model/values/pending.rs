@@ -37,6 +37,14 @@ pub struct PendingChange {
     /// Whether it applies files from version control.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from_files: Option<bool>,
+    /// The name of the directory that has those files, if `pennon sync` made it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[doc(hidden)]
+    pub directory: Option<String>,
+    /// The records of those files, which are written with it. One without a value has that of its object's write.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub applied_files: Vec<PendingWrite>,
     /// The environments that it affects. An approver needs the role in each.
     pub environments: Vec<String>,
     /// What it writes.

@@ -7,11 +7,32 @@ use super::{Decision, Transition, differing, put};
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::{CANARY_GUARDS, GUARDS, Planted};
 use crate::model::request::{Rejection, RequestedWrite};
-use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite};
+use crate::model::values::{
+    AppliedFile, PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite,
+};
 use crate::plan::approvals::Approved;
 use crate::plan::binding::{Binding, bound_effect};
 use crate::plan::forecast::Forecast;
 use crate::plan::{Draft, flag_of, roles, rule_shares};
+
+/// The records with their values in full, because an object may be merged with a manual change when it is written.
+fn applied_files(change: &PendingChange) -> impl Iterator<Item = RequestedWrite> {
+    let writes = change
+        .writes
+        .iter()
+        .filter(|_| !change.applied_files.is_empty());
+    let values = std::collections::BTreeMap::from_iter(
+        writes.filter_map(|write| Some((write.object()?, &write.value))),
+    );
+    change.applied_files.iter().filter_map(move |record| {
+        let mut value = record.value.clone();
+        let file = *values.get(&AppliedFile::subject_or_self(&record.object()?))?;
+        if value.is_object() && value["value"].is_null() && value["is_removed"] != true {
+            value["value"] = file.clone();
+        }
+        record.asked(&value)
+    })
+}
 
 impl Transition<'_> {
     /// What each write would do now, or else the object of a conflict.
@@ -76,6 +97,7 @@ impl Transition<'_> {
             }
         };
         writes.extend(advanced.and_then(|(key, rollout)| guard_experiment(key, rollout)));
+        writes.extend(applied_files(change));
         writes
     }
 

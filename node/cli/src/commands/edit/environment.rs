@@ -11,11 +11,16 @@ pub(crate) async fn copy(
     asking: &Asking,
     from: String,
     to: String,
+    is_preview: bool,
     why: WriteArgs,
     yes: bool,
 ) -> Result<(), Failure> {
     let summary = format!("copy of {from}");
-    let copy_environment = Some(build!(CopyEnvironmentEdit { from, to }));
+    let copy_environment = Some(build!(CopyEnvironmentEdit {
+        from,
+        to,
+        preview: is_preview.then_some(true)
+    }));
     let review = ReviewArgs {
         yes,
         why,

@@ -119,6 +119,9 @@ pub enum EnvironmentVerb {
         /// Copy the policies and segments of this environment, as promotion does
         #[arg(long, value_name = "ENV")]
         from: Option<String>,
+        /// Mark it as a short-lived copy, which is not exported and has no say in the definitions of flags
+        #[arg(long)]
+        preview: bool,
         /// Do not ask for confirmation
         #[arg(short, long)]
         yes: bool,
@@ -150,6 +153,10 @@ fn kind_command(spec: &KindSpec) -> Command {
                  For its flags, use pennon undo --since",
                     )
                 })
+        }
+        Kind::AppliedFile => {
+            let verb = |name| generic.find_subcommand(name).cloned();
+            empty().subcommands(["list", "get"].into_iter().filter_map(verb))
         }
         Kind::KillSwitch | Kind::Alert | Kind::Pause => {
             let verbs = match spec.kind {
@@ -198,7 +205,7 @@ fn kind_command(spec: &KindSpec) -> Command {
     command
         .hide(matches!(
             spec.kind,
-            Kind::Predecessor | Kind::Pause | Kind::Alert
+            Kind::Predecessor | Kind::Pause | Kind::Alert | Kind::AppliedFile
         ))
         .mut_subcommands(|verb| match is_bookkeeping(spec.kind, verb.get_name()) {
             true => verb.hide(true),
@@ -351,7 +358,12 @@ mod tests {
         for spec in KINDS.iter().filter(|spec| {
             !matches!(
                 spec.kind,
-                Kind::Token | Kind::Pending | Kind::KillSwitch | Kind::Alert | Kind::Pause
+                Kind::Token
+                    | Kind::Pending
+                    | Kind::KillSwitch
+                    | Kind::Alert
+                    | Kind::Pause
+                    | Kind::AppliedFile
             )
         }) {
             for verb in verbs.split(',') {

@@ -11,9 +11,11 @@ use pennon_editing::present::named;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::plan::APPLIED_REASON;
+use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
 
 use super::cluster::Held;
+use super::records;
 use crate::commands::change_sets::Write;
 use crate::output::terminal::shown;
 use crate::remote::connection::Asking;
@@ -102,6 +104,11 @@ impl Adopted {
                     Some(value),
                     Version::new(now.version),
                 ));
+                // A write from files without its record would invalidate that. An older node has none, and says so.
+                if let Ok(Some(record)) = records::find(asking, AppliedFile::SHARED, object).await {
+                    let id = AppliedFile::id(AppliedFile::SHARED, object);
+                    changes.push(Change::new(named(&id), Some(json!(record)), None));
+                }
                 all.extend(marks.iter().map(u32::to_string));
             }
         }

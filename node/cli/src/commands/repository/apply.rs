@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 
 use super::cluster::Held;
 use super::plan::{Difference, Plan};
-use super::{ApplyCommand, SETTLE};
-use crate::commands::change_sets::{ChangeSets, Posted, Write};
+use super::{SETTLE, records};
+use crate::commands::change_sets::{ChangeSets, Posted, RecordChanges, Write};
+use crate::commands::live::LiveArgs;
 use crate::commands::write::consent::Question;
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
@@ -23,6 +24,15 @@ use crate::output::terminal::{SHOWN_MAX, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
+
+/// How a plan is written.
+pub(super) struct Options {
+    pub(super) why: WriteArgs,
+    pub(super) live: LiveArgs,
+    pub(super) yes: bool,
+    pub(super) atomic: bool,
+    pub(super) markdown: bool,
+}
 
 /// What became of the flags that a plan turns off, before its other writes.
 #[derive(Default)]
@@ -36,18 +46,19 @@ struct Disables {
 pub(super) async fn write(
     asking: &Asking,
     plan: &mut Plan,
-    why: &WriteArgs,
-    command: &ApplyCommand,
+    options: &Options,
 ) -> Result<(), Failure> {
+    let why = &options.why;
+    plan.record();
     let switches = switches(plan);
-    let only_disables = plan.not_applied.is_empty()
+    let only_disables = plan.conflicts().is_empty()
         && plan.differences.iter().all(|one| {
             switches
                 .get(&one.object)
                 .is_some_and(|(_, off)| Some(off) == one.then.as_ref())
         });
     let mut disables = Disables {
-        are_held_back: command.atomic && !only_disables,
+        are_held_back: options.atomic && !only_disables,
         written: None,
     };
     let waiting = (disables.are_held_back && !switches.is_empty()).then(|| {
@@ -56,7 +67,7 @@ pub(super) async fn write(
             names(switches.keys())
         )
     });
-    match write_all(asking, plan, why, command, &mut disables).await {
+    match write_all(asking, plan, options, &mut disables).await {
         Ok(()) => {
             if let Some(waiting) = waiting
                 && why.request_approval
@@ -81,11 +92,16 @@ pub(super) async fn write(
 
 fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
     if !sets.is_atomic() {
-        return Err(Failure::usage(
-            "--atomic allows only one change set; split the commit",
-        ));
+        let limit = if plan.directory.is_some() {
+            "sync writes"
+        } else {
+            "--atomic allows"
+        };
+        return Err(Failure::usage(format!(
+            "{limit} only one change set; split the commit"
+        )));
     }
-    if plan.not_applied.is_empty() {
+    if plan.conflicts().is_empty() {
         return Ok(());
     }
     let failure = Failure::new(
@@ -93,7 +109,7 @@ fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
         "nothing was applied, because these edits conflict with the cluster:",
     );
     Err(plan
-        .not_applied
+        .conflicts()
         .iter()
         .take(SHOWN_MAX)
         .fold(failure, Failure::hint)
@@ -103,16 +119,16 @@ fn check_atomic(plan: &Plan, sets: &ChangeSets<'_>) -> Result<(), Failure> {
 async fn write_all(
     asking: &Asking,
     plan: &mut Plan,
-    why: &WriteArgs,
-    command: &ApplyCommand,
+    options: &Options,
     disables: &mut Disables,
 ) -> Result<(), Failure> {
-    let &ApplyCommand {
+    let &Options {
+        ref why,
         ref live,
         yes,
         atomic,
         ..
-    } = command;
+    } = options;
     let sets = plan.change_sets();
     if atomic {
         check_atomic(plan, &sets)?;
@@ -126,7 +142,7 @@ async fn write_all(
     } else {
         why.clone()
     };
-    let question = Question::Own("Apply?", "use --yes to apply or pennon diff to preview");
+    let question = Question::Own("Apply?", "use --yes to apply or --dry-run to preview");
     let question = question.unless(yes || plan.is_empty());
     let agreed = sets
         .consent(asking, &early, question, yes && !shows_review)
@@ -173,10 +189,26 @@ async fn write_all(
     if !why.is_deferred() {
         replace_requests(asking, plan, why).await?;
     }
+    seed(asking, plan).await?;
     plan.adopted.record(asking).await;
     match posted.filter(|_| !is_empty) {
         Some(posted) => report(asking, plan, posted).await,
         None => Ok(()),
+    }
+}
+
+/// Records the files that change no object.
+async fn seed(asking: &Asking, plan: &mut Plan) -> Result<(), Failure> {
+    for one in &plan.differences {
+        plan.records.remove(&one.object);
+    }
+    match records::seed(asking, &plan.records).await {
+        // `apply` may have files for objects that its token cannot write. Their base comes from the history.
+        Err(failure) if plan.directory.is_none() && failure.exit() == Exit::Denied => Ok(()),
+        Err(failure) => Err(failure.hint(
+            "Any changes were written, but not every unchanged file is recorded. Run the command again.",
+        )),
+        Ok(()) => Ok(()),
     }
 }
 
@@ -253,7 +285,16 @@ async fn switch_off(
             after: Some(value.clone()),
         })
     };
+    // A file that has other edits is not applied yet.
+    let complete = plan.differences.iter().filter(|one| {
+        switches
+            .get(&one.object)
+            .is_some_and(|(_, off)| Some(off) == one.then.as_ref())
+    });
+    let records =
+        RecordChanges::from_iter(complete.filter_map(|one| plan.records.remove_entry(&one.object)));
     let posted = ChangeSets::new(writes().collect())
+        .recording(&records)
         .post(asking, &why.unapproved(), false)
         .await?;
     plan.adopted.note_written(writes(), &posted.written);
@@ -307,7 +348,7 @@ async fn replace_requests(
             .unwrap_or_else(|| has_applied_reason(change.reason.as_deref()))
     };
     let open = pending::find(asking, |change| {
-        change.state.is_open() && is_applied(change)
+        change.state.is_open() && is_applied(change) && change.directory == plan.directory
     })
     .await?;
     if open.is_empty() {

@@ -6,20 +6,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use pennon_client::api::{HistoryLine, Object, Replaced, ops};
-use pennon_editing::edits::files::{Past, is_applied};
+use pennon_client::api::{Object, ops};
+use pennon_editing::edits::files::{Applier, Past, is_applied};
 use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_raft_store::changes::fingerprint;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::{EXPERIMENTS, Features, KILL_SWITCHES};
 use pennon_raft_store::values::{KillSwitch, Ramp};
-use serde_json::json;
 
 use super::files::{Files, exported_kinds, object_of};
-use crate::commands::lists::moment;
 use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::{Asking, decode};
@@ -78,6 +75,23 @@ impl Cluster {
             }
         }
         Ok(cluster)
+    }
+
+    /// Forgets the preview environments that have no files.
+    pub(super) fn leave_out_previews(&mut self, files: &Files) {
+        let previews = self.objects.iter().filter(|(object, held)| {
+            object.stored_kind() == Kind::Environment
+                && held.value.value()["preview"] == true
+                && !files.has_environment(object.key())
+        });
+        for name in Vec::from_iter(previews.map(|(object, _)| object.key_arc())) {
+            self.objects.retain(|object, _| match object.stored_kind() {
+                Kind::Environment | Kind::Retention => object.key() != &*name,
+                _ => object
+                    .environment()
+                    .is_none_or(|key| key.as_str() != &*name),
+            });
+        }
     }
 
     /// The version that a current file of an object names. Disabling a flag that is off raises it too.
@@ -153,67 +167,28 @@ pub(super) async fn past_of(
     asking: &Asking,
     object: &ObjectId,
     since: u64,
+    applier: Applier,
 ) -> Result<Past, Failure> {
-    let mut past = Past::default();
+    let mut past = Past::new(applier);
     let mut before: Option<String> = None;
     loop {
         let read = ops::ListHistory::new(&named(object)).limit(PAGE);
-        let page = match asking.call(read.before(before.as_deref())).await {
+        let mut page = match asking.call(read.before(before.as_deref())).await {
             Err(failure) if failure.exit() == Exit::NotFound => break,
             page => page?.into_inner(),
         };
-        let retained = page.items.len();
-        let lines = page
-            .items
-            .into_iter()
-            .chain(page.trimmed.into_iter().flatten());
-        for (at, mut line) in lines
-            .take_while(|line| line.values_omitted.is_none())
-            .enumerate()
-        {
-            let version = line.version.get();
-            // A trimmed line can stand for many applies. If only those follow the export, the files said its whole value.
-            let covered = line.previous_version.map_or(0, Version::get)..version;
-            if at >= retained && is_applied(&line.origin) && covered.contains(&since) {
-                past.began_as.clone_from(&line.value);
-                past.is_whole = true;
-                line.before = Replaced::NotRetained;
-                past.changes.push(line);
-                return Ok(past);
-            }
-            let is_first_older = version < since
-                && past
-                    .changes
-                    .last()
-                    .is_none_or(|newer| newer.version.get() > since);
-            if version == since || is_first_older && was_disabled_at(asking, object, since).await {
-                past.began_as = line.value;
-                past.is_whole = true;
-                return Ok(past);
-            }
-            // Of a change that was trimmed before feature level 14, only the value is known.
-            if covered.is_empty() && at >= retained {
-                return Ok(past);
-            }
-            past.changes.push(line);
-            if covered.contains(&since)
-                && at >= retained
-                && let Some(known) = &page.fingerprints
-                && known.contains(&fingerprint(json!([since])))
-            {
-                past.began_like = Some((since, known.clone()));
-                return Ok(past);
-            }
+        before = page.next.take();
+        let was_disabled =
+            Past::skips(&page, since) && was_disabled_at(asking, object, since).await;
+        if past.read(page, since, was_disabled) {
+            return Ok(past);
         }
-        before = page.next;
         if before.is_none() {
             break;
         }
     }
-    past.is_whole = match past.changes.last() {
-        Some(oldest) => oldest
-            .previous_version
-            .is_none_or(|before| before.get() == since),
+    past.is_whole = match past.reaches(since) {
+        Some(reaches) => reaches,
         None => was_missing(asking, object, since).await?,
     };
     Ok(past)
@@ -256,19 +231,5 @@ async fn was_missing(asking: &Asking, object: &ObjectId, at: u64) -> Result<bool
         // No object had a version yet that the cluster has not reached.
         Err(failure) if matches!(failure.exit(), Exit::NotFound | Exit::Stale) => Ok(true),
         Err(failure) => Err(failure),
-    }
-}
-
-/// `changed by ana, 2026-12-23 03:12Z: incident 42`.
-pub(super) fn who(change: &HistoryLine) -> String {
-    let origin = &change.origin;
-    let what = match change.op.as_str() {
-        "delete" => "deleted",
-        _ => "changed",
-    };
-    let (by, at) = (&origin.updated_by, moment(&origin.updated_at));
-    match origin.reason.as_deref().unwrap_or_default() {
-        "" => format!("{what} by {by}, {at}"),
-        reason => format!("{what} by {by}, {at}: {reason}"),
     }
 }

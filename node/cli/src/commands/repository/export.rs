@@ -9,12 +9,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
+use pennon_editing::edits::files::{Applier, Past};
 use pennon_raft_store::command::ObjectId;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::ASKED_MAX;
 use super::cluster::{Cluster, Held, past_of};
 use super::files::{Exported, File, Files, Step, write};
+use super::{ASKED_MAX, mirror, records};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
 use crate::remote::connection::Asking;
@@ -30,13 +31,40 @@ enum Word {
 }
 
 /// Makes a directory say what a cluster has.
-pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Result<(), Failure> {
-    let files = Files::before_export(root)?;
-    let cluster = Cluster::read(asking, &files).await?;
-    let known = files.exported.as_ref().map(|from| from.cluster.as_str());
-    let foreign = known.is_some_and(|known| known != cluster.id);
-    if foreign && !force {
-        return Err(of_another(root, known.unwrap_or_default(), &cluster.id));
+pub(super) async fn export_to(
+    asking: &Asking,
+    root: &Path,
+    name: Option<String>,
+    force: bool,
+) -> Result<(), Failure> {
+    let mut files = Files::before_export(root)?;
+    let mut cluster = Cluster::read(asking, &files).await?;
+    cluster.leave_out_previews(&files);
+    let name = name.or(files.exported.name.clone());
+    if !files.objects.is_empty() && records::has_any(asking, &cluster, mirror::NAME).await? {
+        return report(
+            asking,
+            root,
+            &mirror::export(root, &files, &cluster, force)?,
+            &[],
+        );
+    }
+    let other = files
+        .exported
+        .cluster
+        .clone()
+        .filter(|known| *known != cluster.id);
+    // A cluster that has the directory's records continues the one that it was exported from, as after a restore.
+    let continues = match (&other, &name) {
+        (Some(_), Some(name)) => records::has_any(asking, &cluster, name).await?,
+        _ => false,
+    };
+    let foreign = other.is_some() && !continues;
+    if let Some(known) = other.filter(|_| foreign && !force) {
+        return Err(of_another(root, &known, &cluster.id));
+    }
+    if continues {
+        files.objects.values_mut().for_each(|file| file.version = 0);
     }
     let new = cluster
         .objects
@@ -47,7 +75,7 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
         let fate = match (foreign, held) {
             (true, None) => (Step::Remove, Word::Nothing),
-            _ => fate(asking, &cluster, object, file, force).await?,
+            _ => fate(asking, &cluster, name.as_deref(), object, file, force).await?,
         };
         Ok::<_, Failure>((object.clone(), fate))
     });
@@ -55,13 +83,20 @@ pub(super) async fn export_to(asking: &Asking, root: &Path, force: bool) -> Resu
     let (mut steps, mut words) = (BTreeMap::new(), Vec::new());
     while let Some((object, (step, word))) = fates.try_next().await? {
         words.extend((word != Word::Nothing).then(|| (object.to_string(), word)));
+        // A version of the other cluster could lift a kill switch of this one.
+        let step = if continues && step == Step::Stay && files.objects.contains_key(&object) {
+            Step::Know(0)
+        } else {
+            step
+        };
         steps.extend((step != Step::Stay).then_some((object, step)));
     }
     drop(fates);
     drop(cluster.objects);
     let from = Exported {
-        cluster: cluster.id,
-        is_whole: true,
+        name,
+        cluster: Some(cluster.id),
+        is_unfinished: false,
     };
     write(root, &files, &steps, &from)?;
     for (policy, record) in &cluster.kill_switches {
@@ -91,14 +126,19 @@ fn of_another(root: &Path, known: &str, this: &str) -> Failure {
 async fn fate(
     asking: &Asking,
     cluster: &Cluster,
+    name: Option<&str>,
     object: &ObjectId,
     file: Option<&File>,
     force: bool,
 ) -> Result<(Step, Word), Failure> {
     let saved = |held: &Held| Step::Save(held.value.clone(), cluster.file_version(object, held));
+    let past = async |file: &File| {
+        let applier = records::applier(asking, cluster, name, object, file.version).await?;
+        past_of(asking, object, file.version, applier).await
+    };
     let (file, held) = match (file, cluster.objects.get(object)) {
         (Some(file), Some(held)) => (file, held),
-        (Some(file), None) => return gone(asking, object, file, force).await,
+        (Some(file), None) => return gone(past(file).await, file, force),
         (None, held) => return Ok((held.map_or(Step::Stay, saved), Word::Nothing)),
     };
     let version = cluster.file_version(object, held);
@@ -116,7 +156,7 @@ async fn fate(
         (false, true) => return Ok((Step::Stay, Word::Own)),
         (false, false) => {}
     }
-    let mut past = past_of(asking, object, file.version).await?;
+    let mut past = past(file).await?;
     // What came after it was read is for the next time.
     past.changes
         .retain(|change| change.version.get() <= held.version);
@@ -154,7 +194,7 @@ async fn has_lost_creation(
     )) {
         return Ok(false);
     }
-    let past = past_of(asking, object, 0).await?;
+    let past = past_of(asking, object, 0, Applier::default()).await?;
     Ok(past
         .changes
         .last()
@@ -162,13 +202,8 @@ async fn has_lost_creation(
 }
 
 /// What becomes of the file of an object that the cluster does not have, or does not show.
-async fn gone(
-    asking: &Asking,
-    object: &ObjectId,
-    file: &File,
-    force: bool,
-) -> Result<(Step, Word), Failure> {
-    let past = match past_of(asking, object, file.version).await {
+fn gone(past: Result<Past, Failure>, file: &File, force: bool) -> Result<(Step, Word), Failure> {
+    let past = match past {
         // Whatever is there, this token may not see it.
         Err(failure) if failure.exit() == Exit::Denied => return Ok((Step::Stay, Word::Own)),
         past => past?,
@@ -179,6 +214,8 @@ async fn gone(
         .iter()
         .any(|change| change.before.value() == Some(&mine));
     Ok(match past.changes.first() {
+        _ if past.recorded() == Some(&mine) => (Step::Remove, Word::Nothing),
+        _ if past.recorded() == Some(&Value::Null) && !force => (Step::Stay, Word::Own),
         None if past.is_whole => (Step::Stay, Word::Own),
         Some(_) if force || was_stored => (Step::Remove, Word::Nothing),
         _ => (Step::Stay, Word::Both),

@@ -1,7 +1,7 @@
 //! Ground state as files, one for each object, so that a repository can hold it.
 //!
 //! ```text
-//!  pennon.json                              which cluster this was exported from
+//!  pennon.json                              its name, and which cluster it was exported from
 //!  flags/KEY.json   applications/KEY.json   settings/NAME.json
 //!  environments/ENV/environment.json
 //!  environments/ENV/policies/FLAG.json   environments/ENV/segments/KEY.json
@@ -23,6 +23,7 @@ use std::path::{Path, PathBuf};
 use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::values::AppliedFile;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -44,19 +45,22 @@ const CONTINUED: char = '+';
 /// The longest name of a file, in bytes, on most systems.
 const NAME_LEN_MAX: usize = 255;
 
-/// Where an export came from.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// What `pennon.json` says about the directory. A hand-written one may say nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Exported {
-    pub(crate) cluster: String,
-    /// It did not break off.
-    pub(crate) is_whole: bool,
+    /// The name under which `pennon sync` records the files.
+    pub(crate) name: Option<String>,
+    /// Where the export came from.
+    pub(crate) cluster: Option<String>,
+    pub(crate) is_unfinished: bool,
 }
 
 /// A directory, read whole.
 #[derive(Debug, Default)]
 pub(crate) struct Files {
     pub(crate) objects: BTreeMap<ObjectId, File>,
-    pub(crate) exported: Option<Exported>,
+    pub(crate) exported: Exported,
+    follows_links: bool,
     /// The folders with something in them.
     folders: BTreeSet<(Kind, Option<EnvironmentKey>)>,
     /// The folders that `pennon.json` declares as the repository's own, also while they are empty.
@@ -85,32 +89,39 @@ pub(crate) enum Step {
 
 impl Exported {
     fn save(&self, root: &Path) -> Result<(), Failure> {
-        let mut said = json!({"cluster": self.cluster});
+        let mut said = json!({"name": self.name, "cluster": self.cluster});
+        if let Some(fields) = said.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
         if let owned @ [_, ..] = &read_owned(root)?[..] {
             said[OWNS] = json!(owned);
         }
-        if !self.is_whole {
+        if self.is_unfinished {
             said["unfinished"] = true.into();
         }
         save(&root.join(EXPORTED), said, 0)
     }
 
-    fn read(root: &Path) -> Result<Option<Exported>, Failure> {
+    fn read(root: &Path) -> Result<Exported, Failure> {
         let path = root.join(EXPORTED);
         if !path.exists() {
-            return Ok(None);
+            return Ok(Exported::default());
         }
         let said = read_file(&path)?;
-        match said["cluster"].as_str() {
-            Some(cluster) => Ok(Some(Exported {
-                cluster: cluster.to_owned(),
-                is_whole: said["unfinished"].is_null(),
-            })),
-            _ => {
-                let text = format!("{} has no cluster ID", path.display());
-                Err(Failure::usage(text).hint("pennon export writes it; do not edit it."))
-            }
+        let invalid = |why: &str| Failure::usage(format!("{}: {why}", path.display()));
+        let text = |field: &str| {
+            Option::<String>::deserialize(&said[field])
+                .map_err(|_| invalid(&format!("{field:?} must be a string")))
+        };
+        let name = text("name")?;
+        if let Some(name) = &name {
+            AppliedFile::check_name(name).map_err(|why| invalid(&why))?;
         }
+        Ok(Exported {
+            name,
+            cluster: text("cluster")?,
+            is_unfinished: !said["unfinished"].is_null(),
+        })
     }
 }
 
@@ -164,6 +175,11 @@ fn read_owned(root: &Path) -> Result<Vec<String>, Failure> {
 impl Files {
     /// Reads every file in the folders of objects.
     pub(crate) fn read(root: &Path) -> Result<Files, Failure> {
+        Self::read_with(root, false)
+    }
+
+    /// Only `pennon dev` follows links. An export would write through them, and a pipeline could print what they lead to.
+    pub(super) fn read_with(root: &Path, follows_links: bool) -> Result<Files, Failure> {
         if !root.is_dir() {
             let text = format!("directory not found: {}", root.display());
             return Err(Failure::new(Exit::NotFound, text));
@@ -171,12 +187,13 @@ impl Files {
         let mut files = Files {
             exported: Exported::read(root)?,
             owned: read_owned(root)?,
+            follows_links,
             ..Files::default()
         };
         for spec in exported_kinds(false).filter(|spec| spec.kind != Kind::Environment) {
             files.read_folder(root, Path::new(spec.plural), spec.kind, None)?;
         }
-        for name in names(root, Path::new(ENVIRONMENTS))? {
+        for name in names(root, Path::new(ENVIRONMENTS), follows_links)? {
             let within = Path::new(ENVIRONMENTS).join(&name);
             let environment = key_of(&name).and_then(|key| EnvironmentKey::try_from(key).ok());
             let (Some(environment), true) = (environment, root.join(&within).is_dir()) else {
@@ -200,22 +217,22 @@ impl Files {
         Ok(self)
     }
 
-    /// Reads what an export finds: perhaps nothing, and never files of somebody else.
+    /// Reads what an export finds: perhaps nothing. Folders with anything but configuration files are refused.
     pub(crate) fn before_export(root: &Path) -> Result<Files, Failure> {
-        let mut taken = exported_kinds(false).map(|spec| spec.plural);
-        if !root.join(EXPORTED).exists()
-            && let Some(folder) = taken.find(|folder| root.join(folder).exists())
-        {
-            let text = format!(
-                "{} exists but is not part of an export ({EXPORTED} is missing); choose another directory",
-                root.join(folder).display()
-            );
-            return Err(Failure::usage(text));
-        }
         match root.exists() {
             true => Files::read(root),
             false => Ok(Files::default()),
         }
+    }
+
+    /// Whether any file is of this environment.
+    pub(super) fn has_environment(&self, key: &str) -> bool {
+        let is_inside = |(_, environment): &(Kind, Option<EnvironmentKey>)| {
+            environment.as_ref().is_some_and(|own| own.as_str() == key)
+        };
+        self.objects
+            .contains_key(&ObjectId::environment_object(key))
+            || self.folders.iter().any(is_inside)
     }
 
     /// Whether an object without a file would have one, had it not been removed.
@@ -243,7 +260,7 @@ impl Files {
         within: &Path,
         environment: &EnvironmentKey,
     ) -> Result<(), Failure> {
-        for name in names(root, within)? {
+        for name in names(root, within, self.follows_links)? {
             match exported_kinds(true).find(|spec| spec.plural == name) {
                 _ if stem(&name) == stem(ENVIRONMENT) => {
                     let object = ObjectId::environment_object(environment.as_str());
@@ -269,7 +286,7 @@ impl Files {
         kind: Kind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        for name in names(root, within)? {
+        for name in names(root, within, self.follows_links)? {
             let path = within.join(&name);
             let key = stem(&name).and_then(key_of);
             let object = key.and_then(|key| object_of(kind, environment, &key));
@@ -323,10 +340,9 @@ pub(crate) fn write(
     from: &Exported,
 ) -> Result<(), Failure> {
     let names = Names::of(before, steps.keys());
-    let known = before.exported.as_ref();
-    if known.is_none_or(|known| known.cluster != from.cluster) {
+    if before.exported.cluster != from.cluster {
         let begun = Exported {
-            is_whole: false,
+            is_unfinished: true,
             ..from.clone()
         };
         begun.save(root)?;
@@ -522,7 +538,7 @@ pub(crate) fn object_of(
 }
 
 /// What is in a folder, sorted, but for what is there for people and their editors. A missing folder is empty.
-fn names(root: &Path, within: &Path) -> Result<Vec<String>, Failure> {
+fn names(root: &Path, within: &Path, follows_links: bool) -> Result<Vec<String>, Failure> {
     let folder = root.join(within);
     let unreadable =
         |why: io::Error| Failure::usage(format!("{} cannot be read: {why}", folder.display()));
@@ -545,7 +561,7 @@ fn names(root: &Path, within: &Path) -> Result<Vec<String>, Failure> {
         if name.starts_with('.') || name.ends_with('~') || is_extra {
             continue;
         }
-        if file_type.is_symlink() {
+        if file_type.is_symlink() && !follows_links {
             return Err(stranger(
                 root,
                 &within.join(name),
@@ -553,7 +569,7 @@ fn names(root: &Path, within: &Path) -> Result<Vec<String>, Failure> {
             ));
         }
         if is_folder && name.ends_with(CONTINUED) {
-            let rests = self::names(root, &within.join(&name))?;
+            let rests = self::names(root, &within.join(&name), follows_links)?;
             names.extend(rests.iter().map(|rest| format!("{name}/{rest}")));
         } else {
             names.push(name);
@@ -656,8 +672,8 @@ mod tests {
 
     fn from() -> Exported {
         Exported {
-            cluster: "c".into(),
-            is_whole: true,
+            cluster: Some("c".into()),
+            ..Exported::default()
         }
     }
 
@@ -774,7 +790,11 @@ mod tests {
                 "{}",
                 "policies or segments",
             ),
-            ("pennon.json", "{}", "has no cluster ID"),
+            (
+                "pennon.json",
+                r#"{"name": "a b"}"#,
+                "must begin with a letter",
+            ),
         ] {
             let root = tempfile::tempdir().unwrap();
             exported(root.path(), &saves([ObjectId::flag("a")]));
@@ -811,7 +831,7 @@ mod tests {
         write(root.path(), &Files::default(), &steps, &from()).unwrap_err();
         std::fs::remove_dir(root.path().join("flags/b.json")).unwrap();
         let left = Files::before_export(root.path()).unwrap();
-        assert_eq!(left.exported.map(|from| from.is_whole), Some(false));
+        assert!(left.exported.is_unfinished);
         assert!(
             exported(root.path(), &steps)
                 .objects
@@ -824,9 +844,10 @@ mod tests {
     fn folders_of_somebody_else_are_left_alone() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(root.path().join("flags")).unwrap();
+        std::fs::write(root.path().join("flags/france.svg"), "<svg/>").unwrap();
         let refused = Files::before_export(root.path()).unwrap_err();
         assert!(
-            refused.text().contains("not part of an export"),
+            refused.text().contains("is not a valid flag file"),
             "{}",
             refused.text()
         );

@@ -5,17 +5,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use pennon_client::api::ops;
+use pennon_client::api::{Change, ops};
 use pennon_editing::compact::Compact;
+use pennon_editing::present::named;
 use pennon_evaluator::Code;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::values::AppliedFile;
+use serde_json::json;
 
 use super::cluster::Cluster;
-use super::files::{Files, exported_kinds};
+use super::files::{File, Files, Step, edit, exported_kinds};
+use super::records;
 use crate::commands::change_sets::{ChangeSets, Write};
 use crate::commands::write::WriteArgs;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
+use crate::output::terminal::{SHOWN_MAX, some_of};
+use crate::output::warnings::describe;
 use crate::remote::connection::Asking;
+
+/// The directory's name in a development node. Its records tell an export that the node lacks the files' safeguards.
+pub(super) const NAME: &str = "pennon.dev";
+/// Symbolic links can form a cycle.
+const DEPTH_MAX: usize = 8;
 
 /// The settings of an environment that protect a shared cluster.
 const SAFEGUARDS: [&str; 4] = [
@@ -75,10 +87,13 @@ impl Mirror {
                 .flatten()
             {
                 let name = entry.file_name();
-                match entry.metadata() {
+                match std::fs::metadata(entry.path()) {
                     // An editor keeps writing its hidden files.
                     _ if name.as_encoded_bytes().starts_with(b".") => {}
-                    Ok(found) if found.is_dir() => folders.push(folder.join(name)),
+                    Ok(found) if found.is_dir() => {
+                        folders
+                            .extend((folder.iter().count() < DEPTH_MAX).then(|| folder.join(name)));
+                    }
                     Ok(found) => times.0.extend(
                         found
                             .modified()
@@ -91,13 +106,37 @@ impl Mirror {
         times
     }
 
-    /// Writes what was saved or removed since the last success, and returns the objects that changed.
+    /// With a file for each environment that has only a folder.
+    fn files(&self) -> Result<Files, Failure> {
+        let mut files = Files::read_with(&self.root, true)?.non_empty(&self.root)?;
+        for object in implied_environments(&files) {
+            let file = File {
+                path: PathBuf::new(),
+                value: json!({}).into(),
+                version: 0,
+            };
+            files.objects.insert(object, file);
+        }
+        Ok(files)
+    }
+
+    /// The objects in which the node differs from the files.
+    pub async fn overrides(&self, asking: &Asking) -> Result<Vec<ObjectId>, Failure> {
+        let files = self.files()?;
+        let cluster = Cluster::read(asking, &files).await?;
+        Ok(overrides(&files, &cluster)
+            .map(|write| write.object.clone())
+            .collect())
+    }
+
+    /// Writes what was saved or removed since the last success, or else every difference. Returns the objects that changed.
     pub async fn load(
         &mut self,
         asking: &Asking,
         times: &SaveTimes,
+        drops_overrides: bool,
     ) -> Result<Vec<ObjectId>, Failure> {
-        let files = Files::read(&self.root)?.non_empty(&self.root)?;
+        let files = self.files()?;
         let stamps = BTreeMap::from_iter(files.objects.iter().map(|(object, file)| {
             let time = times.0.get(&file.path).map(|(time, _)| *time);
             (
@@ -106,32 +145,37 @@ impl Mirror {
             )
         }));
         let is_saved = |object: &ObjectId| stamps.get(object) != self.loaded.get(object);
-        let is_due = |object: &&ObjectId| {
-            is_saved(object)
+        let is_due = |object: &ObjectId| {
+            drops_overrides
+                || is_saved(object)
                 || object.stored_kind() == Kind::Policy && is_saved(&object.sibling(Kind::Flag))
         };
         let mut written = BTreeSet::new();
         loop {
             let cluster = Cluster::read(asking, &files).await?;
-            let due = BTreeSet::from_iter(
-                files
-                    .objects
-                    .keys()
-                    .chain(cluster.objects.keys())
-                    .filter(is_due),
-            );
-            let writes = Vec::from_iter(
-                due.into_iter()
-                    .filter_map(|object| write(object, &files, &cluster)),
-            );
+            let writes =
+                Vec::from_iter(overrides(&files, &cluster).filter(|write| is_due(write.object)));
             let changed = Vec::from_iter(writes.iter().map(|write| write.object.clone()));
             written.extend(changed.iter().cloned());
             if changed.is_empty() {
                 break;
             }
             let why = WriteArgs::default().or("loaded by pennon dev".into());
-            let Err(failure) = ChangeSets::new(writes).post(asking, &why, false).await else {
-                break;
+            let failure = match ChangeSets::new(writes).post(asking, &why, false).await {
+                Ok(posted) => {
+                    let places = posted
+                        .written
+                        .warnings
+                        .into_iter()
+                        .map(|warning| located(warning, &changed, &files));
+                    for warning in places {
+                        asking
+                            .terminal
+                            .note(format!("warning: {}", describe(&warning)));
+                    }
+                    break;
+                }
+                Err(failure) => failure,
             };
             let held = changed.iter().find(|object| {
                 cluster
@@ -155,10 +199,102 @@ impl Mirror {
                 }
             }
         }
+        let environments = files
+            .objects
+            .iter()
+            .filter(|(object, _)| object.stored_kind() == Kind::Environment);
+        let records = environments.map(|(object, file)| {
+            let record = json!({"value": file.value.value()});
+            Change::new(named(&AppliedFile::id(NAME, object)), Some(record), None)
+        });
+        records::seed(asking, &records::by_object(records.collect())?).await?;
         self.loaded = stamps;
         self.save_record()?;
         Ok(Vec::from_iter(written))
     }
+}
+
+/// Names the file in the place of the write's index.
+fn located(mut warning: Warning, objects: &[ObjectId], files: &Files) -> Warning {
+    let mut parts = warning.pointer.splitn(4, '/').skip(1);
+    let object = parts
+        .next()
+        .and_then(|at| objects.get(at.parse::<usize>().ok()?));
+    if let Some(file) = object.and_then(|object| files.objects.get(object)) {
+        warning.pointer = format!(
+            "{} /{}",
+            file.path.display(),
+            parts.nth(1).unwrap_or_default()
+        );
+    }
+    warning
+}
+
+fn implied_environments(files: &Files) -> BTreeSet<ObjectId> {
+    let keys = BTreeSet::from_iter(files.objects.keys().filter_map(ObjectId::environment));
+    let objects = keys
+        .into_iter()
+        .map(|key| ObjectId::environment_object(key.shared()));
+    objects
+        .filter(|object| !files.objects.contains_key(object))
+        .collect()
+}
+
+/// The writes that would make the node equal to the files.
+fn overrides<'a>(files: &'a Files, cluster: &'a Cluster) -> impl Iterator<Item = Write<'a>> {
+    let objects = BTreeSet::from_iter(files.objects.keys().chain(cluster.objects.keys()));
+    objects
+        .into_iter()
+        .filter_map(|object| write(object, files, cluster))
+}
+
+/// Writes a development node's overrides into the files, as edits. Their versions and safeguards stay.
+pub(super) fn export(
+    root: &Path,
+    files: &Files,
+    cluster: &Cluster,
+    force: bool,
+) -> Result<BTreeMap<ObjectId, Step>, Failure> {
+    let implied = implied_environments(files);
+    let mut edits = BTreeMap::new();
+    for Write { object, before, .. } in overrides(files, cluster) {
+        let mut value = before.map(|value| value.value());
+        if let (Kind::Environment, Some(value), Some(file)) =
+            (object.stored_kind(), &mut value, files.objects.get(object))
+        {
+            let file = file.value.value();
+            for name in SAFEGUARDS.into_iter().filter(|name| !file[name].is_null()) {
+                value[name] = file[name].clone();
+            }
+        }
+        if !implied.contains(object) || value != Some(json!({})) {
+            edits.insert(object, value.map(Compact::from));
+        }
+    }
+    // A file that the node could not load differs too.
+    if !force && !edits.is_empty() {
+        let names = some_of(
+            &Vec::from_iter(edits.keys().map(ToString::to_string)),
+            SHOWN_MAX,
+        );
+        let text =
+            format!("this node is run by pennon dev, and differs from the files in: {names}");
+        return Err(Failure::new(Exit::Conflict, text)
+            .hint("To write those differences into the files, use --force."));
+    }
+    edit(
+        root,
+        files,
+        &edits
+            .iter()
+            .map(|(object, value)| (*object, value.as_ref()))
+            .collect(),
+    )?;
+    let step = |value: Option<Compact>| value.map_or(Step::Remove, |value| Step::Save(value, 0));
+    Ok(edits
+        .into_iter()
+        .map(|(object, value)| (object.clone(), step(value)))
+        .collect())
 }
 
 /// `None` if the node has what the files say.

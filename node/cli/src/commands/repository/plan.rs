@@ -5,29 +5,30 @@
 
 mod markdown;
 mod show;
+mod synced;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use pennon_client::Version;
-use pennon_editing::edits::files::{Kept, Merged, Past, spare};
+use pennon_editing::edits::files::{Kept, Merged, Past, project_of, spare};
 use pennon_editing::edits::import::keep_record;
 use pennon_editing::managed::Owner;
 use pennon_editing::stored::used_by;
 use pennon_evaluator::document::IMPORTED;
+use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::level::KILL_SWITCHES;
-use pennon_raft_store::machine::project_in;
 use pennon_raft_store::values::KillSwitch;
 use serde_json::Value;
 
-use self::show::in_words;
 use super::adopted::Adopted;
 use super::cluster::{Cluster, Held, changed_by_hand, past_of, rollout_of};
-use super::files::{Exported, Files};
+use super::files::Files;
+use super::records::SharedRecords;
 use super::{ASKED_MAX, ScopeArgs};
-use crate::commands::change_sets::{ChangeSets, Write};
+use crate::commands::change_sets::{ChangeSets, RecordChanges, Write};
 use crate::failure::{Exit, Failure};
 use crate::output::terminal::{SHOWN_MAX, some_of};
 use crate::output::warnings::Configuration;
@@ -40,21 +41,31 @@ const LINES_PER_REQUEST: u64 = 20;
 const ASKED_DIRECTLY_MAX: usize = 50;
 
 /// Everything that differs.
+#[derive(Default)]
 pub(super) struct Plan {
+    /// The name of the directory, for `sync`.
+    pub(super) directory: Option<String>,
     /// What was changed by hand comes first.
     pub(super) differences: Vec<Difference>,
     same: usize,
     /// Objects without a file that stay.
     only_there: usize,
+    /// Those of them that the directory owns.
+    without_file: Vec<ObjectId>,
     /// What was changed by hand and stays.
     pub(super) kept: Vec<String>,
     /// The edits in the files that are left out, most of them also in `kept`.
     pub(super) not_applied: Vec<String>,
+    /// How many of those, from the first, only say that a folder without files is left alone.
+    undeclared: usize,
     /// The latest kill switch that the files know, if the cluster records them.
     pub(super) base: Option<Version>,
     /// The objects that have a file, each with the version that it names.
     pub(super) files: BTreeMap<ObjectId, u64>,
     pub(super) adopted: Adopted,
+    /// What `apply` has recorded, until that is turned into `records`.
+    shared: Option<SharedRecords>,
+    pub(super) records: RecordChanges,
     /// Whether a missing file means that its object is not wanted.
     pub(super) prunes: bool,
     /// Whether it is limited to one project.
@@ -80,6 +91,8 @@ pub(super) struct Difference {
     /// `then` with what must stay, if `kept` names anything.
     merged: Option<Compact>,
     kept: Vec<Kept>,
+    /// The node's, if it has planned this.
+    warnings: Option<Vec<Warning>>,
 }
 
 impl Plan {
@@ -92,11 +105,9 @@ impl Plan {
         let root = &scope.directory.path;
         let mut files = Files::read(root)?.non_empty(root)?;
         let mut cluster = Cluster::read(asking, &files).await?;
-        let exported = files.exported.take();
-        let is_ours = |from: &Exported| from.cluster == cluster.id;
         // Versions of another cluster say nothing about this one.
-        let is_known = exported.as_ref().is_some_and(is_ours);
-        if scope.prune && !exported.is_some_and(|from| is_known && from.is_whole) {
+        let is_known = files.exported.cluster.as_ref() == Some(&cluster.id);
+        if scope.prune && (!is_known || files.exported.is_unfinished) {
             let text = format!(
                 "{} is not a complete export of this cluster",
                 root.display()
@@ -106,6 +117,7 @@ impl Plan {
         }
         let has_records = cluster.feature_level >= KILL_SWITCHES;
         let after = cluster.configuration();
+        cluster.leave_out_previews(&files);
         let selected = scope
             .project
             .as_ref()
@@ -121,25 +133,21 @@ impl Plan {
                 .filter(|object| files.miss(object))
                 .cloned(),
         );
+        let not_applied = match scope.prune {
+            true => undeclared(&files, &cluster),
+            false => Vec::new(),
+        };
         let mut plan = Plan {
-            differences: Vec::new(),
-            same: 0,
             only_there: if scope.prune { 0 } else { missed.len() },
-            kept: Vec::new(),
-            not_applied: if scope.prune {
-                undeclared(&files, &cluster)
-            } else {
-                Vec::new()
-            },
+            undeclared: not_applied.len(),
+            not_applied,
             base: has_records.then_some(Version::ZERO),
-            files: BTreeMap::new(),
-            adopted: Adopted::default(),
+            shared: SharedRecords::read(asking, &cluster).await?,
             prunes: scope.prune,
             is_partial: scope.project.is_some(),
-            keeps_pending: false,
             cancelled: will_write.then(Vec::new),
             after,
-            rollouts: BTreeMap::new(),
+            ..Plan::default()
         };
         files.objects.retain(|object, _| is_selected(object));
         for (object, mut file) in files.objects {
@@ -154,6 +162,9 @@ impl Plan {
             }
             let since = if is_known { file.version } else { 0 };
             plan.files.insert(object.clone(), since);
+            if let Some(shared) = &mut plan.shared {
+                shared.add(&object, Some(file.value.clone()), since, now.clone());
+            }
             let is_current = now.as_ref().is_some_and(|held| {
                 since == held.version || since == cluster.file_version(&object, held)
             });
@@ -165,6 +176,9 @@ impl Plan {
         }
         for object in missed.into_iter().filter(|_| scope.prune) {
             let now = cluster.objects.remove(&object);
+            if let Some(shared) = &mut plan.shared {
+                shared.add(&object, None, 0, now.clone());
+            }
             plan.differences
                 .push(Difference::new(object, None, now, None, 0));
         }
@@ -188,7 +202,11 @@ impl Plan {
     /// Merges each file with what became of its object.
     async fn merge(&mut self, asking: &Asking) -> Result<(), Failure> {
         // The past of these matters only if it has a manual change. For many files, the audit log finds those faster.
-        let is_plain = |one: &Difference| !one.is_some() || one.now.is_none() && one.since == 0;
+        let shared = self.shared.as_ref();
+        let is_plain = |one: &Difference| {
+            let is_recorded = || shared.is_some_and(|all| all.has(&one.object));
+            !one.is_some() || one.now.is_none() && one.since == 0 && !is_recorded()
+        };
         let manual = match self.differences.iter().filter(|one| is_plain(one)).count() {
             ..=ASKED_DIRECTLY_MAX => None,
             count => changed_by_hand(asking, count as u64 * LINES_PER_REQUEST).await,
@@ -204,7 +222,10 @@ impl Plan {
             !is_unchanged && (!is_plain(one) || may_be_manual)
         });
         let asked = stream::iter(unsure).map(async |one| {
-            let past = past_of(asking, &one.object, one.since).await?;
+            let applier = shared
+                .map(|all| all.applier(&one.object))
+                .unwrap_or_default();
+            let past = past_of(asking, &one.object, one.since, applier).await?;
             Ok::<_, Failure>((one, past))
         });
         let mut asked = asked.buffered(ASKED_MAX);
@@ -278,6 +299,22 @@ impl Plan {
         self.differences.is_empty()
     }
 
+    /// The edits in the files that are left out.
+    pub(super) fn conflicts(&self) -> &[String] {
+        &self.not_applied[self.undeclared..]
+    }
+
+    /// Works out the records of `apply`, once it is decided what it writes.
+    pub(super) fn record(&mut self) {
+        if let Some(shared) = self.shared.take() {
+            let written = self
+                .differences
+                .iter()
+                .map(|one| (&one.object, one.then.as_deref()));
+            self.records = shared.changes(&written.collect());
+        }
+    }
+
     /// Leaves out what was changed by hand.
     pub(super) fn keep(&mut self) {
         let mut kept_objects = Vec::new();
@@ -286,8 +323,11 @@ impl Plan {
                 continue;
             }
             kept_objects.push(at);
+            if let Some(shared) = &mut self.shared {
+                shared.keep(&one.object, &one.kept);
+            }
             for kept in std::mem::take(&mut one.kept) {
-                let text = format!("{}: {}", one.object, in_words(&kept));
+                let text = format!("{}: {kept}", one.object);
                 self.not_applied
                     .extend(kept.is_conflict.then(|| text.clone()));
                 self.kept.push(text);
@@ -341,12 +381,12 @@ impl Plan {
         let mut failure = Failure::new(Exit::Conflict, text);
         for one in by_hand.take(SHOWN_MAX) {
             for kept in &one.kept {
-                failure = failure.hint(format!("{}: {}", one.object, in_words(kept)));
+                failure = failure.hint(format!("{}: {kept}", one.object));
             }
         }
         if prunes {
             failure = failure.hint(
-                "--prune deletes only what apply wrote last. Delete other objects directly, \
+                "--prune deletes only what is as apply last saw it. Delete other objects directly, \
                  for example with pennon flag delete, and apply again.",
             );
         }
@@ -362,6 +402,7 @@ impl Plan {
 
     pub(super) fn change_sets(&self) -> ChangeSets<'_> {
         ChangeSets::new(self.differences.iter().map(Difference::write).collect())
+            .recording(&self.records)
     }
 
     /// A refusal with the files in the place of numbers.
@@ -404,7 +445,7 @@ pub(super) fn with_paths(mut failure: Failure, writes: &[(&ObjectId, Option<Path
     })
 }
 
-/// The objects of a project. One that the files move between projects belongs to the project that it leaves.
+/// The objects of a project.
 fn objects_of(
     asking: &Asking,
     project: &str,
@@ -412,16 +453,8 @@ fn objects_of(
     cluster: &Cluster,
 ) -> Result<BTreeSet<ObjectId>, Failure> {
     let project_of = |object: &ObjectId| {
-        let owner = match object.stored_kind() {
-            Kind::Policy => object.sibling(Kind::Flag),
-            Kind::Flag | Kind::Segment => object.clone(),
-            _ => return None,
-        };
-        let stored = cluster
-            .objects
-            .get(&owner)
-            .and_then(|held| project_in(&held.value));
-        stored.or_else(|| project_in(&files.objects.get(&owner)?.value))
+        let stored = |one: &ObjectId| Some(&*cluster.objects.get(one)?.value);
+        project_of(object, stored, |one| Some(&*files.objects.get(one)?.value))
     };
     let all = files.objects.keys().chain(cluster.objects.keys());
     let own = BTreeSet::from_iter(
@@ -487,6 +520,7 @@ impl Difference {
             since,
             merged: None,
             kept: Vec::new(),
+            warnings: None,
         }
     }
 
@@ -530,7 +564,7 @@ impl Difference {
             (Some(held), Some(newest)) if newest.version.get() == held.version => {}
             (Some(held), None) if held.version < self.since && past.began_as.is_some() => {}
             // The history is from a node that lags behind.
-            (Some(_), _) => past = Past::default(),
+            (Some(_), _) => past = Past::new(past.applier),
             (None, _) => {}
         }
         let [now, then] = self.values().map(Option::unwrap_or_default);

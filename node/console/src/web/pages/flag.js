@@ -164,6 +164,7 @@ const facts = (page, { project, owner, tags = [], remove_by: removeBy }, descrip
     Project: filterLink('project', project),
     Owner: filterLink('owner', owner),
     ...tags.length > 0 && { Tags: tags.map((tag, at) => [at > 0 && ', ', filterLink('tag', tag)]) },
+    ...description?.directories && { 'Files in': description.directories.join(', ') },
     Created: at ? [moment(at), by && h('span', { title: by }, ` by ${by.match(/^token\/\S+ \((.+)\)$/s)?.[1] ?? by}`)] : 'Unknown',
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };

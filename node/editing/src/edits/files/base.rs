@@ -9,7 +9,7 @@ use pennon_raft_store::merge::merge_field;
 use serde_json::{Map, Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Past, differing, is_applied};
+use super::{Past, differing};
 use crate::edits::list;
 
 pub(super) struct Base<'a> {
@@ -42,7 +42,7 @@ impl<'a> Base<'a> {
             .changes
             .iter()
             .rev()
-            .filter(|line| is_applied(&line.origin))
+            .filter(|line| past.applier.has_made(line))
         {
             let after = line.value.as_ref().unwrap_or(&Value::Null);
             let marks = line.origin.agreed.as_deref().unwrap_or_default();
@@ -52,6 +52,14 @@ impl<'a> Base<'a> {
             }
         }
         base
+    }
+
+    pub(super) fn recorded(object: &'a ObjectId, said: &Value) -> Self {
+        Self {
+            object,
+            fields: said.as_object().cloned().unwrap_or_default(),
+            is_complete: true,
+        }
     }
 
     /// Takes the fields that any of these values shares with the exported one.

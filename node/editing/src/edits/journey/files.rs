@@ -111,8 +111,8 @@ impl Repository {
         Past {
             changes: world.lines(&policy_id(ENVIRONMENT), self.version),
             is_whole: true,
-            began_like: None,
             began_as: Some(self.exported.clone()).filter(|value| !value.is_null()),
+            ..Past::default()
         }
     }
 

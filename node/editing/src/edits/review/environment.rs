@@ -31,7 +31,10 @@ impl Editor {
             return Err(EditError::Conflict(target, "already exists"));
         }
         let mut edited = Edited::default();
-        edited.values.push((target, json!({})));
+        edited.values.push(match edit.preview {
+            Some(true) => (target, json!({"preview": true})),
+            _ => (target, json!({})),
+        });
         for (segment, _) in self.view.objects_of(Kind::Segment, Some(&from), None) {
             let mut value = stored::value(&self.view, segment);
             keep_record(&mut value, &Value::Null);

@@ -69,7 +69,7 @@ impl Editor {
             ) && !asked.contains(object);
             if kind == Kind::Pending && std::mem::take(&mut is_action) {
                 self.add_pending(&mut preview, after, object);
-            } else if !is_implied && self.caller.may_see(object) {
+            } else if !is_implied && kind != Kind::AppliedFile && self.caller.may_see(object) {
                 let [old, new] = [&self.view, after].map(|view| stored::value(view, object));
                 preview
                     .diffs

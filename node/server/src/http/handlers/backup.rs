@@ -107,6 +107,8 @@ impl io::Write for Pieces {
 /// Makes the ground state exactly what is in the body, or says what that would change.
 pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
     let mut wanted = changes::read_body(&call, objects).await?;
+    let is_record = |object: &ObjectId, _: &mut Arc<str>| object.stored_kind() == Kind::AppliedFile;
+    let records = Arc::new(Wanted::from_iter(wanted.extract_if(.., is_record)));
     wanted.retain(|object, _| !object.stored_kind().is_operational()); // They stay as they are now. (I12)
     let backed_up = Arc::new(wanted);
     let is_forced = call.param("force") == Some("true");
@@ -129,14 +131,15 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
         };
         let base = resumed.unwrap_or(began);
         let skipping = {
-            let (view, backed_up) = (view.clone(), backed_up.clone());
+            let (view, backed_up, records) = (view.clone(), backed_up.clone(), records.clone());
             core.compute(move || {
                 let mut wanted = Wanted::clone(&backed_up);
                 let skipped = restore::skip(&view, &mut wanted, Some(base.get()), is_forced);
-                (Arc::new(wanted), skipped)
+                let recorded = restore::applied_files(&view, &records, &backed_up, &wanted);
+                (Arc::new(wanted), skipped, recorded)
             })
         };
-        let (wanted, skipped) = skipping.await.map_err(|why| Problem::internal(&why))?;
+        let (wanted, skipped, recorded) = skipping.await.map_err(|why| Problem::internal(&why))?;
         call.set_param("base", base.to_string());
         let before = request.as_ref().and_then(|id| done_before(&view, id));
         let differing = match before {
@@ -150,7 +153,7 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
                 look.map_err(|why| Problem::internal(&why))?
             }
         };
-        if dry_run || differing.is_empty() {
+        if dry_run || differing.is_empty() && recorded.is_empty() {
             let writes = Vec::from_iter(differing.iter().map(Difference::to_write));
             let mut warnings = Vec::from_iter(skipped);
             if !writes.is_empty() {
@@ -175,7 +178,11 @@ pub(crate) async fn restore(mut call: Call) -> Result<Answer, Problem> {
         if differing.iter().any(|one| is_disabled_after(one, began)) {
             return Err(Problem::state_moved().decided(decided));
         }
-        let writes = differing.iter().map(Difference::to_write).collect();
+        let writes = differing
+            .iter()
+            .map(Difference::to_write)
+            .chain(recorded)
+            .collect();
         match write::submit_noting(&call, writes, Some(found), true, skipped).await {
             Ok(Submitted::Deferred(answer)) => return Ok(answer),
             Ok(Submitted::Done(done)) => {

@@ -53,6 +53,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let ChangeSet { writes, bases } = read_writable(&call).await?;
     let asked = writes
         .iter()
+        .filter(|write| write.object.stored_kind() != Kind::AppliedFile)
         .map(|write| (write.object.clone(), write.operation == Operation::Delete));
     let asked = Vec::from_iter(asked);
     let submitted = match call.param("restore") {
@@ -135,7 +136,14 @@ pub(crate) async fn review(call: Call) -> Result<Answer, Problem> {
 /// The change set in the body, if the caller may write each of its objects.
 async fn read_writable(call: &Call) -> Result<ChangeSet, Problem> {
     let is_restore = call.param("restore") == Some("true") && call.caller.is_admin();
-    if call.size.items > if is_restore { OBJECTS_MAX } else { WRITES_MAX } {
+    // A file's object can come with its record, and with the deletion of the one that it takes over.
+    if call.size.items
+        > if is_restore {
+            OBJECTS_MAX
+        } else {
+            3 * WRITES_MAX
+        }
+    {
         let refusal = Refusal::Quota {
             what: "writes in one change set".into(),
             max: WRITES_MAX as u64,

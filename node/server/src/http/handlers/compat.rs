@@ -2,7 +2,7 @@
 
 use http::header::USER_AGENT;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::level::{KILL_SWITCHES, PROJECTS, SERVICES};
+use pennon_raft_store::level::{APPLIED_FILES, KILL_SWITCHES, PROJECTS, SERVICES};
 use pennon_raft_store::machine::{Machine, Object};
 use serde_json::Value;
 
@@ -33,8 +33,9 @@ pub(super) fn is_release_0_2(call: &Call) -> bool {
 /// The feature level of a backup, if not the cluster's. An earlier CLI keeps only a file that it can load.
 pub(super) fn backup_level(call: &Call, view: &Machine) -> Option<u32> {
     let agent = call.header(USER_AGENT.as_str()).ok()??;
-    // These lack only watermarks, which describe events that no backup has.
+    // These lack only watermarks, which describe events that no backup has, and the records of applied files.
     match agent {
+        "pennon-client/0.6.0" => return Some(APPLIED_FILES - 1),
         "pennon-client/0.4.0" => return Some(KILL_SWITCHES),
         "pennon-client/0.5.0" => return Some(SERVICES),
         _ => {}

@@ -48,48 +48,53 @@ pub(crate) async fn of(call: Call) -> Result<Answer, Problem> {
     }
     // What is newer than the view is left to a later request.
     let below = before.min(upper(decided)).or(upper(decided));
-    let (of, mut values) = (object.clone(), Values::of(&call));
-    let page = core.consult(move |changes| {
-        let mut items: Vec<api::HistoryLine> = Vec::new();
-        loop {
-            let last = items.last().map(|item| item.version);
-            let mut lines = changes
-                .lines(Some(&of), last.or(below), CHUNK.min(limit) + 1)?
-                .into_iter()
-                .peekable();
-            let is_last_chunk = lines.len() <= CHUNK.min(limit);
-            while let Some(one) = lines.next().filter(|_| is_last_chunk || lines.len() > 0) {
-                if items.len() >= limit || values.is_page_full() {
-                    return Ok((
-                        items.last().map(|item| item.version.to_string()),
-                        items,
-                        Default::default(),
-                    ));
-                }
-                let older = match lines.peek() {
-                    Some(older) => Some(older.clone()),
-                    None => changes.line_before(&of, Some(one.change.version))?,
-                };
-                items.push(line(values.read(changes, one, older)?));
-            }
-            if is_last_chunk {
-                let end = items.last().map(|item| item.version).or(below);
-                return Ok((None, items, trimmed(changes, &of, end, values)?));
-            }
-        }
-    });
-    let (next, items, (trimmed, fingerprints)) = page.await.map_err(|why| Problem::unread(&why))?;
-    if items.is_empty() && before.is_none() && view.object(&object).is_none() {
+    let (of, values) = (object.clone(), Values::of(&call));
+    let page = core.consult(move |changes| page(changes, &of, below, limit, values));
+    let mut body = page.await.map_err(|why| Problem::unread(&why))?;
+    if body.items.is_empty() && before.is_none() && view.object(&object).is_none() {
         return Err(Problem::missing(&object).decided(decided));
     }
-    let body = build!(api::HistoryPage {
-        items,
-        trimmed: Some(trimmed).filter(|lines| !lines.is_empty()),
-        fingerprints: Some(fingerprints).filter(|all| !all.is_empty()),
-        version: decided.version,
-        next
-    });
+    body.version = decided.version;
     Ok(Answer::json(decided, json::text(&body)))
+}
+
+/// The changes of an object below a version. The caller sets the page's own version.
+pub(super) fn page(
+    changes: &Changes,
+    object: &ObjectId,
+    below: Option<Version>,
+    limit: usize,
+    mut values: Values,
+) -> io::Result<api::HistoryPage> {
+    let mut items: Vec<api::HistoryLine> = Vec::new();
+    loop {
+        let last = items.last().map(|item| item.version);
+        let mut lines = changes
+            .lines(Some(object), last.or(below), CHUNK.min(limit) + 1)?
+            .into_iter()
+            .peekable();
+        let is_last_chunk = lines.len() <= CHUNK.min(limit);
+        while let Some(one) = lines.next().filter(|_| is_last_chunk || lines.len() > 0) {
+            if items.len() >= limit || values.is_page_full() {
+                let next = items.last().map(|item| item.version.to_string());
+                return Ok(build!(api::HistoryPage { items, next }));
+            }
+            let older = match lines.peek() {
+                Some(older) => Some(older.clone()),
+                None => changes.line_before(object, Some(one.change.version))?,
+            };
+            items.push(line(values.read(changes, one, older)?));
+        }
+        if is_last_chunk {
+            let end = items.last().map(|item| item.version).or(below);
+            let (trimmed, fingerprints) = trimmed(changes, object, end, values)?;
+            return Ok(build!(api::HistoryPage {
+                items,
+                trimmed: Some(trimmed).filter(|lines| !lines.is_empty()),
+                fingerprints: Some(fingerprints).filter(|all| !all.is_empty())
+            }));
+        }
+    }
 }
 
 /// What stays of the trimmed changes below a version, newest first.
@@ -133,6 +138,13 @@ impl Values {
     pub(super) fn of(call: &Call) -> Self {
         Self {
             omits_large: call.param("values") == Some("small"),
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn all() -> Self {
+        Self {
+            omits_large: false,
             bytes: 0,
         }
     }
@@ -218,6 +230,7 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
         approved_by: origin.approval().map(|approval| approval.by),
         is_override: origin.approval().map(|approval| approval.is_override),
         from_files: origin.from_files(),
+        directory: origin.directory(),
         agreed: origin.agreed(),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })

@@ -42,6 +42,7 @@ pub(crate) mod sign_in;
 pub(super) mod snapshots;
 pub(super) mod states;
 pub(super) mod stream;
+pub(crate) mod sync;
 pub(crate) mod usage;
 pub(crate) mod usage_reports;
 pub(super) mod warnings;

@@ -66,6 +66,12 @@ pub(crate) async fn requested(call: &Call) -> Result<ObjectId, Problem> {
             return Err(Problem::forbidden(detail.into())); // I12
         }
     }
+    let is_hidden =
+        |object: &ObjectId| spec.kind == Kind::AppliedFile && !call.caller.may_see(object);
+    if object.as_ref().is_ok_and(is_hidden) {
+        let detail = "this record is of an environment that the token does not cover";
+        return Err(Problem::forbidden(detail.into())); // I12
+    }
     object.map_err(|why| match spec.kind {
         // Settings have fixed names.
         Kind::Setting => Problem::new(Slug::NotFound, why),

@@ -18,8 +18,8 @@ use pennon_raft_store::level::{GUARDS, KILL_SWITCHES, MOVED_SCHEDULES};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
-    Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, Shortcut,
-    StoredValue,
+    AppliedFile, Author, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
+    Shortcut, StoredValue,
 };
 use serde_json::Value;
 
@@ -87,7 +87,8 @@ pub(super) async fn defer(
     // These are refused without an index.
     let has_operational = writes
         .iter()
-        .any(|one| one.object.stored_kind().is_operational());
+        .map(|one| one.object.stored_kind())
+        .any(|kind| kind.is_operational() && kind != Kind::AppliedFile);
     let in_list = in_list && !has_operational;
     let writes = deferred(call, writes, bases).await?;
     respond(call, writes, in_list, notes, StatusCode::ACCEPTED).await
@@ -138,6 +139,10 @@ async fn deferred(
     for (at, base) in bases {
         change.writes[at].before = base;
     }
+    let objects = writes.iter().map(|write| &write.object);
+    change.directory = AppliedFile::directory_of(objects).map(String::from);
+    let is_record = |write: &mut PendingWrite| write.kind == Kind::AppliedFile.as_str();
+    change.applied_files = change.writes.extract_if(.., is_record).collect();
     let preconditions = writes
         .into_iter()
         .filter(|write| write.expected != Expected::Any)

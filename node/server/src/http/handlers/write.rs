@@ -17,7 +17,7 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
-use pennon_raft_store::values::{StoredValue, Webhook};
+use pennon_raft_store::values::{AppliedFile, StoredValue, Webhook};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -184,6 +184,8 @@ pub(super) async fn submit_now(
         request
             .origin
             .set_ends_restore(call.param("continues") != Some("true"));
+    } else if let Some(name) = AppliedFile::directory_of(&written) {
+        request.origin.set_directory(name);
     }
     request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
     if request.overrides_approval {
@@ -271,7 +273,9 @@ pub(super) async fn authorize(call: &Call, writes: &[RequestedWrite]) -> Result<
     let view = confirmed.map_err(|why| Problem::read(&why))?;
     for write in writes {
         let value = match &write.operation {
-            Operation::Put(text) => Some(&**text),
+            Operation::Put(text) if write.object.stored_kind() != Kind::AppliedFile => {
+                Some(&**text)
+            }
             _ => None,
         };
         if let Some(why) = caller.lacks_reach(&view, &write.object, value) {

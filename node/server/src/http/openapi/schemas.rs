@@ -39,8 +39,8 @@ pub(super) fn all() -> Value {
         let [object, list] = ["Object", "List"].map(|suffix| spec.title() + suffix);
         all[&object] = all["Object"].clone();
         all[&object]["properties"]["value"] = reference(spec.schema);
-        // The key of a watermark is an event name, which can be any text.
-        if spec.kind != Kind::Watermark {
+        // The key of a watermark is an event name, which can be any text. That of a record has spaces.
+        if !matches!(spec.kind, Kind::Watermark | Kind::AppliedFile) {
             all[&object]["properties"]["key"] = reference("Key");
         }
         all[&list] = all["List"].clone();

@@ -70,6 +70,18 @@ pub(super) const ROUTES: &[Route] = &[
         .body_max(64 * MIB)
     },
     Route {
+        tag: "changes",
+        conditions: Conditions::Nothing,
+        errors: WRITE_ERRORS,
+        ..derived(
+            ops::PlanSync::SPEC,
+            "Merge a directory of files with the cluster, and return the change set. \
+             A viewer may send 1 MiB.",
+            |call| Box::pin(crate::http::handlers::sync::plan(call)),
+        )
+        .body_max(64 * MIB)
+    },
+    Route {
         permission: Permission::WriteEach,
         tag: "changes",
         query: &[WRITE],

@@ -5,11 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use pennon_cli::commands::repository::Mirror;
+use pennon_cli::commands::repository::{Mirror, SaveTimes};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::terminal::shown;
 use pennon_cli::remote::connection::Asking;
 use pennon_editing::present::words::some_of;
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Outcome};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_server::core::Core;
 use pennon_server::net::{BoxFuture, BoxedIo, Listen};
 use tokio::net::TcpListener;
@@ -23,7 +25,7 @@ const RECORD: &str = "files.json";
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// An editor or a checkout may take several steps.
 const SETTLE_PAUSE: Duration = Duration::from_millis(50);
-const NAMED_MAX: usize = 5;
+const NAMED_MAX: usize = 20;
 
 pub(super) struct ServedFiles {
     root: PathBuf,
@@ -74,11 +76,37 @@ impl ServedFiles {
         }
     }
 
+    /// Valid files are always served, if necessary without the overrides of an earlier run.
+    async fn load_first(
+        &mut self,
+        asking: &Asking,
+        core: &Core,
+        times: &SaveTimes,
+    ) -> Result<(), Failure> {
+        revoke_tokens(asking, core).await?;
+        if let Err(failure) = self.mirror.load(asking, times, false).await {
+            self.mirror.load(asking, times, true).await?;
+            let why = failure.text_as(
+                "the files do not fit the overrides of the last run, so those were dropped",
+            );
+            asking.terminal.note(why);
+        }
+        let overrides = self.mirror.overrides(asking).await?;
+        if !overrides.is_empty() {
+            let text = format!(
+                "overridden, until you save or create the file: {}",
+                names(&overrides)
+            );
+            asking.terminal.note(text);
+        }
+        Ok(())
+    }
+
     /// Returns only if the first load fails.
     pub(super) async fn serve(&mut self, asking: &Asking, core: &Core) -> Result<(), Failure> {
         let terminal = &asking.terminal;
         let mut tried = self.mirror.save_times();
-        self.mirror.load(asking, &tried).await?;
+        self.load_first(asking, core, &tried).await?;
         self.is_loaded.send_replace(true);
         let url = asking.urls.join(",");
         terminal.line(format!(
@@ -105,19 +133,49 @@ impl ServedFiles {
             if times != self.mirror.save_times() {
                 continue;
             }
-            terminal.note(match self.mirror.load(asking, &times).await {
+            revoke_tokens(asking, core).await?;
+            terminal.note(match self.mirror.load(asking, &times, false).await {
                 Ok(changed) if changed.is_empty() => "loaded: nothing changed".into(),
-                Ok(changed) => shown(&format!(
-                    "loaded: {}",
-                    some_of(
-                        &Vec::from_iter(changed.iter().map(ToString::to_string)),
-                        NAMED_MAX
-                    )
-                )),
+                Ok(changed) => format!("loaded: {}", names(&changed)),
                 Err(failure) => failure.hint("The last good state is still served.").text(),
             });
             tried = times;
         }
+    }
+}
+
+fn names(objects: &[ObjectId]) -> String {
+    shown(&some_of(
+        &Vec::from_iter(objects.iter().map(ToString::to_string)),
+        NAMED_MAX,
+    ))
+}
+
+/// The first token turns authentication on, and the files could then no longer be loaded.
+async fn revoke_tokens(asking: &Asking, core: &Core) -> Result<(), Failure> {
+    let view = core.view();
+    let tokens = view.objects_of(Kind::Token, None, None);
+    let writes =
+        tokens.map(|(id, _)| RequestedWrite::new(id.clone(), Operation::Delete, Expected::Any));
+    let request = Request::new(writes.collect(), Origin::new("pennon dev", None));
+    if request.writes.is_empty() {
+        return Ok(());
+    }
+    match core.submit(request, asking.timeout).await {
+        Ok(Outcome::Written { version, .. }) => {
+            // The next request must find them gone. If the node has stopped, that request says so.
+            let _ = core
+                .views()
+                .wait_for(|view| view.version() >= version)
+                .await;
+            asking
+                .terminal
+                .note("removed the tokens: a node that serves files has no authentication");
+            Ok(())
+        }
+        other => Err(Failure::other(format!(
+            "cannot turn authentication off: {other:?}"
+        ))),
     }
 }
 

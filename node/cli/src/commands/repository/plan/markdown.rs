@@ -3,7 +3,6 @@
 use pennon_client::api::{FlagMovers, LiveReview, Preview};
 use pennon_editing::present::title;
 
-use super::show::in_words;
 use super::{Difference, Plan};
 use crate::commands::live;
 use crate::failure::Failure;
@@ -37,7 +36,7 @@ impl Plan {
         let conflicts = self.differences.iter().flat_map(|one| {
             one.kept
                 .iter()
-                .map(|kept| format!("{}: {}", one.object, in_words(kept)))
+                .map(|kept| format!("{}: {kept}", one.object))
         });
         document.list("Manual changes that the files would overwrite", conflicts);
         let own = self.differences.iter().flat_map(|one| {
@@ -58,6 +57,10 @@ impl Plan {
         document.list(
             "Changes",
             self.differences.iter().map(|one| line(one, has_titles)),
+        );
+        document.list(
+            "Without a file, and deleted only with --prune",
+            self.without_file.iter().map(ToString::to_string),
         );
         if let Some(movers) = &review.movers {
             let explanation =

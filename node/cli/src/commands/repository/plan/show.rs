@@ -1,12 +1,11 @@
 //! A plan on the terminal.
 
-use pennon_editing::edits::files::{Cause, Kept};
+use pennon_editing::edits::files::Cause;
 use pennon_editing::present::named;
 use pennon_evaluator::lint::Warning;
 use serde_json::{Value, json};
 
 use super::{Difference, Plan};
-use crate::commands::repository::cluster::who;
 use crate::failure::Failure;
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, SHOWN_MAX, shown};
@@ -14,23 +13,11 @@ use crate::output::warnings::describe;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
 
-/// Why a part stays as it is.
-pub(super) fn in_words(kept: &Kept) -> String {
-    let cause = match &kept.cause {
-        Cause::Manual(line) => who(line),
-        Cause::Unknown => "changed by an unknown actor (history no longer retained)".into(),
-        Cause::KillSwitch(record, _) if kept.fields == ["enabled"] => return record.to_string(),
-        Cause::KillSwitch(record, _) => record.to_string(),
-        Cause::Incomplete => "not applied without the other edits in its file".into(),
-    };
-    match kept.fields.is_empty() {
-        true => cause,
-        false => format!("{cause} ({})", kept.fields.join(", ")),
-    }
-}
-
 impl Plan {
     pub(super) fn warnings(&self, one: &Difference) -> Vec<Warning> {
+        if let Some(warnings) = &one.warnings {
+            return warnings.clone();
+        }
         let previous = one.now.as_ref().map(|held| &*held.value);
         let rollout = self.rollouts.get(&one.object).cloned();
         self.after.warnings(&one.object, previous, rollout)
@@ -42,6 +29,13 @@ impl Plan {
         if !terminal.is_table() {
             let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
             let mut rest = json!({"same": self.same, "without_file": self.only_there, "kept": self.kept, "not_applied": self.not_applied});
+            if self.directory.is_some() {
+                rest["owned_without_file"] = self
+                    .without_file
+                    .iter()
+                    .map(|one| json!(named(one)))
+                    .collect();
+            }
             if let Some(cancelled) = &self.cancelled {
                 rest["cancelled"] = json!(cancelled);
             }
@@ -54,6 +48,10 @@ impl Plan {
         {
             let kept = format!("{} {}", terminal.paint("keep", Paint::Warn), shown(kept));
             terminal.line(kept)?;
+        }
+        for object in &self.without_file {
+            let label = terminal.paint("no file", Paint::Warn);
+            terminal.line(format!("{label} {}", shown(&object.to_string())))?;
         }
         for edit in &self.not_applied {
             terminal.line(format!(
@@ -80,7 +78,7 @@ impl Plan {
                 None => "last",
             };
             for kept in &one.kept {
-                let text = format!("  {when} {}", shown(&in_words(kept)));
+                let text = format!("  {when} {}", shown(&kept.to_string()));
                 terminal.line(terminal.paint(text, Paint::Warn))?;
             }
             if let [Some(now), Some(then)] = one.values() {
@@ -134,7 +132,7 @@ impl Plan {
                 Cause::Manual(line) | Cause::KillSwitch(_, Some(line)) => json!(line),
                 _ => Value::Null,
             };
-            json!({"fields": kept.fields, "change": change, "text": in_words(kept),
+            json!({"fields": kept.fields, "change": change, "text": kept.to_string(),
                 "conflicts": kept.is_conflict})
         });
         line["by_hand"] = by_hand.collect();

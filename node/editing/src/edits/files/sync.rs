@@ -1,0 +1,392 @@
+//! Plans `pennon sync`: merges each file of a named directory with its object, on the base that the cluster has stored.
+//!
+//! "Flags in git" in `docs/guarantees.md` has the laws that this must keep.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+
+use pennon_client::api;
+use pennon_evaluator::document::IMPORTED;
+use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
+use pennon_raft_store::machine::Machine;
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite, check_projects};
+use pennon_raft_store::values::AppliedFile;
+use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_128;
+
+use super::{Applier, Cause, Merged, Past, Records, project_of, spare};
+use crate::caller::Caller;
+use crate::compact::Compact;
+use crate::edits::import::keep_record;
+use crate::edits::{EditError, invalid};
+use crate::kinds::KindSpec;
+use crate::lint::Objects;
+use crate::present::named;
+use crate::present::words::some_of;
+use crate::stored;
+
+const NAMED_MAX: usize = 10;
+
+/// Reads what became of an object after a version.
+pub type ReadPast<'a> = &'a dyn Fn(&ObjectId, u64, Applier) -> io::Result<Past>;
+
+/// Stands for a file's text in a request, so that only the files that differ are sent.
+pub fn hash(text: &str) -> String {
+    format!("{:032x}", xxh3_128(text.as_bytes()))
+}
+
+struct File {
+    /// `None` if the file was removed.
+    text: Option<Compact>,
+    /// The version of this cluster that it names, or 0.
+    version: u64,
+}
+
+struct Planner<'a> {
+    view: &'a Machine,
+    caller: &'a Caller,
+    directory: &'a str,
+    cluster: String,
+    read_past: ReadPast<'a>,
+    /// With the removed files of the objects that the directory owns.
+    files: BTreeMap<ObjectId, File>,
+    /// The objects that differ from their files.
+    merges: BTreeMap<ObjectId, Merged>,
+    plan: api::SyncPlan,
+}
+
+pub fn plan(
+    view: &Machine,
+    caller: &Caller,
+    request: &api::SyncRequest,
+    read_past: ReadPast<'_>,
+) -> Result<api::SyncPlan, EditError> {
+    AppliedFile::check_name(&request.directory).map_err(invalid)?;
+    // With `prune`, a failed checkout would delete everything.
+    if request.files.is_empty() {
+        return Err(invalid("the directory has no files"));
+    }
+    let mut planner = Planner {
+        view,
+        caller,
+        directory: &request.directory,
+        cluster: view.cluster().to_string(),
+        read_past,
+        files: BTreeMap::new(),
+        merges: BTreeMap::new(),
+        plan: api::SyncPlan::default(),
+    };
+    planner.read_files(request)?;
+    if !planner.plan.wanted.is_empty() {
+        return Ok(planner.plan);
+    }
+    planner.add_removed_files();
+    match &request.project {
+        Some(project) => planner.select(project)?,
+        None => planner.imply_environments(),
+    }
+    planner.merge(request.prune == Some(true))?;
+    planner.spare_kill_switches();
+    Ok(planner.finish())
+}
+
+fn object_of(name: &api::ObjectName) -> Result<ObjectId, EditError> {
+    let kind = name
+        .kind
+        .parse()
+        .ok()
+        .filter(|kind| KindSpec::of(*kind).exported);
+    let kind =
+        kind.ok_or_else(|| invalid(format!("objects of kind {:?} have no files", name.kind)))?;
+    let environment = name.environment.as_deref().map(str::parse).transpose();
+    ObjectId::of_kind(kind, environment.map_err(invalid)?, &name.key)
+        .map_err(|why| invalid(format!("the file of {} {:?}: {why}", name.kind, name.key)))
+}
+
+impl Planner<'_> {
+    fn records<'s>(&'s self, object: &'s ObjectId, version: u64) -> Records<'s> {
+        Records {
+            directory: Some(self.directory),
+            cluster: &self.cluster,
+            object,
+            version,
+            own: self.view.applied_file(self.directory, object),
+            inherited: self.view.applied_file(AppliedFile::SHARED, object),
+        }
+    }
+
+    fn read_files(&mut self, request: &api::SyncRequest) -> Result<(), EditError> {
+        // The versions of another cluster say nothing about this one.
+        let is_ours = request.cluster.as_ref() == Some(&self.cluster);
+        for file in &request.files {
+            let object = object_of(&file.object)?;
+            if !self.caller.may_see(&object) {
+                return Err(EditError::Forbidden(object)); // I12
+            }
+            let stored = self.view.object(&object).map(|found| &found.value);
+            let text = match (&file.value, stored) {
+                (Some(value), _) if !value.is_object() => {
+                    return Err(invalid(format!(
+                        "the file of the {object} must hold an object"
+                    )));
+                }
+                // A file without an import record is an edit of the object, and does not remove the record.
+                (Some(value), Some(text))
+                    if text.contains(IMPORTED) && value.get(IMPORTED).is_none() =>
+                {
+                    let mut value = value.clone();
+                    keep_record(&mut value, &stored::value(self.view, &object));
+                    value.into()
+                }
+                (Some(value), _) => Compact::of(value),
+                (None, Some(text)) if file.hash == Some(hash(text)) => {
+                    Compact::from_text(text.clone())
+                }
+                (None, _) => {
+                    self.plan.wanted.push(file.object.clone());
+                    continue;
+                }
+            };
+            let version = file.exported_version.filter(|_| is_ours).unwrap_or(0);
+            let file = File {
+                text: Some(text),
+                version,
+            };
+            if self.files.insert(object.clone(), file).is_some() {
+                return Err(invalid(format!("the {object} has two files")));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_removed_files(&mut self) {
+        for object in self.view.applied_by(self.directory) {
+            if self.files.contains_key(&object) || !self.caller.may_see(&object) {
+                continue;
+            }
+            let records = self.records(&object, 0);
+            if records.own.as_ref().is_some_and(|own| !own.is_removed) {
+                // It knows the kill switches that its last version knew.
+                let version = records.recorded_version();
+                self.files.insert(
+                    object,
+                    File {
+                        text: None,
+                        version,
+                    },
+                );
+            }
+        }
+    }
+
+    fn select(&mut self, project: &str) -> Result<(), EditError> {
+        let file = |object: &ObjectId| match &self.files.get(object)?.text {
+            Some(text) => Some(text.to_string()),
+            None => Some(
+                self.view
+                    .applied_file(self.directory, object)?
+                    .value?
+                    .get()
+                    .into(),
+            ),
+        };
+        let (mut others, mut unowned) = (Vec::new(), Vec::new());
+        for (object, own) in &self.files {
+            match project_of(object, |one| self.view.text(one), file) {
+                Some(name) if name == project => continue,
+                None if own.text.is_some() && self.view.object(object).is_none() => {
+                    unowned.push(object.to_string());
+                }
+                _ => {}
+            }
+            others.push(object.clone());
+        }
+        for object in others {
+            self.files.remove(&object);
+        }
+        if self.files.is_empty() {
+            return Err(invalid(format!(
+                "no flag or segment in the files has project {project}"
+            )));
+        }
+        self.plan.selected = Some(self.files.keys().map(named).collect());
+        if !unowned.is_empty() {
+            let names = some_of(&unowned, NAMED_MAX);
+            self.plan.notes.push(format!(
+                "left out, because it is new and in no project: {names}"
+            ));
+        }
+        Ok(())
+    }
+
+    /// A hand-written or imported folder may have no file for its environment.
+    fn imply_environments(&mut self) {
+        let written = self.files.iter().filter(|(_, file)| file.text.is_some());
+        for key in BTreeSet::from_iter(written.filter_map(|(object, _)| object.environment())) {
+            let object = ObjectId::environment_object(key.shared());
+            if !self.files.contains_key(&object) && self.view.object(&object).is_none() {
+                let mut merged = Merged::unchanged(Value::Null);
+                merged.value = json!({});
+                self.merges.insert(object, merged);
+            }
+        }
+    }
+
+    /// Forgets the removed files whose objects stay owned.
+    fn merge(&mut self, prunes: bool) -> Result<(), EditError> {
+        for (object, file) in std::mem::take(&mut self.files) {
+            let stored = self.view.object(&object);
+            let current = stored.map(|found| Compact::from_text(found.value.clone()));
+            let mut differs = file.text != current;
+            if differs && file.text.is_none() {
+                let mut owners = self.view.owners(&object);
+                owners.retain(|name| *name != self.directory);
+                if object.stored_kind() == Kind::Environment {
+                    self.plan.kept.push(format!(
+                        "{object}: it has no file, but sync deletes no environment"
+                    ));
+                    continue;
+                } else if !prunes {
+                    self.plan.without_file.push(named(&object));
+                    continue;
+                } else if !owners.is_empty() {
+                    let names = owners.join(", ");
+                    self.plan.kept.push(format!(
+                        "{object}: its file is gone, but it also has one in {names}"
+                    ));
+                    differs = false;
+                }
+            }
+            if differs {
+                let applier = self
+                    .records(&object, file.version)
+                    .applier(current.as_deref());
+
+                let [value, current] = [&file.text, &current]
+                    .map(|side| side.as_ref().map(Compact::value).unwrap_or_default());
+                // The history is needed only for a newer export, and to name who has changed the object by hand.
+                let past =
+                    match !applier.is_exported_since && applier.said.as_ref() == Some(&current) {
+                        true => Past::new(applier),
+                        false => (self.read_past)(&object, file.version, applier)
+                            .map_err(EditError::History)?,
+                    };
+                self.merges.insert(
+                    object.clone(),
+                    past.merge(&object, &value, file.version > 0, &current),
+                );
+            }
+            self.files.insert(object, file);
+        }
+        Ok(())
+    }
+
+    /// Takes out of the merged values what would lift a kill switch that the files do not know, or a hold.
+    fn spare_kill_switches(&mut self) {
+        let mut policies = BTreeSet::new();
+        for object in self.merges.keys() {
+            match object.stored_kind() {
+                Kind::Policy => policies.extend([object.clone()]),
+                Kind::Flag => {
+                    let served = self.view.served_by(object).into_iter();
+                    policies.extend(served.map(|key| ObjectId::policy(key, object.key_arc())));
+                }
+                _ => {}
+            }
+        }
+        // The planner refuses what lifts a kill switch that the caller cannot see, because the base then ends before it.
+        self.plan.base = self.view.version();
+        for policy in policies {
+            let known = self.files.get(&policy).map_or(0, |file| file.version);
+            let Some(record) = self
+                .view
+                .kill_switch(&policy)
+                .filter(|one| one.stops(Some(known)))
+            else {
+                continue;
+            };
+            if !self.caller.may_see(&policy) {
+                let before = pennon_evaluator::Version::new(record.version.saturating_sub(1));
+                self.plan.base = self.plan.base.min(before.unwrap_or_default());
+                continue;
+            }
+            let objects = [policy.sibling(Kind::Flag), policy];
+            let [mut flag, mut policy] = objects.each_ref().map(|object| {
+                let merged = self.merges.remove(object);
+                merged.unwrap_or_else(|| Merged::unchanged(stored::value(self.view, object)))
+            });
+            spare(&record, &mut flag, &mut policy);
+            self.merges.extend(objects.into_iter().zip([flag, policy]));
+        }
+    }
+
+    /// A file that changes nothing may be of an object that the caller cannot write, and must not stop the run.
+    fn may_record(&self, object: &ObjectId) -> bool {
+        let caller = self.caller;
+        let has_project = || {
+            let write = RequestedWrite::new(object.clone(), Operation::Delete, Expected::Any);
+            let writes = [write].into_iter().chain(caller.relies_on(self.view));
+            check_projects(
+                self.view,
+                &Request::new(writes.collect(), Origin::new("sync", None)),
+            )
+            .is_ok()
+        };
+        caller.may_write(object)
+            && caller.lacks_reach(self.view, object, None).is_none()
+            && (!caller.has_limited_roles() || has_project())
+    }
+
+    fn finish(mut self) -> api::SyncPlan {
+        let mut plan = std::mem::take(&mut self.plan);
+        let mut written = BTreeMap::new();
+        for (object, merged) in std::mem::take(&mut self.merges) {
+            let is_removed = self
+                .files
+                .get(&object)
+                .is_some_and(|file| file.text.is_none());
+            for kept in merged
+                .kept
+                .iter()
+                .filter(|kept| kept.cause != Cause::Incomplete)
+            {
+                match kept.is_conflict {
+                    false => plan.kept.push(format!("{object}: {kept}")),
+                    true => plan.conflicts.push(build!(api::SyncConflict {
+                        object: named(&object),
+                        text: kept.to_string(),
+                        remedy: kept.remedy(&object, is_removed)
+                    })),
+                }
+            }
+            if !merged.changes_anything() {
+                continue;
+            }
+            let [before, after] = [merged.current, merged.value]
+                .map(|side| Some(side).filter(|value| !value.is_null()));
+            written.insert(object.clone(), after.as_ref().map(Compact::of));
+            plan.objects.push(build!(api::SyncedObject {
+                object: named(&object),
+                version: self.view.object(&object).map(|found| found.version),
+                before,
+                after
+            }));
+        }
+        for (object, file) in &self.files {
+            let after = written.get(object).map(Option::as_deref);
+            plan.same += usize::from(after.is_none() && file.text.is_some());
+            let stored = self.view.object(object);
+            let current = stored.map(|found| (found.version.get(), &*found.value));
+            let changes =
+                self.records(object, file.version)
+                    .changes(file.text.as_deref(), current, after);
+            if plan.conflicts.is_empty()
+                && !changes.is_empty()
+                && (after.is_some() || self.may_record(object))
+            {
+                plan.records.extend(changes);
+            }
+        }
+        plan
+    }
+}

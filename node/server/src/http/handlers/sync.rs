@@ -1,0 +1,121 @@
+//! The plan of `pennon sync`. It writes nothing: the caller posts its change set like any other.
+
+use std::io;
+
+use pennon_client::api;
+use pennon_editing::edits::files::{Applier, Past, sync};
+use pennon_evaluator::{Fault, Version};
+use pennon_raft_store::changes::Changes;
+use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::level::APPLIED_FILES;
+use pennon_raft_store::machine::View;
+use pennon_raft_store::plan::Request;
+use serde_json::json;
+
+use super::history::{self, AsOf, Values};
+use super::{changes, pending, preview, write};
+use crate::http::framework::answer::Answer;
+use crate::http::framework::call::Call;
+use crate::http::framework::json;
+use crate::http::framework::problem::Problem;
+use crate::http::framework::read::{self, Consistency, Read};
+
+/// Changes read at a time.
+const PAGE: usize = 50;
+
+pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
+    pending::require_level(&call, APPLIED_FILES).await?;
+    let request: api::SyncRequest = changes::read_body(&call, |text| {
+        serde_json::from_str(text).map_err(|why| vec![Fault::new("", why.to_string())])
+    })
+    .await?;
+    let Read { view, decided } = read::global(&call, Consistency::Linearizable).await?;
+    let core = call.core()?;
+    let (editor, changes) = (
+        preview::editor(&call, view.clone(), Vec::new())?,
+        core.raft.changes(),
+    );
+    let planned = core.compute(move || {
+        let read_past = |object: &ObjectId, since, applier| {
+            past_of(&changes, &editor.view, object, since, applier)
+        };
+        sync::plan(&editor.view, &editor.caller, &request, &read_past)
+            .map_err(|why| preview::request_problem(&editor, &why, false))
+    });
+    let mut plan = planned.await.map_err(|why| Problem::internal(&why))??;
+    add_warnings(&call, view, &mut plan).await?;
+    Ok(Answer::json(decided, json::text(&plan)))
+}
+
+/// Gives each write the warnings about its value. The review of the change set has the others, and any refusal.
+async fn add_warnings(call: &Call, view: View, plan: &mut api::SyncPlan) -> Result<(), Problem> {
+    let items = plan.objects.iter();
+    let items = items.map(|one| {
+        json!(api::Change::new(
+            one.object.clone(),
+            one.after.clone(),
+            None
+        ))
+    });
+    let writes = changes::writes_of(&Vec::from_iter(items))?;
+    if writes.is_empty() || write::check_shapes(call, &writes, true).await.is_err() {
+        return Ok(());
+    }
+    let request = Request::new(writes, write::origin(call)?);
+    let reviewed = preview::summary(call, view, request, preview::Extent::Warnings).await;
+    for mut warning in reviewed.into_iter().flat_map(|preview| preview.warnings) {
+        let pointer = std::mem::take(&mut warning.pointer);
+        let mut parts = pointer.splitn(4, '/').skip(1);
+        let at = parts.next().and_then(|at| at.parse::<usize>().ok());
+        if let Some(object) = at.and_then(|at| plan.objects.get_mut(at)) {
+            warning.pointer = parts
+                .nth(1)
+                .map(|rest| format!("/{rest}"))
+                .unwrap_or_default();
+            object.warnings.push(warning);
+        }
+    }
+    Ok(())
+}
+
+fn past_of(
+    changes: &Changes,
+    view: &View,
+    object: &ObjectId,
+    since: u64,
+    applier: Applier,
+) -> io::Result<Past> {
+    let mut past = Past::new(applier);
+    let at = Version::new(since).unwrap_or(Version::MAX);
+    // The changes that are newer than the view fail the write's precondition.
+    let mut below = view.version().checked_add(1);
+    loop {
+        let page = history::page(changes, object, below, PAGE, Values::all())?;
+        below = page
+            .next
+            .as_ref()
+            .and(page.items.last())
+            .map(|line| line.version);
+        let was_disabled = object.stored_kind() == Kind::Policy
+            && Past::skips(&page, since)
+            && matches!(
+                AsOf::find(changes, view, &object.sibling(Kind::KillSwitch), at)?,
+                AsOf::There(version, _) if version == at
+            );
+        if past.read(page, since, was_disabled) {
+            return Ok(past);
+        }
+        if below.is_none() {
+            break;
+        }
+    }
+    past.is_whole = match past.reaches(since) {
+        Some(reaches) => reaches,
+        None if since == 0 || at > view.version() => true,
+        None => matches!(
+            AsOf::find(changes, view, object, at)?,
+            AsOf::Deleted(_) | AsOf::Never
+        ),
+    };
+    Ok(past)
+}

@@ -1,0 +1,554 @@
+//! Searches seeded sequences for a violation of the laws in "Flags in git" of `docs/guarantees.md`.
+//!
+//! The oracle never calls the merge. It splits each value into parts, remembers what each directory said last, and compares
+//! part by part. `PENNON_SEED` is the first seed, and `PENNON_RUNS` their number.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_raft_store::command::{Kind, ObjectId};
+use rand::rngs::StdRng;
+use rand::seq::{IndexedRandom, IteratorRandom};
+use rand::{RngExt, SeedableRng};
+use serde_json::{Value, json};
+
+use super::{binary::Binary, memory::Memory};
+
+const STEPS: usize = 30;
+pub(super) const PROJECT: &str = "shop";
+
+/// The flags, and the policies in `prod`. Each has the version that a current file would name.
+pub(super) type Objects = BTreeMap<ObjectId, (u64, Value)>;
+type Parts = BTreeMap<String, Value>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Options {
+    pub(super) prunes: bool,
+    pub(super) has_project: bool,
+    pub(super) requests_approval: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Ended {
+    Written,
+    Conflict,
+    Invalid,
+}
+
+pub(super) trait System {
+    fn objects(&self) -> Objects;
+    /// By policy.
+    fn kill_switches(&self) -> BTreeMap<ObjectId, u64>;
+    fn version(&self) -> u64;
+    /// Null deletes.
+    fn write(&mut self, values: Vec<(ObjectId, Value)>);
+    fn switch(&mut self, policy: &ObjectId, is_on: bool);
+    /// It may be refused.
+    fn start_rollout(&mut self, policy: &ObjectId);
+    fn sync(&mut self, name: &str, files: &Objects, options: Options) -> Ended;
+    /// Approves and applies the request of the last sync, if it made one.
+    fn approve(&mut self);
+    fn export(&mut self, name: &str, files: &Objects) -> Objects;
+    fn trim_history(&mut self);
+    fn back_up(&mut self);
+    fn restore(&mut self);
+}
+
+pub(super) fn policy_of(key: &str) -> ObjectId {
+    ObjectId::policy("prod".parse().unwrap(), key)
+}
+
+fn parts(value: &Value) -> Parts {
+    let mut parts = Parts::new();
+    for (name, value) in value.as_object().unwrap() {
+        let items = value.as_array().into_iter().flatten();
+        match name.as_str() {
+            "rules" => {
+                parts.extend(items.map(|rule| (format!("rule {}", rule["id"]), rule.clone())))
+            }
+            "targets" => parts.extend(items.flat_map(|target| {
+                let keys = target["subjects"].as_array().unwrap().iter();
+                keys.map(|key| (format!("target {key}"), target["variant"].clone()))
+            })),
+            _ => parts.extend([(name.clone(), value.clone())]),
+        }
+    }
+    parts
+}
+
+fn all_parts(objects: &Objects) -> BTreeMap<ObjectId, Parts> {
+    objects
+        .iter()
+        .map(|(id, (_, value))| (id.clone(), parts(value)))
+        .collect()
+}
+
+/// `Err` on a conflict: base, file and cluster all differ.
+fn choose<T: PartialEq>(base: T, file: T, cluster: T) -> Result<T, Ended> {
+    match () {
+        () if file == base || file == cluster => Ok(cluster),
+        () if cluster == base => Ok(file),
+        () => Err(Ended::Conflict),
+    }
+}
+
+#[derive(Clone, Default)]
+struct Directory {
+    files: Objects,
+    /// The trees of earlier runs.
+    commits: Vec<Objects>,
+    /// The last tree that was applied in full.
+    applied: Objects,
+    /// What it said last about the objects that it owns, and the highest version that each file has named.
+    said: BTreeMap<ObjectId, Parts>,
+    versions: BTreeMap<ObjectId, u64>,
+    /// An export that no run has applied yet.
+    exported: Option<Objects>,
+}
+
+struct Search<S> {
+    system: S,
+    random: StdRng,
+    directories: BTreeMap<&'static str, Directory>,
+    /// As they were at the backup.
+    backed_up: Option<BTreeMap<&'static str, Directory>>,
+    has_preview: bool,
+    flags: usize,
+    log: Vec<String>,
+    counts: BTreeMap<Ended, usize>,
+}
+
+type Broken = Result<(), String>;
+
+fn require(holds: bool, law: impl FnOnce() -> String) -> Broken {
+    if holds { Ok(()) } else { Err(law()) }
+}
+
+impl<S: System> Search<S> {
+    fn new_flag(&mut self) -> Vec<(ObjectId, Value)> {
+        self.flags += 1;
+        let key = format!("f{}", self.flags);
+        let mut flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        if self.flags.is_multiple_of(2) {
+            flag["project"] = PROJECT.into();
+        }
+        let policy = json!({"enabled": true, "default": {"variant": "off"}});
+        vec![
+            (ObjectId::flag(key.as_str()), flag),
+            (policy_of(&key), policy),
+        ]
+    }
+
+    /// Changes one part, of few, so that both sides often meet.
+    fn edit(&mut self, object: &ObjectId, value: &mut Value) {
+        let variant = *["on", "off"].choose(&mut self.random).unwrap();
+        let name = *["a", "b", "c"].choose(&mut self.random).unwrap();
+        if object.stored_kind() == Kind::Flag {
+            value["description"] = name.into();
+            return;
+        }
+        let list = |field: &str| value[field].as_array().cloned().unwrap_or_default();
+        let (field, edited) = match self.random.random_range(0..7) {
+            0 => ("enabled", json!(value["enabled"] != true)),
+            1 => ("default", json!({"variant": variant})),
+            2 => {
+                let mut targets = list("targets");
+                for target in &mut targets {
+                    target["subjects"]
+                        .as_array_mut()
+                        .unwrap()
+                        .retain(|key| key != name);
+                }
+                targets.retain(|target| target["subjects"] != json!([]));
+                match targets
+                    .iter_mut()
+                    .find(|target| target["variant"] == variant)
+                {
+                    _ if name == "c" && variant == "off" => {}
+                    Some(target) => target["subjects"].as_array_mut().unwrap().push(name.into()),
+                    None => targets.push(json!({"variant": variant, "subjects": [name]})),
+                }
+                ("targets", targets.into())
+            }
+            kind => {
+                let mut rules = list("rules");
+                let when = json!([{"attribute": name, "op": "in", "values": ["x"]}]);
+                let rule = json!({"id": name, "when": when, "serve": {"variant": variant}});
+                match rules.iter().position(|rule| rule["id"] == name) {
+                    Some(at) if kind == 3 => rules[at] = rule,
+                    Some(at) => drop(rules.remove(at)),
+                    // Each id has its place, because the oracle has no part for the order.
+                    None => rules.insert(
+                        rules.partition_point(|rule| rule["id"].as_str() < Some(name)),
+                        rule,
+                    ),
+                }
+                ("rules", rules.into())
+            }
+        };
+        value[field] = edited;
+        value
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, value| *value != json!([]));
+    }
+
+    fn pick(&mut self, objects: &Objects, kind: Option<Kind>) -> Option<(ObjectId, Value)> {
+        let kind = kind.unwrap_or(if self.random.random_ratio(1, 5) {
+            Kind::Flag
+        } else {
+            Kind::Policy
+        });
+        let all = objects.iter().filter(|(id, _)| id.stored_kind() == kind);
+        all.choose(&mut self.random)
+            .map(|(id, (_, value))| (id.clone(), value.clone()))
+    }
+
+    fn commit(&mut self, name: &'static str) {
+        let mut files = self.directories[name].files.clone();
+        match self.random.random_range(0..10) {
+            0 => files.extend(
+                self.new_flag()
+                    .into_iter()
+                    .map(|(id, value)| (id, (0, value))),
+            ),
+            1 if files.len() > 4 => {
+                let (flag, _) = self.pick(&files, Some(Kind::Flag)).unwrap();
+                files.retain(|id, _| id.key() != flag.key());
+            }
+            // A revert, or a job for an older commit.
+            2 => {
+                let directory = self.directories.get_mut(name).unwrap();
+                files = directory.commits.choose(&mut self.random).unwrap().clone();
+                directory.exported = None;
+            }
+            _ => {
+                if let Some((id, mut value)) = self.pick(&files, None) {
+                    self.edit(&id, &mut value);
+                    files.get_mut(&id).unwrap().1 = value;
+                }
+            }
+        }
+        self.log.push(format!(
+            "commit in {name}: {}",
+            difference(&self.directories[name].files, &files)
+        ));
+        self.directories.get_mut(name).unwrap().files = files;
+    }
+
+    fn by_hand(&mut self) {
+        let objects = self.system.objects();
+        let Some((policy, _)) = self.pick(&objects, Some(Kind::Policy)) else {
+            return;
+        };
+        let in_preview = |key: &str| ObjectId::policy("pr".parse().unwrap(), key);
+        match self.random.random_range(0..14) {
+            0 => {
+                let values = self.new_flag();
+                self.system.write(values);
+            }
+            1 if objects.len() > 4 => {
+                let flag = ObjectId::flag(policy.key());
+                self.system
+                    .write(vec![(policy, Value::Null), (flag, Value::Null)]);
+            }
+            2 | 3 => self.system.switch(&policy, false),
+            4 => self.system.switch(&policy, true),
+            5 => self.system.start_rollout(&policy),
+            6 => {
+                let mut values = vec![(
+                    in_preview(policy.key()),
+                    json!({"enabled": true, "default": {"variant": "on"}}),
+                )];
+                if !std::mem::replace(&mut self.has_preview, true) {
+                    values.push((ObjectId::environment_object("pr"), json!({"preview": true})));
+                }
+                self.system.write(values);
+                self.system.switch(&in_preview(policy.key()), false);
+            }
+            _ => {
+                let (id, mut value) = self.pick(&objects, None).unwrap();
+                self.edit(&id, &mut value);
+                self.system.write(vec![(id, value)]);
+            }
+        }
+        self.log.push(format!(
+            "by hand: {}",
+            difference(&objects, &self.system.objects())
+        ));
+    }
+
+    fn is_selected(&self, id: &ObjectId, options: Options) -> bool {
+        !options.has_project || id.key()[1..].parse::<usize>().unwrap().is_multiple_of(2)
+    }
+
+    /// The cluster after a run, or why the run must be refused.
+    fn expected(
+        &self,
+        name: &str,
+        options: Options,
+        cluster: &Objects,
+    ) -> Result<BTreeMap<ObjectId, Parts>, Ended> {
+        let directory = &self.directories[name];
+        let (files, mut expected) = (all_parts(&directory.files), all_parts(cluster));
+        let exported = all_parts(directory.exported.as_ref().unwrap_or(&Objects::new()));
+        let kill_switches = self.system.kill_switches();
+        let ids = BTreeSet::from_iter(files.keys().chain(directory.said.keys()));
+        for id in ids.into_iter().filter(|id| self.is_selected(id, options)) {
+            let known = directory.versions.get(id).copied().unwrap_or(0);
+            let version = directory
+                .files
+                .get(id)
+                .map_or(known, |(version, _)| *version);
+            let base = exported
+                .get(id)
+                .filter(|_| version > known)
+                .or(directory.said.get(id));
+            let is_shared = self
+                .directories
+                .iter()
+                .any(|(other, one)| *other != name && one.said.contains_key(id));
+            let merged = match (files.get(id), expected.get(id)) {
+                (None, _) if !options.prunes || is_shared => continue,
+                (Some(file), Some(current)) => {
+                    let base = base.cloned().unwrap_or_default();
+                    let mut merged = Parts::new();
+                    for part in base.keys().chain(file.keys()).chain(current.keys()) {
+                        let value = choose(base.get(part), file.get(part), current.get(part))?;
+                        merged.extend(value.map(|value| (part.clone(), value.clone())));
+                    }
+                    Some(merged)
+                }
+                (file, current) => choose(base, file, current)?.cloned(),
+            };
+            let lifts = merged
+                .as_ref()
+                .is_none_or(|parts| parts.get("enabled") == Some(&true.into()));
+            if lifts && kill_switches.get(id).is_some_and(|at| *at > version) {
+                return Err(Ended::Conflict);
+            }
+            match merged {
+                Some(merged) => expected.insert(id.clone(), merged),
+                None => expected.remove(id),
+            };
+        }
+        let is_valid = expected
+            .keys()
+            .all(|id| expected.contains_key(&ObjectId::flag(id.key())));
+        if is_valid {
+            Ok(expected)
+        } else {
+            Err(Ended::Invalid)
+        }
+    }
+
+    fn sync(&mut self, name: &'static str, mut options: Options) -> Result<Ended, String> {
+        let (before, version) = (self.system.objects(), self.system.version());
+        let files = self.directories[name].files.clone();
+        options.has_project &= files.keys().any(|id| self.is_selected(id, options));
+        let expected = self.expected(name, options, &before);
+        let ended = self.system.sync(name, &files, options);
+        self.log.push(format!("sync {name} {options:?}: {ended:?}"));
+        *self.counts.entry(ended).or_default() += 1;
+        let reason = expected.as_ref().err().copied().unwrap_or(Ended::Written);
+        require(ended == reason, || {
+            format!("law 4 or 5: expected {reason:?}")
+        })?;
+        let Ok(mut expected) = expected else {
+            require(self.system.version() == version, || "law 3".into())?;
+            return Ok(ended);
+        };
+        self.system.approve();
+        let after = all_parts(&self.system.objects());
+        for (id, parts) in &mut expected {
+            // A new default ends the rollout that was replacing the old one, as it does by hand.
+            let is_replaced = before
+                .get(id)
+                .is_some_and(|(_, old)| old.get("default") != parts.get("default"));
+            let is_gone = |part: &String| after.get(id).is_some_and(|now| !now.contains_key(part));
+            parts.retain(|part, _| !(is_replaced && part.contains("rollout-") && is_gone(part)));
+        }
+        let mut ids = after.keys().chain(expected.keys());
+        if let Some(id) = ids.find(|id| after.get(id) != expected.get(id)) {
+            let [found, expected] = [&after, &expected].map(|all| json!(all.get(id)));
+            return Err(format!(
+                "law 1 or 2: the {id} is {found} instead of {expected}"
+            ));
+        }
+
+        let version = self.system.version();
+        let again = self.system.sync(name, &files, options);
+        require(
+            (again, self.system.version()) == (Ended::Written, version),
+            || "law 6".into(),
+        )?;
+
+        let mut directory = self.directories[name].clone();
+        for (id, (version, value)) in files.iter().filter(|(id, _)| self.is_selected(id, options)) {
+            directory.said.insert(id.clone(), parts(value));
+            let known = directory.versions.entry(id.clone()).or_default();
+            *known = (*known).max(*version);
+        }
+        let is_released = |id: &ObjectId| options.prunes || !after.contains_key(id);
+        directory.said.retain(|id, _| {
+            files.contains_key(id) || !self.is_selected(id, options) || !is_released(id)
+        });
+        if !options.has_project {
+            directory.commits.push(files.clone());
+            directory.applied = files;
+            directory.exported = None;
+        }
+        self.directories.insert(name, directory);
+        Ok(ended)
+    }
+
+    fn export(&mut self, name: &'static str) -> Broken {
+        let files = self.system.export(name, &self.directories[name].files);
+        let cluster = self.system.objects();
+        self.log.push(format!("export {name}"));
+        require(all_parts(&files) == all_parts(&cluster), || {
+            format!("law 7: {files:?} instead of {cluster:?}")
+        })?;
+        let directory = self.directories.get_mut(name).unwrap();
+        directory.exported = Some(files.clone());
+        directory.files = files;
+        Ok(())
+    }
+
+    fn step(&mut self) -> Broken {
+        let name = match self.directories.contains_key("urgent") && self.random.random_ratio(1, 4) {
+            true => "urgent",
+            false => "main",
+        };
+        let has_export = self.directories.values().any(|one| one.exported.is_some());
+        match self.random.random_range(0..20) {
+            0..5 => self.commit(name),
+            5..10 => self.by_hand(),
+            10..16 => {
+                let options = Options {
+                    prunes: self.random.random_ratio(2, 3),
+                    has_project: !has_export && self.random.random_ratio(1, 6),
+                    requests_approval: self.random.random_ratio(1, 5),
+                };
+                if self.sync(name, options)? != Ended::Written && self.random.random() {
+                    let directory = self.directories.get_mut(name).unwrap();
+                    directory.files = directory
+                        .exported
+                        .clone()
+                        .unwrap_or(directory.applied.clone());
+                    self.log.push(format!("revert {name}"));
+                }
+            }
+            16 => {
+                if self.sync(name, Options::default())? == Ended::Written {
+                    self.export(name)?;
+                }
+            }
+            // Law 8 holds once a run has followed an export.
+            _ if has_export => {}
+            17 => {
+                self.system.trim_history();
+                self.log.push("trim".into());
+            }
+            _ => match self.backed_up.take() {
+                None => {
+                    self.system.back_up();
+                    self.backed_up = Some(self.directories.clone());
+                    self.log.push("backup".into());
+                }
+                Some(earlier) => {
+                    self.system.restore();
+                    self.has_preview = false;
+                    for (name, earlier) in earlier {
+                        self.directories.get_mut(name).unwrap().said = earlier.said;
+                    }
+                    self.log.push("restore".into());
+                }
+            },
+        }
+        Ok(())
+    }
+
+    fn run(&mut self) -> Broken {
+        let mut values = vec![(ObjectId::environment_object("prod"), json!({}))];
+        for _ in 0..3 {
+            values.extend(self.new_flag());
+        }
+        self.system.write(values);
+        for name in ["main", "urgent"]
+            .into_iter()
+            .take(self.random.random_range(1..=2))
+        {
+            self.directories.insert(name, Directory::default());
+            self.export(name)?;
+            self.sync(name, Options::default())?;
+        }
+        (0..STEPS).try_for_each(|_| self.step())
+    }
+}
+
+fn difference(before: &Objects, after: &Objects) -> String {
+    let ids = BTreeSet::from_iter(before.keys().chain(after.keys()));
+    let changed = ids.into_iter().filter(|id| before.get(id) != after.get(id));
+    let lines = changed.map(|id| match after.get(id) {
+        Some((version, value)) => format!("{id} @{version} = {value}"),
+        None => format!("{id} is gone"),
+    });
+    Vec::from_iter(lines).join("; ")
+}
+
+/// The violations, each with its sequence.
+fn search<S: System>(runs: u64, system: impl Fn() -> S) -> Vec<String> {
+    let setting = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
+    let (first, mut counts) = (setting("PENNON_SEED", 0), BTreeMap::new());
+    let seeds = first..first + setting("PENNON_RUNS", runs);
+    let violations = Vec::from_iter(seeds.filter_map(|seed| {
+        let mut search = Search {
+            system: system(),
+            random: StdRng::seed_from_u64(seed),
+            directories: BTreeMap::new(),
+            backed_up: None,
+            has_preview: false,
+            flags: 0,
+            log: Vec::new(),
+            counts: std::mem::take(&mut counts),
+        };
+        let broken = search.run().err();
+        counts = search.counts;
+        Some(format!(
+            "seed {seed}:\n{}\n{}",
+            search.log.join("\n"),
+            broken?
+        ))
+    }));
+    println!(
+        "runs of sync: {counts:?}; sequences with a violation: {}",
+        violations.len()
+    );
+    violations
+}
+
+#[track_caller]
+fn assert_none(violations: &[String]) {
+    for violation in violations {
+        let last = violation.lines().next_back().unwrap();
+        println!("{} {last:.100}", violation.lines().next().unwrap());
+    }
+    if let Some(shortest) = violations.iter().min_by_key(|text| text.lines().count()) {
+        panic!("{shortest}");
+    }
+}
+
+#[test]
+fn no_sequence_in_memory_breaks_a_law() {
+    assert_none(&search(60, Memory::new));
+}
+
+#[test]
+fn no_sequence_with_the_binary_breaks_a_law() {
+    assert_none(&search(2, Binary::new));
+}
+
+#[test]
+fn a_base_that_is_reconstructed_from_the_history_breaks_laws() {
+    assert!(!search(10, Memory::without_records).is_empty());
+}

@@ -1,0 +1,326 @@
+//! The planner of `sync` on a state machine, with the writes that the handlers and the CLI make of its plan.
+
+use std::collections::BTreeMap;
+
+use pennon_client::api::{HistoryLine, HistoryPage, SyncRequest};
+use pennon_editing::caller::Caller;
+use pennon_editing::edits::files::{Past, sync};
+use pennon_editing::present::named;
+use pennon_editing::{restore, stored};
+use pennon_raft_store::backup::{Difference, differences};
+use pennon_raft_store::codec;
+use pennon_raft_store::command::{
+    Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome,
+};
+use pennon_raft_store::level::FEATURE_LEVEL;
+use pennon_raft_store::log::LogId;
+use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::values::{
+    PendingAction, PendingChange, PendingOp, PendingWrite, Ramp, StoredValue,
+};
+use serde_json::{Value, json};
+
+use super::laws::{Ended, Objects, Options, PROJECT, System};
+
+pub(super) struct Memory {
+    machine: Machine,
+    index: u64,
+    /// From the oldest.
+    history: BTreeMap<ObjectId, Vec<HistoryLine>>,
+    /// The pending change of the last run, and its origin.
+    request: Option<(String, Origin)>,
+    backup: Option<Machine>,
+    has_records: bool,
+}
+
+fn write(object: ObjectId, value: &Value) -> RequestedWrite {
+    let operation = match value {
+        Value::Null => Operation::Delete,
+        value => Operation::Put(value.to_string().into()),
+    };
+    RequestedWrite::new(object, operation, Expected::Any)
+}
+
+fn id_of(name: &pennon_client::api::ObjectName) -> ObjectId {
+    let environment = name.environment.as_ref().map(|key| key.parse().unwrap());
+    ObjectId::of_kind(name.kind.parse().unwrap(), environment, &name.key).unwrap()
+}
+
+fn by_hand() -> Origin {
+    Origin::new("ada", None)
+}
+
+impl Memory {
+    pub(super) fn new() -> Self {
+        let mut memory = Self {
+            machine: Machine::new(ClusterId::new(1)),
+            index: 0,
+            history: BTreeMap::new(),
+            request: None,
+            backup: None,
+            has_records: true,
+        };
+        memory.apply(&Command::Raise(FEATURE_LEVEL));
+        memory
+    }
+
+    pub(super) fn without_records() -> Self {
+        Self {
+            has_records: false,
+            ..Self::new()
+        }
+    }
+
+    fn apply(&mut self, command: &Command) {
+        self.index += 1;
+        let (before, bytes) = (
+            self.machine.clone(),
+            codec::encode(COMMAND_FORMAT, command).unwrap(),
+        );
+        let id = LogId {
+            term: 1,
+            index: self.index,
+        };
+        for change in self.machine.apply(id, Entry::Command(&bytes)).changes {
+            let line = json!({
+                "version": change.version, "previous_version": change.previous, "updated_at": "", "updated_by": "",
+                "from_files": change.origin.from_files(), "directory": change.origin.directory(),
+                "before": stored::value(&before, &change.object), "value": stored::value(&self.machine, &change.object),
+            });
+            self.history
+                .entry(change.object)
+                .or_default()
+                .push(serde_json::from_value(line).unwrap());
+        }
+    }
+
+    /// Whether it was accepted.
+    fn commit(&mut self, request: &Request) -> bool {
+        let (base, time_ms) = (self.machine.version(), 1_000);
+        match Draft::on(&self.machine).at(time_ms).plan_request(request) {
+            Planned::Batched(item, Outcome::Written { .. }) => {
+                self.apply(&Command::Batch(Batch {
+                    base,
+                    time_ms,
+                    items: vec![item],
+                }));
+                true
+            }
+            other => matches!(other, Planned::Answered(Outcome::Written { .. })),
+        }
+    }
+
+    /// The key of the new pending change.
+    fn defer(&mut self, change: PendingChange, origin: &Origin) -> Option<String> {
+        let create = PendingAction::Create(change.into()).into_write("new", Expected::Any);
+        self.commit(&Request::new(vec![create], origin.clone()))
+            .then_some(())?;
+        let mut all = self.machine.unfinished();
+        Some(
+            all.find(|(_, change)| change.created() == self.version())?
+                .0
+                .to_string(),
+        )
+    }
+
+    fn act(&mut self, key: &str, action: PendingAction, origin: &Origin) {
+        assert!(self.commit(&Request::new(
+            vec![action.into_write(key, Expected::Any)],
+            origin.clone()
+        )));
+    }
+
+    fn past(&self, object: &ObjectId, since: u64, mut past: Past) -> Past {
+        let mut page = HistoryPage::default();
+        page.items = self
+            .history
+            .get(object)
+            .into_iter()
+            .flatten()
+            .rev()
+            .cloned()
+            .collect();
+        let mut disables = self
+            .history
+            .get(&object.sibling(match object.stored_kind() {
+                Kind::Policy => Kind::KillSwitch,
+                kind => kind,
+            }));
+        let was_disabled = disables
+            .take()
+            .into_iter()
+            .flatten()
+            .any(|line| line.version.get() == since);
+        if !past.read(page, since, was_disabled) {
+            past.is_whole = past.reaches(since).unwrap_or(since == 0);
+        }
+        past
+    }
+}
+
+impl System for Memory {
+    fn objects(&self) -> Objects {
+        let (prod, kill_switches) = ("prod".parse().unwrap(), self.kill_switches());
+        let flags = self.machine.objects_of(Kind::Flag, None, None);
+        let all = flags.chain(self.machine.objects_of(Kind::Policy, Some(&prod), None));
+        all.map(|(id, found)| {
+            let version = found
+                .version
+                .get()
+                .max(kill_switches.get(id).copied().unwrap_or(0));
+            (id.clone(), (version, stored::value(&self.machine, id)))
+        })
+        .collect()
+    }
+
+    fn kill_switches(&self) -> BTreeMap<ObjectId, u64> {
+        let policies = self
+            .machine
+            .all_objects()
+            .filter(|(id, _)| id.stored_kind() == Kind::Policy);
+        policies
+            .filter_map(|(id, _)| Some((id.clone(), self.machine.kill_switch(id)?.version)))
+            .collect()
+    }
+
+    fn version(&self) -> u64 {
+        self.machine.version().get()
+    }
+
+    fn write(&mut self, values: Vec<(ObjectId, Value)>) {
+        let writes = values
+            .into_iter()
+            .map(|(object, value)| write(object, &value));
+        assert!(self.commit(&Request::new(writes.collect(), by_hand())));
+    }
+
+    fn switch(&mut self, policy: &ObjectId, is_on: bool) {
+        let switch = RequestedWrite::new(policy.clone(), Operation::Enable(is_on), Expected::Any);
+        assert!(self.commit(&Request::new(vec![switch], by_hand())));
+    }
+
+    fn start_rollout(&mut self, policy: &ObjectId) {
+        let mut change = PendingChange::default();
+        change.writes = vec![PendingWrite::new(policy, PendingOp::Rollout, Value::Null)];
+        change.rollout =
+            Ramp::parse(r#"{"steps": [10, 100], "every_seconds": 86400, "variant": "on"}"#).ok();
+        assert!(change.rollout.is_some());
+        if let Some(key) = self.defer(change, &by_hand()) {
+            self.act(&key, PendingAction::Apply(None), &by_hand());
+        }
+    }
+
+    fn sync(&mut self, name: &str, files: &Objects, options: Options) -> Ended {
+        let files = files.iter().map(|(id, (version, value))| {
+            let mut file = json!(named(id));
+            (file["exported_version"], file["value"]) = (json!(version), value.clone());
+            file
+        });
+        let request = json!({
+            "directory": name, "cluster": self.machine.cluster().to_string(), "files": Vec::from_iter(files),
+            "prune": options.prunes, "project": options.has_project.then_some(PROJECT),
+        });
+        let request: SyncRequest = serde_json::from_value(request).unwrap();
+        let read_past =
+            |object: &ObjectId, since, applier| Ok(self.past(object, since, Past::new(applier)));
+        let plan = sync::plan(&self.machine, &Caller::Operator, &request, &read_past).unwrap();
+        if !plan.conflicts.is_empty() {
+            return Ended::Conflict;
+        }
+        let as_write =
+            |name, value: &Option<Value>| write(id_of(name), value.as_ref().unwrap_or_default());
+        let mut writes = Vec::from_iter(
+            plan.objects
+                .iter()
+                .map(|one| as_write(&one.object, &one.after)),
+        );
+        let records = plan.records.iter().filter(|_| self.has_records);
+        let (records, seeds): (Vec<_>, Vec<_>) = records
+            .map(|one| as_write(&one.object, &one.value))
+            .partition(|record| {
+                let object =
+                    pennon_raft_store::values::AppliedFile::subject_or_self(&record.object);
+                writes.iter().any(|write| write.object == object)
+            });
+        let mut origin = Origin::new("ci", None);
+        origin.set_from_files(true);
+        origin.set_directory(name);
+        origin.set_base(plan.base.get());
+        let is_accepted = if options.requests_approval && !writes.is_empty() {
+            let mut change = PendingChange::default();
+            change.writes = writes.iter().map(PendingWrite::deferred).collect();
+            change.applied_files = records.iter().map(PendingWrite::deferred).collect();
+            change.needs_approval = true;
+            self.request = self.defer(change, &origin).map(|key| (key, origin));
+            self.request.is_some()
+        } else {
+            writes.extend(records);
+            self.commit(&Request::new(writes, origin))
+        };
+        if !is_accepted {
+            return Ended::Invalid;
+        }
+        assert!(self.commit(&Request::new(seeds, Origin::new("ci", None))));
+        Ended::Written
+    }
+
+    fn approve(&mut self) {
+        if let Some((key, origin)) = self.request.take() {
+            self.act(
+                &key,
+                PendingAction::Approve {
+                    id: "grace".into(),
+                    is_override: false,
+                },
+                &by_hand(),
+            );
+            self.act(&key, PendingAction::Apply(None), &origin);
+        }
+    }
+
+    fn export(&mut self, _: &str, _: &Objects) -> Objects {
+        self.objects()
+    }
+
+    fn trim_history(&mut self) {
+        // Harder than retention, which spares some values: only each object's current one stays.
+        self.history.retain(|object, lines| {
+            lines.drain(..lines.len() - 1);
+            lines[0].before = pennon_client::api::Replaced::NotRetained;
+            self.machine.object(object).is_some()
+        });
+    }
+
+    fn back_up(&mut self) {
+        self.backup = Some(self.machine.clone());
+    }
+
+    fn restore(&mut self) {
+        let backup = self.backup.take().unwrap();
+        let texts = |is_wanted: fn(Kind) -> bool| {
+            let all = backup
+                .all_objects()
+                .filter(|(id, _)| is_wanted(id.stored_kind()));
+            restore::Wanted::from_iter(all.map(|(id, found)| (id.clone(), found.value.clone())))
+        };
+        let backed_up = texts(|kind| !kind.is_operational());
+        let mut wanted = backed_up.clone();
+        restore::skip(&self.machine, &mut wanted, None, false);
+        let mut writes = Vec::from_iter(
+            differences(&self.machine, &wanted)
+                .iter()
+                .map(Difference::to_write),
+        );
+        let records = texts(|kind| kind == Kind::AppliedFile);
+        writes.extend(restore::applied_files(
+            &self.machine,
+            &records,
+            &backed_up,
+            &wanted,
+        ));
+        let mut request = Request::new(writes, by_hand());
+        request.onto = Some(self.machine.digest());
+        assert!(self.commit(&request));
+    }
+}
