@@ -82,12 +82,14 @@ pub struct CompareCommand {
 #[command(after_help = "\
 Examples:
   pennon apply -f flags                          preview, confirm and apply
-  pennon apply -f flags --yes --keep --atomic    in CI: merge with manual changes, and fail on a conflict
+  pennon apply -f flags --yes --keep --atomic    merge with manual changes, and fail on a conflict
 
 Up to 10,000 changes or 15 MiB are applied atomically; more need several change sets, which the
 preview says. Overwriting a manual change made since the export is a conflict (exit code 4) unless
 you pass --keep or --force. Changes made by an earlier apply never conflict, so apply revisions in order.
-For a new pipeline, use pennon sync.")]
+After a conflict in a policy, --keep applies only its disable. --prune leaves an empty folder alone,
+unless pennon.json claims it: {\"owns\": [\"flags\", \"environments/*/policies\"]}.
+For a pipeline, prefer pennon sync.")]
 pub struct ApplyCommand {
     #[command(flatten)]
     scope: ScopeArgs,

@@ -709,7 +709,7 @@ mod tests {
         let steps = saves(flags.into_iter().chain(scoped).chain(shared));
         let root = tempfile::tempdir().unwrap();
         let read = exported(root.path(), &steps);
-        assert_eq!(read.exported, Some(from()));
+        assert_eq!(read.exported, from());
         assert!(read.objects.keys().eq(steps.keys()));
 
         let paths = read
