@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 use self::launches::Launch;
 use crate::caller::Caller;
+use crate::lint::Objects;
 use crate::movers::{self, GeneralShare, LoadedSnapshots, Versions, WORK_MAX};
 use crate::present::{diff, words};
 use crate::stored::{self, reachable, uses};
@@ -256,6 +257,18 @@ impl PlannedChange<'_> {
         let hidden = self.hidden_flags();
         for environment in self.before.environments().filter(|_| !hidden.is_empty()) {
             environments.entry(environment.clone()).or_default();
+        }
+        // A preview follows the definitions of its flags, and has no say in them.
+        let is_redefined = |key: &StateKey| {
+            let flag = key.as_flag().map(|flag| ObjectId::flag(flag.as_str()));
+            flag.is_some_and(|flag| self.before.text(&flag) != self.after.text(&flag))
+        };
+        if environments
+            .values()
+            .flat_map(BTreeMap::keys)
+            .any(is_redefined)
+        {
+            environments.retain(|key, _| !self.before.is_preview(key.as_str()));
         }
         let plans = environments.into_iter().map(|(environment, changes)| {
             let flags = self.reached_flags(&environment, changes.keys().cloned());

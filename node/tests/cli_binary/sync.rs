@@ -478,3 +478,80 @@ fn apply_passes_a_folder_that_it_leaves_alone() {
         .prints("its objects stay: first");
     assert_eq!(pipeline.rules(), ["committed"]);
 }
+
+#[test]
+fn an_export_keeps_a_removal_and_leaves_out_what_another_directory_owns() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&[SYNC]);
+    pipeline.remove("b");
+    pipeline
+        .run("export -f DIR/main")
+        .exits(0)
+        .prints("not applied yet flag b");
+    assert!(!pipeline.path("main/flags/b.json").exists());
+    pipeline.save("team/pennon.json", &json!({"name": "team"}));
+    pipeline.save(
+        "team/environments/prod/segments/beta.json",
+        &json!({"included": ["ada"]}),
+    );
+    pipeline.all(&["sync -f DIR/team --yes"]);
+    pipeline
+        .run("export -f DIR/team")
+        .exits(0)
+        .complains("other directories own them: 5 objects");
+    assert!(!pipeline.path("team/flags").exists());
+}
+
+#[test]
+fn a_shared_file_can_be_removed_and_brought_back() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&[
+        SYNC,
+        "export -f DIR/urgent --name urgent",
+        "sync -f DIR/urgent --yes",
+        "flag disable a -e prod",
+    ]);
+    let file = fs::read(pipeline.path(POLICY)).unwrap();
+    fs::remove_file(pipeline.path(POLICY)).unwrap();
+    pipeline.all(&[&format!("{SYNC} --prune")]);
+    fs::write(pipeline.path(POLICY), file).unwrap();
+    pipeline
+        .run(SYNC)
+        .exits(0)
+        .prints("keep policy a in prod: disabled");
+}
+
+#[test]
+fn a_team_deletes_its_flag_through_the_gate_while_a_preview_has_it() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&["flag disable a -e prod", "export -f DIR/main", SYNC]);
+    pipeline.all(&[
+        "env create mr-8 --from prod --preview --yes",
+        "flag enable a -e mr-8",
+    ]);
+    let token = |line: &str| {
+        pipeline
+            .run(&format!("token create {line} -o json"))
+            .exits(0)
+            .json()["token"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    };
+    let admin = token("--kind admin");
+    let team = token(&format!(
+        "--kind writer --project shop -e prod --token {admin}"
+    ));
+    pipeline.all(&[
+        &format!("flag edit a --owner ada --token {team}"),
+        &format!("export -f DIR/main --token {admin}"),
+    ]);
+    let job =
+        format!("{SYNC} --project shop --prune --max-moved 5% --evidence --live 1s --token {team}");
+    pipeline.all(&[&job]);
+    pipeline.remove("a");
+    pipeline.all(&[&job]);
+    pipeline
+        .run(&format!("policy get a -e mr-8 --token {admin}"))
+        .exits(3);
+}

@@ -162,6 +162,7 @@ async fn every_route_answers_as_documented() {
         api.send("DELETE", path, any, None).await.ok();
     }
 
+    sync(&api).await;
     tokens(&api).await;
     console(&api).await;
 
@@ -823,4 +824,34 @@ async fn schema_checks_catch_unknown_fields_bounds_patterns_and_null() {
         assert_eq!(check_schema(&document, &schema, &wrong).len(), 1, "{wrong}");
     }
     node.shutdown().await;
+}
+
+async fn sync(api: &Api) {
+    let file = json!({"kind": "application", "key": "synced", "value": {"tags": ["t"]}});
+    let request = json!({"directory": "shop", "files": [file]});
+    let plan = api.post("/v1/changes:merge", request).await.ok().json;
+    assert_eq!(plan["objects"][0]["after"], file["value"]);
+    let put = json!({"op": "put", "kind": "application", "key": "synced", "value": file["value"]});
+    let written = api
+        .post("/v1/changes", json!([put, plan["records"][0]]))
+        .await
+        .ok()
+        .json;
+    assert_eq!(written["results"].as_array().unwrap().len(), 1);
+    let listed = api.get("/v1/applied-files").await.ok().json;
+    assert_eq!(listed["items"][0]["key"], "shop application synced");
+    let record = "/v1/applied-files/shop%20application%20synced";
+    assert_eq!(api.get(record).await.ok().json["value"], json!({}));
+    assert_eq!(
+        api.get(&format!("{record}/history")).await.ok().json["items"],
+        json!([])
+    );
+    let any = &[("If-Match", "*")];
+    api.send("DELETE", "/v1/applications/synced", any, None)
+        .await
+        .ok();
+    assert_eq!(
+        api.get(record).await.ok().json["value"]["value"],
+        file["value"]
+    );
 }

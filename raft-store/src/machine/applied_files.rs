@@ -35,7 +35,7 @@ impl Machine {
         let mut names = self.directories();
         names.retain(|name| {
             let record = self.applied_file(name, object);
-            *name != AppliedFile::SHARED && record.is_some_and(|record| !record.is_removed)
+            *name != AppliedFile::SHARED && record.is_some_and(|record| record.owns())
         });
         names
     }

@@ -3,7 +3,7 @@
 pub(crate) mod environment;
 pub(crate) mod fields;
 pub(crate) mod flag;
-pub(crate) mod node_0_6;
+mod node_0_6;
 pub mod rule;
 pub(crate) mod segment;
 mod undo;

@@ -11,11 +11,11 @@ use pennon_editing::live::gate::{Gate, Objection};
 use pennon_editing::time::moment;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::commands::edit::node_0_6::without_future;
 use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
 use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
 use crate::remote::connection::Asking;
+use crate::remote::upgrade::without_future;
 use serde_json::json;
 
 /// Before a question, unless `--live` says otherwise.

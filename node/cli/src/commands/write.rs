@@ -265,7 +265,13 @@ impl DeleteCommand {
         let flag = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
         let current = asking.get(&flag).await?.version;
         let mut changes = Vec::new();
-        for environment in &asking.list(Kind::Environment, None).await?.items {
+        let environments = asking.list(Kind::Environment, None).await?;
+        // The node takes the flag out of previews by itself, also for a token without a role there.
+        for environment in environments
+            .items
+            .iter()
+            .filter(|one| one.value["preview"] != true || one.value["require_approval"] == true)
+        {
             let policy = ObjectName::policy(&environment.key, &self.key);
             if let Some(found) = asking.find(&policy).await? {
                 changes.push(delete(policy, found.version));

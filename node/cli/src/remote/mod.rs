@@ -7,3 +7,4 @@ pub mod documents;
 mod freshest;
 pub mod hints;
 pub mod options;
+pub(crate) mod upgrade;

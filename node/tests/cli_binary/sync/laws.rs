@@ -101,6 +101,8 @@ struct Directory {
     /// What it said last about the objects that it owns, and the highest version that each file has named.
     said: BTreeMap<ObjectId, Parts>,
     versions: BTreeMap<ObjectId, u64>,
+    /// What it said last about the objects that it has left to another directory.
+    released: BTreeMap<ObjectId, Parts>,
     /// An export that no run has applied yet.
     exported: Option<Objects>,
 }
@@ -302,7 +304,11 @@ impl<S: System> Search<S> {
             let base = exported
                 .get(id)
                 .filter(|_| version > known)
-                .or(directory.said.get(id));
+                .or(directory.said.get(id))
+                .or(directory
+                    .released
+                    .get(id)
+                    .filter(|_| cluster.contains_key(id)));
             let is_shared = self
                 .directories
                 .iter()
@@ -389,9 +395,16 @@ impl<S: System> Search<S> {
             *known = (*known).max(*version);
         }
         let is_released = |id: &ObjectId| options.prunes || !after.contains_key(id);
-        directory.said.retain(|id, _| {
-            files.contains_key(id) || !self.is_selected(id, options) || !is_released(id)
+        let gone = directory.said.extract_if(.., |id, _| {
+            !files.contains_key(id) && self.is_selected(id, options) && is_released(id)
         });
+        let gone = Vec::from_iter(gone);
+        directory
+            .released
+            .retain(|id, _| !files.contains_key(id) || !self.is_selected(id, options));
+        directory
+            .released
+            .extend(gone.into_iter().filter(|(id, _)| after.contains_key(id)));
         if !options.has_project {
             directory.commits.push(files.clone());
             directory.applied = files;
@@ -403,7 +416,14 @@ impl<S: System> Search<S> {
 
     fn export(&mut self, name: &'static str) -> Broken {
         let files = self.system.export(name, &self.directories[name].files);
-        let cluster = self.system.objects();
+        let mut cluster = self.system.objects();
+        let own = &self.directories[name].files;
+        let is_owned = |id: &ObjectId| {
+            self.directories
+                .values()
+                .any(|one| one.said.contains_key(id))
+        };
+        cluster.retain(|id, _| own.is_empty() || own.contains_key(id) || !is_owned(id));
         self.log.push(format!("export {name}"));
         require(all_parts(&files) == all_parts(&cluster), || {
             format!("law 7: {files:?} instead of {cluster:?}")
@@ -459,7 +479,8 @@ impl<S: System> Search<S> {
                     self.system.restore();
                     self.has_preview = false;
                     for (name, earlier) in earlier {
-                        self.directories.get_mut(name).unwrap().said = earlier.said;
+                        let directory = self.directories.get_mut(name).unwrap();
+                        (directory.said, directory.released) = (earlier.said, earlier.released);
                     }
                     self.log.push("restore".into());
                 }

@@ -279,8 +279,12 @@ impl System for Memory {
         }
     }
 
-    fn export(&mut self, _: &str, _: &Objects) -> Objects {
-        self.objects()
+    fn export(&mut self, _: &str, files: &Objects) -> Objects {
+        let mut objects = self.objects();
+        objects.retain(|id, _| {
+            files.is_empty() || files.contains_key(id) || self.machine.owners(id).is_empty()
+        });
+        objects
     }
 
     fn trim_history(&mut self) {

@@ -23,7 +23,10 @@ pub struct AppliedFile {
     /// The highest version of that cluster that the file has named.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exported_version: Option<u64>,
-    /// Whether the file was removed. The directory then no longer owns the object.
+    /// Whether the file was removed while another directory kept the object. The value is the base if the file returns.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_released: bool,
+    /// Whether the file was removed, and its object is gone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_removed: bool,
     /// Only in a request without a value: the version at which the object equaled the file. If the object has changed
@@ -102,6 +105,11 @@ impl AppliedFile {
             Some((directory, _)) => Self::check_name(directory),
             None => Err("the key must be DIRECTORY KIND [ENVIRONMENT] KEY".into()),
         }
+    }
+
+    /// Whether the directory had the file at its last run.
+    pub fn owns(&self) -> bool {
+        !self.is_removed && !self.is_released
     }
 
     /// The file's text, given its object's. `None` if the file was removed.

@@ -10,23 +10,11 @@ use serde_json::json;
 
 use crate::failure::Failure;
 use crate::remote::connection::Asking;
+use crate::remote::upgrade::too_old;
 
 /// Whether a node refused a field that it does not know. That release has no code for it.
 pub(super) fn is_unknown_field(failure: &Failure) -> bool {
     failure.is(Code::Validation) && failure.refusal().detail.contains("unknown field")
-}
-
-pub(crate) fn too_old(what: &str) -> Failure {
-    Failure::other(format!("{what} needs a node of release 0.7.0 or later"))
-        .hint("Put an upgraded node first in --url. To find one: pennon cluster status")
-}
-
-/// Rewords the refusal of the parameter `future`.
-pub(crate) fn without_future(failure: Failure) -> Failure {
-    match failure.text().contains("future: unknown query parameter") {
-        true => too_old("--include-future"),
-        false => failure,
-    }
 }
 
 /// Previews an edit that waits as if it were applied now, and adapts the result.

@@ -66,10 +66,18 @@ pub(super) async fn export_to(
     if continues {
         files.objects.values_mut().for_each(|file| file.version = 0);
     }
+    // A new export takes everything, and so does one that continues it.
+    let is_update = !files.objects.is_empty() && !files.exported.is_unfinished && !foreign;
+    let mut owned = match name.as_deref().filter(|_| is_update) {
+        Some(name) => records::owned_without_file(asking, &cluster, &files, name).await?,
+        None => BTreeMap::new(),
+    };
+    // The removal of a file is an edit like any other.
+    owned.retain(|_, is_own| !*is_own || !force);
     let new = cluster
         .objects
         .keys()
-        .filter(|object| !files.objects.contains_key(object));
+        .filter(|object| !files.objects.contains_key(object) && !owned.contains_key(object));
     let objects = files.objects.keys().chain(new);
     let fates = stream::iter(objects).map(async |object| {
         let (file, held) = (files.objects.get(object), cluster.objects.get(object));
@@ -92,6 +100,18 @@ pub(super) async fn export_to(
         steps.extend((step != Step::Stay).then_some((object, step)));
     }
     drop(fates);
+    let (removed, others): (Vec<_>, Vec<_>) = owned.iter().partition(|(_, is_own)| **is_own);
+    words.extend(
+        removed
+            .iter()
+            .map(|(object, _)| (object.to_string(), Word::Own)),
+    );
+    if !others.is_empty() {
+        let count = counted(others.len(), "object");
+        asking.terminal.note(format!(
+            "note: left out, because other directories own them: {count}"
+        ));
+    }
     drop(cluster.objects);
     let from = Exported {
         name,
@@ -272,8 +292,7 @@ fn report(
     for object in both.iter().take(SHOWN_MAX) {
         failure = failure.hint(object);
     }
-    Err(failure.hint(super::SETTLE).hint(
-        "To keep all local values: pennon apply --force. \
-         To keep all of the cluster's: pennon export --force.",
-    ))
+    Err(failure
+        .hint(super::SETTLE)
+        .hint("To discard all unapplied edits: pennon export --force."))
 }

@@ -142,7 +142,7 @@ impl Plan {
             undeclared: not_applied.len(),
             not_applied,
             base: has_records.then_some(Version::ZERO),
-            shared: SharedRecords::read(asking, &cluster).await?,
+            shared: SharedRecords::read(asking, &cluster, &files).await?,
             prunes: scope.prune,
             is_partial: scope.project.is_some(),
             cancelled: will_write.then(Vec::new),

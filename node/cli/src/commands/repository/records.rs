@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::cluster::{Cluster, Held};
+use super::files::Files;
 use crate::commands::change_sets::RecordChanges;
 use crate::failure::Failure;
 use crate::remote::connection::{Asking, objects};
@@ -36,27 +37,55 @@ fn parsed(value: &Value) -> Result<AppliedFile, Failure> {
         .map_err(|why| Failure::other(format!("the record of an applied file is invalid: {why}")))
 }
 
-/// The records under a name, from the first. `visit` returns whether to go on.
+/// The records under a name, or else all. `visit` returns whether to go on.
 async fn each(
     asking: &Asking,
-    name: &str,
-    mut visit: impl FnMut(ObjectId, AppliedFile) -> bool,
+    name: Option<&str>,
+    mut visit: impl FnMut(&str, ObjectId, AppliedFile) -> bool,
 ) -> Result<(), Failure> {
-    let mut after = Some(name.to_owned());
-    while let Some(cursor) = after {
-        let list = objects(Kind::AppliedFile, None).after(&*cursor);
+    let mut after = name.map(String::from);
+    loop {
+        let list = objects(Kind::AppliedFile, None).after(after.as_deref());
         let page = asking.call(list).await?.into_inner();
         for one in page.items {
             let id = ObjectId::of_kind(Kind::AppliedFile, None, &one.key).ok();
-            let own = id.as_ref().and_then(AppliedFile::subject);
-            match own.filter(|(directory, _)| *directory == name) {
-                Some((_, object)) if visit(object.clone(), parsed(&one.value)?) => {}
-                _ => return Ok(()),
+            // A newer node may have files of other kinds.
+            let Some((directory, object)) = id.as_ref().and_then(AppliedFile::subject) else {
+                continue;
+            };
+            if name.is_some_and(|name| name != directory)
+                || !visit(directory, object, parsed(&one.value)?)
+            {
+                return Ok(());
             }
         }
         after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
     }
-    Ok(())
+}
+
+/// For each object that has no file and is owned by a directory: whether this one owns it.
+pub(super) async fn owned_without_file(
+    asking: &Asking,
+    cluster: &Cluster,
+    files: &Files,
+    name: &str,
+) -> Result<BTreeMap<ObjectId, bool>, Failure> {
+    let lacks_file = |object: &ObjectId| !files.objects.contains_key(object);
+    let mut owned = BTreeMap::new();
+    if cluster.feature_level >= APPLIED_FILES && cluster.objects.keys().any(lacks_file) {
+        each(asking, None, |directory, object, record| {
+            let is_missing = cluster.objects.contains_key(&object) && lacks_file(&object);
+            if is_missing && record.owns() && directory != AppliedFile::SHARED {
+                *owned.entry(object).or_default() |= directory == name;
+            }
+            true
+        })
+        .await?;
+    }
+    Ok(owned)
 }
 
 /// Whether a directory with this name was ever applied to the cluster.
@@ -67,7 +96,7 @@ pub(super) async fn has_any(
 ) -> Result<bool, Failure> {
     let mut is_found = false;
     if cluster.feature_level >= APPLIED_FILES {
-        each(asking, name, |_, _| {
+        each(asking, Some(name), |_, _, _| {
             is_found = true;
             false
         })
@@ -142,15 +171,28 @@ struct AppliedText {
 
 impl SharedRecords {
     /// `None` below the feature level. Read after the objects, because a record without a value means their values.
-    pub(super) async fn read(asking: &Asking, cluster: &Cluster) -> Result<Option<Self>, Failure> {
+    pub(super) async fn read(
+        asking: &Asking,
+        cluster: &Cluster,
+        files: &Files,
+    ) -> Result<Option<Self>, Failure> {
         if cluster.feature_level < APPLIED_FILES {
             return Ok(None);
         }
         let mut stored = BTreeMap::new();
-        each(asking, AppliedFile::SHARED, |object, record| {
+        each(asking, Some(AppliedFile::SHARED), |_, object, record| {
             stored.insert(object, record).is_none()
         })
         .await?;
+        // The export of another cluster does not continue the files that were exported from this one.
+        if files
+            .exported
+            .cluster
+            .as_ref()
+            .is_some_and(|id| *id != cluster.id)
+        {
+            stored.retain(|_, record| record.cluster.as_ref() != Some(&cluster.id));
+        }
         Ok(Some(Self {
             cluster: cluster.id.clone(),
             stored,

@@ -135,10 +135,11 @@ fn name_of<'a>(files: &'a Files, root: &Path) -> Result<&'a str, Failure> {
         return Err(Failure::usage(text).hint(format!("Run it again: pennon export -f {root}")));
     }
     files.exported.name.as_deref().ok_or_else(|| {
-        Failure::usage(format!("{root} has no name, by which the cluster would remember what it owns")).hint(format!(
-            "Run pennon export -f {root} --name NAME, or put {{\"name\": \"NAME\"}} in its pennon.json. \
-             Each directory needs a name of its own."
+        Failure::usage(format!(
+            "{root} has no name, by which the cluster would remember what it owns"
         ))
+        .hint(r#"Put {"name": "NAME"} in its pennon.json, or export it with --name NAME."#)
+        .hint("Each directory needs a name of its own.")
     })
 }
 

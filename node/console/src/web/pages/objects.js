@@ -22,7 +22,7 @@ const KINDS = {
     cell: (value) => [
       value.name, ' ', value.protected && badge('protected', 'warn'), value.require_approval && badge('approval', 'warn'),
       value.hold_disables && badge('holds disables', 'warn'), value.protect_read_flags && badge('protects flags in use', 'warn'),
-      value.live_review === false && badge('no live review'),
+      value.live_review === false && badge('no live review'), value.preview && badge('preview'),
     ],
     fields: (value) => [
       explained(field('Name', value, 'name'), 'Shown in the sidebar instead of the key.'),
@@ -66,8 +66,8 @@ function copyCard(page) {
   const copy = { from: page.env, to: '' };
   const save = async () => proceed(page, await review(page, `Copy ${copy.from} to ${copy.to}?`, { copy_environment: copy }, { label: 'Copy' }), page.link('environments'));
   return page.environments.size > 0 && !lackedEditor('*') && card(
-    'Or copy an environment', hint('The copy gets its targeting and segments, but no rollouts, experiments or settings.'),
-    form(save, row(select('Copy from', copy.from, orderedEnvironments(page), (from) => { copy.from = from; }), field('New environment', copy, 'to', KEY), submit('Review the copy'))),
+    'Or copy an environment', hint('The copy gets its targeting and segments, but no rollouts, experiments or settings. A preview is not exported.'),
+    form(save, row(select('Copy from', copy.from, orderedEnvironments(page), (from) => { copy.from = from; }), field('New environment', copy, 'to', KEY), option('Preview', copy, 'preview'), submit('Review the copy'))),
   );
 }
 

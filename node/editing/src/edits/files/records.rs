@@ -86,7 +86,10 @@ impl Records<'_> {
             is_established: self.own.is_some(),
             said: self
                 .record()
-                .map(|one| parsed(one.text(current)).unwrap_or_default()),
+                .map(|one| match one.is_released && current.is_none() {
+                    true => Value::Null,
+                    false => parsed(one.text(current)).unwrap_or_default(),
+                }),
             is_exported_since: self.version > self.recorded_version(),
         }
     }
@@ -108,6 +111,10 @@ impl Records<'_> {
         }
         match file {
             Some(file) => record.set_text(file, written.unwrap_or(current.map(|one| one.1))),
+            None if written.is_none() && current.is_some() => {
+                record.is_released = true;
+                record.value = self.own.as_ref().and_then(|own| own.value.clone());
+            }
             None => record.is_removed = true,
         }
         let is_stored = self

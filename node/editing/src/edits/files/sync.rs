@@ -14,11 +14,11 @@ use pennon_raft_store::values::AppliedFile;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Applier, Cause, Merged, Past, Records, project_of, spare};
+use super::{Applier, Cause, Kept, Merged, Past, Records, project_of, spare};
 use crate::caller::Caller;
 use crate::compact::Compact;
 use crate::edits::import::keep_record;
-use crate::edits::{EditError, invalid};
+use crate::edits::{EditError, invalid, list};
 use crate::kinds::KindSpec;
 use crate::lint::Objects;
 use crate::present::named;
@@ -88,6 +88,31 @@ pub fn plan(
     planner.merge(request.prune == Some(true))?;
     planner.spare_kill_switches();
     Ok(planner.finish())
+}
+
+/// The ids of the rules that a file and the cluster have differently, to end the sentence about their conflict.
+fn differing_rules(kept: &Kept, file: Option<&File>, current: &Value) -> String {
+    let text = file.and_then(|file| file.text.as_ref());
+    let file = text
+        .filter(|_| kept.fields.iter().any(|name| name == "rules"))
+        .map(Compact::value);
+    let Some(file) = file else {
+        return String::new();
+    };
+    let [own, other] = [&file, current].map(|side| list(&side["rules"]));
+    let differing = own
+        .iter()
+        .chain(other)
+        .filter(|rule| !own.contains(rule) || !other.contains(rule));
+    let ids =
+        BTreeSet::from_iter(differing.filter_map(|rule| Some(rule["id"].as_str()?.to_owned())));
+    match ids.is_empty() {
+        true => String::new(),
+        false => format!(
+            "; the rules that differ: {}",
+            some_of(&Vec::from_iter(ids), NAMED_MAX)
+        ),
+    }
 }
 
 fn object_of(name: &api::ObjectName) -> Result<ObjectId, EditError> {
@@ -165,7 +190,7 @@ impl Planner<'_> {
                 continue;
             }
             let records = self.records(&object, 0);
-            if records.own.as_ref().is_some_and(|own| !own.is_removed) {
+            if records.own.as_ref().is_some_and(AppliedFile::owns) {
                 // It knows the kill switches that its last version knew.
                 let version = records.recorded_version();
                 self.files.insert(
@@ -354,7 +379,10 @@ impl Planner<'_> {
                     false => plan.kept.push(format!("{object}: {kept}")),
                     true => plan.conflicts.push(build!(api::SyncConflict {
                         object: named(&object),
-                        text: kept.to_string(),
+                        text: format!(
+                            "{kept}{}",
+                            differing_rules(kept, self.files.get(&object), &merged.current)
+                        ),
                         remedy: kept.remedy(&object, is_removed)
                     })),
                 }

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{Difference, Plan};
 use crate::failure::Failure;
 use crate::output::differ::{self, print_lines};
-use crate::output::terminal::{Paint, SHOWN_MAX, shown};
+use crate::output::terminal::{Paint, SHOWN_MAX, counted, shown};
 use crate::output::warnings::describe;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -103,6 +103,12 @@ impl Plan {
             0 => String::new(),
             n => format!("; {n} without a file (--prune deletes them)"),
         };
+        if self.directory.is_some() && !self.not_applied.is_empty() {
+            return format!(
+                "{}, so nothing can be applied",
+                counted(self.not_applied.len(), "conflict")
+            );
+        }
         let same = format!("{} unchanged{only_there}", self.same);
         if self.differences.is_empty() {
             let word = if self.kept.is_empty() && self.not_applied.is_empty() {
