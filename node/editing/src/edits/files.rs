@@ -95,6 +95,13 @@ fn is_empty(value: &Value) -> bool {
     value.is_null() || value.as_array().is_some_and(Vec::is_empty)
 }
 
+/// Whether two objects, or nulls, differ at most in how they spell an empty list.
+fn means_same(one: &Value, other: &Value) -> bool {
+    let mut names = differing(one, other).into_iter();
+    one.is_null() == other.is_null()
+        && names.all(|name| is_empty(&one[name]) && is_empty(&other[name]))
+}
+
 /// Null removes the field.
 fn set_field(object: &mut Value, name: &str, value: Value) {
     match (object.as_object_mut(), value) {
@@ -138,7 +145,7 @@ impl Past {
         };
         if file.is_null() || current.is_null() {
             let is_manual = match (recorded, self.changes.first()) {
-                (Some(said), _) => said != current,
+                (Some(said), _) => !means_same(said, current),
                 (None, Some(last)) => !self.applier.has_made(last),
                 (None, None) => !self.is_whole,
             };
@@ -237,13 +244,6 @@ impl Merged {
             current,
             kept: Vec::new(),
         }
-    }
-
-    /// Whether writing it would change more than how an empty list is spelled.
-    fn changes_anything(&self) -> bool {
-        let mut names = differing(&self.value, &self.current).into_iter();
-        self.value.is_null() != self.current.is_null()
-            || names.any(|name| !is_empty(&self.value[name]) || !is_empty(&self.current[name]))
     }
 
     pub fn has_conflict(&self) -> bool {

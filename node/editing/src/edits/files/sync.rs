@@ -14,7 +14,7 @@ use pennon_raft_store::values::AppliedFile;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
-use super::{Applier, Cause, Kept, Merged, Past, Records, project_of, spare};
+use super::{Applier, Cause, Kept, Merged, Past, Records, means_same, project_of, spare};
 use crate::caller::Caller;
 use crate::compact::Compact;
 use crate::edits::import::keep_record;
@@ -387,7 +387,7 @@ impl Planner<'_> {
                     })),
                 }
             }
-            if !merged.changes_anything() {
+            if means_same(&merged.value, &merged.current) {
                 continue;
             }
             let [before, after] = [merged.current, merged.value]
