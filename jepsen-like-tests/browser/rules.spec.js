@@ -165,3 +165,10 @@ test('a guard is not listed as an experiment', async ({ page, ui, cluster }) => 
   await ui.unfold('Measurements of rollout guards');
   await expect(page.locator('th:first-child')).toHaveText(['Guard']);
 });
+
+test('a flag names the directory that owns it', async ({ page, ui, cluster }) => {
+  await cluster.write(put('applied-file', 'shop flag checkout', {}));
+  await ui.open('flags/checkout');
+  await expect(page.locator('.facts div', { hasText: 'Files in' })).toContainText('shop');
+  await ui.inspect('owned-flag');
+});

@@ -6,10 +6,9 @@ import statistics
 import time
 from pathlib import Path
 
+from bench.scale import POLICY, cluster, milliseconds, switch, timed
 from rig.cluster import Cluster
 from rig.documents import BOOLEAN
-
-from bench.scale import POLICY, cluster, milliseconds, switch, timed
 
 ROUNDS = 5
 SWITCHES = 100

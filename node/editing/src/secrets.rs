@@ -21,6 +21,10 @@ fn placeholder(text: &str) -> String {
 
 /// Redacts the value of an object. The URL of a chat webhook is all that it takes to post, so it is a credential too.
 pub fn redact(kind: Kind, value: &mut Value) {
+    // The records that a pending change carries are no part of what it does.
+    if let (Kind::Pending, Some(fields)) = (kind, value.as_object_mut()) {
+        fields.shift_remove("applied_files");
+    }
     if kind != Kind::Webhook {
         return;
     }

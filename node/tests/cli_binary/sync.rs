@@ -401,6 +401,8 @@ fn an_approval_carries_the_records_and_merges_a_manual_change() {
     assert_eq!(request()["pending"], key);
     let change = pipeline.run(&format!("pending get {key} -o json")).json();
     assert_eq!(change["value"]["writes"].as_array().unwrap().len(), 1);
+    let audit = pipeline.run("audit --kind pending -o json").prints(&key);
+    assert!(!audit.out.contains("applied-file"));
     pipeline.all(&["flag edit a --owner ada"]);
     pipeline.approve(&key);
     pipeline

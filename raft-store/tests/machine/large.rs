@@ -266,20 +266,18 @@ fn a_relay_has_a_patch_for_the_versions_that_it_has_seen_and_no_others() {
 
 #[test]
 fn a_relay_gets_only_the_settings_that_its_release_can_read() {
-    let mut cluster = cluster(14, "{}");
-    cluster.written(vec![put(env("e"), r#"{"always_confirm":true}"#)]);
-    for level in [13, 14] {
+    let mut cluster = cluster(15, "{}");
+    let settings = r#"{"protected":true,"always_confirm":true,"preview":true}"#;
+    cluster.written(vec![put(env("e"), settings)]);
+    for (level, expected) in [
+        (13, r#"{"protected":true}"#),
+        (14, r#"{"protected":true,"always_confirm":true}"#),
+        (15, settings),
+    ] {
         let excerpt = cluster.machine.excerpt(None, None).for_level(level);
         let relay = Machine::new(ClusterId::new(0))
             .with_excerpt(&excerpt)
             .unwrap();
-        assert_eq!(
-            relay
-                .object(&env("e"))
-                .unwrap()
-                .value
-                .contains("always_confirm"),
-            level == 14
-        );
+        assert_eq!(&*relay.object(&env("e")).unwrap().value, expected);
     }
 }

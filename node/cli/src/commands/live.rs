@@ -207,11 +207,15 @@ impl LiveArgs {
             });
             Some(some_of(&Vec::from_iter(names), SHOWN_MAX)).filter(|names| !names.is_empty())
         };
+        let option = "--include-future";
         let notes = [
-            named(&|environment, flag| flag.unjudged.is_some() || environment.state == "unavailable")
-                .map(|flags| format!("note: the gate passes without the reads of {flags}")),
-            named(&|_, flag| flag.starts_at.is_some() && !self.include_future)
-                .map(|flags| format!("note: the gate has not judged the later start of {flags}; --include-future does")),
+            named(&|environment, flag| {
+                flag.unjudged.is_some() || environment.state == "unavailable"
+            })
+            .map(|flags| format!("note: the gate passes without the reads of {flags}")),
+            named(&|_, flag| flag.starts_at.is_some() && !self.include_future).map(|flags| {
+                format!("note: the gate judges the later start of {flags} only with {option}")
+            }),
         ];
         notes
             .iter()

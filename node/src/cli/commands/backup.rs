@@ -347,7 +347,9 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
 async fn can_record(asking: &Asking) -> Result<bool, Failure> {
     let can_record = asking.admin.cluster().await?.feature_level >= APPLIED_FILES;
     if !can_record {
-        asking.terminal.note("warning: not restored: the records of applied files, which need a higher feature level");
+        asking
+            .terminal
+            .note("warning: this feature level cannot restore the records of applied files");
     }
     Ok(can_record)
 }

@@ -205,9 +205,8 @@ async fn seed(asking: &Asking, plan: &mut Plan) -> Result<(), Failure> {
     match records::seed(asking, &plan.records).await {
         // `apply` may have files for objects that its token cannot write. Their base comes from the history.
         Err(failure) if plan.directory.is_none() && failure.exit() == Exit::Denied => Ok(()),
-        Err(failure) => Err(failure.hint(
-            "Any changes were written, but not every unchanged file is recorded. Run the command again.",
-        )),
+        Err(failure) => Err(failure
+            .hint("Any changes were written, but some files are not recorded. Run it again.")),
         Ok(()) => Ok(()),
     }
 }
