@@ -333,7 +333,6 @@ const GATE: Gate<'_> = Gate {
     moved_percent_max: 5.0,
     reads_min: 2,
     ignored: &[],
-    rare_attributes: &[],
 };
 
 #[tokio::test(start_paused = true)]

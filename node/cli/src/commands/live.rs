@@ -130,7 +130,7 @@ impl LiveArgs {
 
     fn objections(&self, gate: Gate<'_>, review: &LiveReview) -> Vec<Objection> {
         match self.evidence {
-            true => gate.evidence(review),
+            true => gate.evidence_with(review, &self.rare_attribute),
             false => gate.objections(review),
         }
     }
@@ -233,7 +233,6 @@ impl LiveArgs {
             moved_percent_max,
             reads_min: self.min_reads.unwrap_or(READS_MIN),
             ignored: &self.ignore_service,
-            rare_attributes: &self.rare_attribute,
         });
         let poll = async || {
             let mut review = poll().await?;

@@ -11,6 +11,11 @@ const ERROR_RATE: f64 = 0.05;
 
 impl Gate<'_> {
     pub fn evidence(self, review: &LiveReview) -> Vec<Objection> {
+        self.evidence_with(review, &[])
+    }
+
+    /// Few subjects have the `rare` attributes, so it is no mistake if no read does.
+    pub fn evidence_with(self, review: &LiveReview, rare: &[String]) -> Vec<Objection> {
         let limit = self.moved_percent_max;
         let mut all = Vec::new();
         for (place, flag) in gated(review) {
@@ -77,7 +82,7 @@ impl Gate<'_> {
 
             for ((name, rule, nearest), count) in lacking {
                 let text = match nearest {
-                    _ if count < self.reads_min || self.rare_attributes.contains(name) => continue,
+                    _ if count < self.reads_min || rare.contains(name) => continue,
                     _ if count >= reads => {
                         format!("all {reads} reads lack {name}, which {rule} needs")
                     }
@@ -159,7 +164,6 @@ mod tests {
         moved_percent_max: 5.0,
         reads_min: 300,
         ignored: &[],
-        rare_attributes: &[],
     };
 
     fn service(name: &str, reads: u64, moved: u64, lacking: u64) -> LiveService {
@@ -247,15 +251,7 @@ mod tests {
                 .text
                 .ends_with("--rare-attribute paln")
         );
-        let rare_attributes = &["paln".to_owned()];
-        assert_eq!(
-            Gate {
-                rare_attributes,
-                ..GATE
-            }
-            .evidence(&review),
-            []
-        );
+        assert_eq!(GATE.evidence_with(&review, &["paln".into()]), []);
     }
 
     #[test]

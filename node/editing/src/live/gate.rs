@@ -8,8 +8,6 @@ pub struct Gate<'a> {
     pub reads_min: u64,
     /// The services that it does not judge.
     pub ignored: &'a [String],
-    /// The attributes that few subjects have, so that it is no mistake if no read does.
-    pub rare_attributes: &'a [String],
 }
 
 /// Why a gate does not pass.
