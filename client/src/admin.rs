@@ -138,6 +138,8 @@ pub use self::pages::{Page, Pages, Responses};
 pub use self::receipts::{Ack, Delivery, EnvironmentStatus, FlagStatus, Receipts, Seen};
 pub use self::snapshot::EnvironmentSnapshot;
 pub use self::tokens::NewToken;
+#[doc(hidden)]
+pub use self::tokens::RenewedToken;
 pub use crate::api::{
     Cluster, Expected, Laggard, LaggardState, LastChange, List, Member, MemberChanged, NodePart,
     Object, Replaced, Role, Trace,
@@ -186,6 +188,7 @@ const ROUNDS_MAX: u32 = 3;
 pub struct Admin {
     pool: Arc<Pool>,
     token: Option<HeaderValue>,
+    renewed_token: Option<RenewedToken>,
     limits: Limits,
     ack: Option<Ack>,
     awaits_settlement: bool,
@@ -292,6 +295,7 @@ impl Admin {
         Ok(Admin {
             pool,
             token,
+            renewed_token: None,
             limits,
             ack: None,
             awaits_settlement: false,
@@ -566,8 +570,10 @@ impl Admin {
         body: Option<Bytes>,
     ) -> Result<Outgoing, Error> {
         headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
-        if let Some(token) = &self.token {
-            headers.insert(AUTHORIZATION, token.clone());
+        let renewed = self.renewed_token.as_ref().and_then(RenewedToken::current);
+        let renewed = renewed.as_deref().map(http1::bearer).transpose()?;
+        if let Some(token) = renewed.or_else(|| self.token.clone()) {
+            headers.insert(AUTHORIZATION, token);
         }
         if self.stale {
             let name = HeaderName::from_static("pennon-consistency");

@@ -52,6 +52,8 @@ pub(crate) use self::large::is_large;
 pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};
 pub use self::projects::{Creation, project_in};
 pub use self::records::SnapshotRecord;
+#[doc(hidden)]
+pub use self::releases::refuses_more_subjects;
 
 /// Format of an encoded [`Command`].
 pub const COMMAND_FORMAT: u8 = 1;
@@ -701,6 +703,17 @@ impl Machine {
     /// Every object, in order.
     pub fn all_objects(&self) -> impl Iterator<Item = (&ObjectId, &Arc<Object>)> {
         self.objects.iter()
+    }
+
+    /// A copy that does not list some environments, so that nothing leads from a shared object to them. Only for reading.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_environments(&self, hidden: &[&EnvironmentKey]) -> Self {
+        let mut part = self.clone();
+        for key in hidden {
+            part.environments.remove(*key);
+        }
+        part
     }
 
     /// The environments.

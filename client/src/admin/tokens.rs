@@ -7,6 +7,7 @@
 //! [`Collection`](super::Collection).
 
 use std::fmt;
+use std::sync::Arc;
 
 use pennon_evaluator::{SecretHash, TokenId, TokenKind, Version};
 use rand::rngs::StdRng;
@@ -123,7 +124,37 @@ impl fmt::Debug for NewToken {
     }
 }
 
+/// Gives the latest text of a token that is replaced before it expires. With `None`, the first text is used.
+#[doc(hidden)]
+#[derive(Clone)]
+pub struct RenewedToken(Arc<dyn Fn() -> Option<String> + Send + Sync>);
+
+#[allow(missing_docs, reason = "only for the CLI")]
+impl RenewedToken {
+    pub fn new(current: impl Fn() -> Option<String> + Send + Sync + 'static) -> Self {
+        Self(Arc::new(current))
+    }
+
+    pub fn current(&self) -> Option<String> {
+        (self.0)()
+    }
+}
+
+impl fmt::Debug for RenewedToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RenewedToken(…)")
+    }
+}
+
 impl Admin {
+    /// Asks for the token before each request.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_renewed_token(mut self, token: Option<RenewedToken>) -> Admin {
+        self.renewed_token = token;
+        self
+    }
+
     /// Creates a token. Of an unknown outcome the same one can be created again.
     ///
     /// # Errors

@@ -56,6 +56,8 @@ api_types! {
         short_title?: String,
         /// Its state in words. A request that someone else cancelled is `rejected`.
         outcome?: String,
+        /// The environments in which its approver needs the role. Empty if it only changes what all share.
+        approver_environments?: Vec<String>,
         /// When it next acts or is meant to. Otherwise, the time of its latest event.
         at: String,
     }
@@ -217,5 +219,7 @@ api_types! {
         limited_roles?: std::collections::BTreeMap<String, Vec<String>>,
         /// The new token, after a sign-in.
         token?: String,
+        /// After a sign-in: why they may lack roles.
+        warning?: String,
     }
 }

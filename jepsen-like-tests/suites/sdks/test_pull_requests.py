@@ -151,8 +151,8 @@ def check(cluster, folder, flag, limit="5%"):
 
 
 def test_harmless_changes_pass_and_mistakes_stop_or_lead_the_review(company, tmp_path):
-    # An environment allows eight reviews, and each outlasts its command by five seconds.
-    with ThreadPoolExecutor(4) as pool:
+    # An environment allows eight reviews, and each outlasts its command by five seconds. A gate can fail in three.
+    with ThreadPoolExecutor(2) as pool:
         checks = pool.map(lambda flag: check(company, tmp_path, flag), ALL)
         raised = pool.map(lambda flag: check(company, tmp_path, flag, "100%"), INTENDED)
         results = dict(zip(ALL, checks, strict=True))

@@ -17,6 +17,10 @@ tlsNames: []
 sinksSecret: ""
 # A Secret with the key oidc.toml and the files that it names. It is mounted at /etc/pennon/oidc.
 oidcSecret: ""
+# A ConfigMap with the key workloads.toml and the files that it names. Nodes and relays mount it at /etc/pennon/workloads.
+workloadsConfigMap: ""
+# Mount the pods' own account token and the API server's CA at /etc/pennon/kubernetes, to fetch this cluster's keys.
+workloadsFromThisCluster: false
 # A Secret with the key prometheus.toml and the files that it names, for the guards of rollouts.
 prometheusSecret: ""
 # A Secret with the key ca.crt: CAs that nodes trust, besides the system's, for sign-in, Prometheus, sinks and webhooks.

@@ -97,7 +97,7 @@ impl Caller {
             (TokenKind::Writer, Kind::AppliedFile) => {
                 AppliedFile::subject(object).is_some_and(|(_, object)| self.may_see(&object))
             }
-            (TokenKind::Writer, Kind::Environment) => token.covers(object.key()),
+            (TokenKind::Writer, Kind::Environment | Kind::Retention) => token.covers(object.key()),
             (TokenKind::Writer, Kind::Pending) => match PendingScope::of(object.key()) {
                 PendingScope::Shared => true,
                 PendingScope::Environment(environment) => token.covers(environment),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_evaluator::{EnvironmentKey, Setting, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::KillSwitch;
@@ -16,10 +16,16 @@ pub type Versioned = (Version, Arc<str>);
 /// Whether an object can decide what an environment serves. A flag does so while it has a policy there.
 pub fn concerns(object: &ObjectId, environment: &EnvironmentKey) -> bool {
     match object.stored_kind() {
-        Kind::Flag => true,
+        Kind::Flag | Kind::Application => true,
+        Kind::Setting => object.key() == Setting::Limits.as_str(),
         Kind::Environment => object.key() == environment.as_str(),
         _ => object.environment() == Some(environment),
     }
+}
+
+/// Whether the undo of a period only names such an object, because writing it would change all environments.
+pub fn is_only_named(object: &ObjectId) -> bool {
+    matches!(object.stored_kind(), Kind::Application | Kind::Setting)
 }
 
 /// The difference between then and a current view.
@@ -29,6 +35,8 @@ pub struct Earlier {
     pub version: Version,
     /// What the objects that [concern](concerns) it were, if they were written since. `None` did not exist.
     pub changed: BTreeMap<ObjectId, Option<Versioned>>,
+    /// The objects that are [only named](is_only_named) and were written since, but whose earlier value is gone.
+    pub trimmed: Vec<ObjectId>,
     /// Who turned off the policies that are still off, unless files did. Not every such write makes a record.
     pub disables: BTreeMap<ObjectId, KillSwitch>,
 }

@@ -16,6 +16,7 @@ pub mod duration;
 pub mod earlier;
 pub mod edits;
 pub mod findings;
+pub mod hidden;
 pub mod host_values;
 pub mod kinds;
 mod lapses;

@@ -16,7 +16,7 @@ use pennon_raft_store::values::{ExperimentConfig, KillSwitch, StoredValue};
 
 use crate::caller::Caller;
 use crate::lint::{self, Objects};
-use crate::{bookkeeping, managed, projects, served, stored};
+use crate::{bookkeeping, hidden, managed, projects, served, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -69,6 +69,27 @@ pub fn survive_a_repeated_disable(results: &[WriteResult]) -> bool {
 impl ChangeSet<'_> {
     /// Without an outcome, the writes are judged as if they were made on top of the current state.
     pub fn warnings(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
+        // Only a shared object leads to environments that the request does not name.
+        if !self.writes.iter().any(|write| write.object.is_shared()) {
+            return self.of_all_environments(outcome);
+        }
+        let before = hidden::visible_part(self.before, self.caller);
+        let after = outcome.and_then(|outcome| hidden::visible_part(outcome.after?, self.caller));
+        let visible = ChangeSet {
+            before: before.as_ref().unwrap_or(self.before),
+            ..*self
+        };
+        let outcome = outcome.map(|outcome| Outcome {
+            after: after.as_ref().or(outcome.after),
+            replaced: outcome.replaced.clone(),
+            ..*outcome
+        });
+        let mut found = visible.of_all_environments(outcome.as_ref());
+        found.extend(hidden::omission(self.before, self.caller, self.writes));
+        found
+    }
+
+    fn of_all_environments(&self, outcome: Option<&Outcome<'_>>) -> Vec<Warning> {
         let Self {
             before,
             caller,
@@ -333,9 +354,10 @@ impl ChangeSet<'_> {
             .filter(|_| old.variants != new.variants);
         let policies = environments.filter_map(|environment| {
             let policy = ObjectId::policy(environment.clone(), key);
-            let visible =
-                stored::document(self.before, &policy).filter(|_| self.caller.may_see(&policy)); // I12
-            Some((environment.as_str(), visible?))
+            Some((
+                environment.as_str(),
+                stored::document(self.before, &policy)?,
+            ))
         });
         let served = values::served(key, &old, &new, &Vec::from_iter(policies));
         Some([values::shapes(&old, &new), served].concat())

@@ -18,6 +18,7 @@ pub mod broken;
 pub mod core;
 pub mod http;
 pub mod hub;
+mod jwt;
 mod metrics;
 pub mod oidc;
 #[cfg(test)]
@@ -28,6 +29,7 @@ pub mod releases;
 pub mod server;
 pub mod settings;
 mod webhook_queues;
+pub mod workloads;
 
 pub use metrics::LOG_LINES_DROPPED;
 pub use pennon_cluster::cluster::{bootstrap as formation, membership, status as overview};

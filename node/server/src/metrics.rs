@@ -71,6 +71,8 @@ pub(crate) struct Sample {
     pub(crate) connections_max: usize,
     pub(crate) is_relay: bool,
     pub(crate) relay: Option<RelaySample>,
+    /// The broken entries of `--workloads-file`, by their number.
+    pub(crate) workload_problems: Vec<(usize, &'static str)>,
 }
 
 /// The part of a [`Sample`] that a relay has once it serves.
@@ -224,6 +226,19 @@ impl Metrics {
             "pennon_certificate_reload_failed",
             "1 while the certificate files are unusable, and an earlier certificate is served",
             self.failed_reloads.clone(),
+        );
+        let workloads = Family::<Labels<2>, Gauge>::default();
+        for (entry, problem) in &sample.workload_problems {
+            let labels = [
+                ("entry", entry.to_string()),
+                ("problem", problem.to_string()),
+            ];
+            workloads.get_or_create(&labels).set(1);
+        }
+        page.0.register(
+            "pennon_workload_problem",
+            "1 for each broken entry of --workloads-file",
+            workloads,
         );
         page.0.register(
             "pennon_connections",

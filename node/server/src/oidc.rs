@@ -31,6 +31,7 @@ use tokio::time::Instant;
 
 use self::claims::Claims;
 use self::config::Config;
+pub(crate) use self::config::is_secure;
 use self::roles::Roles;
 pub(crate) use self::roles::write_roles;
 use self::tokens::TokenClient;
@@ -78,6 +79,8 @@ pub(crate) struct Person {
     pub(crate) name: String,
     /// Never empty.
     pub(crate) roles: Roles,
+    /// Why they may have fewer roles than the file means them to.
+    pub(crate) warning: Option<String>,
 }
 
 impl<'c> AsyncHttpClient<'c> for Provider {
@@ -276,7 +279,18 @@ impl Provider {
             let received = roles::explain(&self.config, &claims);
             return Err(SignInError::NoRole { id, name, received });
         }
-        Ok(Person { id, name, roles })
+        let warning = roles::overage(&self.config, &claims)
+            .filter(|_| !self.config.groups.is_empty())
+            .map(|why| format!("{name} has no role from a group, because {why}"));
+        if let Some(warning) = &warning {
+            tracing::warn!(subject = id, "sign-in: {warning}");
+        }
+        Ok(Person {
+            id,
+            name,
+            roles,
+            warning,
+        })
     }
 
     async fn user_info(

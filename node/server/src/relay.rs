@@ -124,7 +124,9 @@ impl Relay {
         let reports = Arc::new(ReportQueue::new(upstream.clone()));
         app.report_queue = Some(reports.clone());
         app.waiting_for("this relay has not reached the cluster yet".into());
-        let (app, stop) = (Arc::new(app), CancellationToken::new());
+        let stop = CancellationToken::new();
+        app.workloads = store.start_workloads(extensions.workloads, &stop).await;
+        let app = Arc::new(app);
         let outbox = Arc::new(Outbox::new(upstream.clone(), clock.clone()));
         let plane = Arc::new(DataPlane {
             hub: Hub::over(confirm.clone(), clock.clone(), is_first, stop.clone()),

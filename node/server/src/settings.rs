@@ -207,6 +207,10 @@ pub struct Additional {
     #[arg(long, env = "PENNON_OIDC_FILE", value_name = "FILE")]
     pub oidc_file: Option<PathBuf>,
 
+    /// TOML file that maps the JWTs of pods and pipelines to stored tokens. Use the same one on every node
+    #[arg(long, env = "PENNON_WORKLOADS_FILE", value_name = "FILE")]
+    pub workloads_file: Option<PathBuf>,
+
     /// Prometheus server for the guards of rollouts
     #[arg(long, env = "PENNON_PROMETHEUS_URL", value_name = "URL")]
     pub prometheus_url: Option<String>,
@@ -333,6 +337,7 @@ impl Additional {
             sinks_file: self.sinks_file.or(below.sinks_file),
             autopilot: self.autopilot.or(below.autopilot),
             oidc_file: self.oidc_file.or(below.oidc_file),
+            workloads_file: self.workloads_file.or(below.workloads_file),
             prometheus_url: self.prometheus_url.or(below.prometheus_url),
             prometheus_file: self.prometheus_file.or(below.prometheus_file),
             webhook_allow: self.webhook_allow.or(below.webhook_allow),

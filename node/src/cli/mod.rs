@@ -6,6 +6,7 @@
 //! command returns a `Failure` instead of printing it, so that exit codes are chosen in one place.
 
 mod commands;
+mod github;
 mod help;
 mod logging;
 #[cfg(test)]
@@ -256,7 +257,7 @@ fn projects(matches: &ArgMatches) -> Vec<String> {
     }
 }
 
-fn run(cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
+fn run(mut cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
     let is_node = matches!(
         cli.command,
         Command::Serve(_) | Command::Relay(_) | Command::Dev(_)
@@ -272,6 +273,10 @@ fn run(cli: Cli, matches: &ArgMatches) -> Result<(), Failure> {
         .enable_all()
         .build()
         .map_err(|why| Failure::other(format!("cannot start the async runtime: {why}")))?;
+    if let Some(audience) = cli.connection.needed_audience().filter(|_| !is_node) {
+        let terminal = cli.connection.terminal();
+        cli.connection.job_token = Some(github::job_token(audience, terminal));
+    }
     // The others connect to nothing, or say themselves what there is to wait for.
     let waits = !matches!(
         cli.command,

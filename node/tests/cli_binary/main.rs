@@ -57,4 +57,5 @@ mod sync;
 mod tokens;
 mod unread_log;
 mod webhooks;
+mod workloads;
 mod yaml_comments;

@@ -299,3 +299,33 @@ impl Folder {
         }
     }
 }
+
+/// Serves HTTP on a thread for the rest of the test. `respond` gets the head and the body of each request.
+pub(crate) fn respond_with(
+    listener: std::net::TcpListener,
+    mut respond: impl FnMut(&str, &str) -> String + Send + 'static,
+) {
+    use std::io::{BufRead, BufReader, Read, Write};
+    let mut serve = move |stream: std::net::TcpStream| {
+        let mut reader = BufReader::new(&stream);
+        let mut head = String::new();
+        while reader.read_line(&mut head)? > 2 {}
+        let mut lengths = head
+            .lines()
+            .filter_map(|line| line.strip_prefix("content-length: "));
+        let mut body = vec![0; lengths.next().map_or(0, |len| len.parse().unwrap())];
+        reader.read_exact(&mut body)?;
+        let text = respond(&head, &String::from_utf8_lossy(&body));
+        let len = text.len();
+        write!(
+            &stream,
+            "HTTP/1.1 200 OK\r\ncontent-length: {len}\r\nconnection: close\r\n\r\n{text}"
+        )
+    };
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            // A sender that hangs up tries again by itself.
+            let _ = serve(stream);
+        }
+    });
+}

@@ -3,13 +3,14 @@
 use std::net::TcpListener;
 use std::path::Path;
 
+use pennon_client::admin::NewToken;
 use pennon_evaluator::TokenId;
 use serde_json::json;
 
-use crate::support::{Process, Said, Single, eventually, run};
+use crate::support::{Folder, Process, Said, Single, eventually, run};
 
 /// Runs a command against a node with a token.
-fn with_token(node: &Single, token: &str, line: &str) -> Said {
+pub(crate) fn with_token(node: &Single, token: &str, line: &str) -> Said {
     let args: Vec<&str> = line.split_whitespace().collect();
     run(&args, &[("PENNON_URL", &node.url), ("PENNON_TOKEN", token)])
 }
@@ -167,4 +168,116 @@ fn with_an_admin_token_file_a_node_listens_anywhere_and_is_closed() {
     )
     .exits(0)
     .prints("operator (tester)");
+}
+
+/// A node with authentication, and its admin token.
+pub(crate) fn closed(variables: &[(&str, &str)]) -> (Single, String) {
+    let node = crate::import::at_current_level(Single::start_with(variables));
+    for line in ["env create prod", "flag create f"] {
+        node.run(line).exits(0);
+    }
+    let admin = node.run("token create --kind admin").exits(0).out;
+    (node, admin.trim().to_owned())
+}
+
+#[test]
+fn a_token_from_a_file_can_be_registered_again_until_it_is_revoked() {
+    let (node, admin) = closed(&[]);
+    let folder = Folder::new();
+    let file = folder.path("shop.token");
+    let register = |text: &str, options: &str| {
+        std::fs::write(&file, text).unwrap();
+        let line = format!(
+            "token create -e prod --from-file {} {options}",
+            file.display()
+        );
+        with_token(&node, &admin, &line)
+    };
+    let [token, other] = ["a", "b"].map(|part| format!("pn_server_shopprod_{}", part.repeat(32)));
+    let as_saved = format!("\u{feff}{token}\r\n");
+    register(&as_saved, "--kind server")
+        .exits(0)
+        .prints("created");
+    with_token(&node, &token, "eval f -e prod --subject u").exits(0);
+    register(&token, "--kind server")
+        .exits(0)
+        .prints("unchanged");
+    register(&token, "--kind server --name shop")
+        .exits(0)
+        .prints("updated");
+    register(&other, "--kind server")
+        .exits(4)
+        .complains("another secret");
+    register(&token, "--kind server --expires 9d")
+        .exits(4)
+        .complains("another expiry");
+    register(&token, "--kind browser")
+        .exits(2)
+        .complains("pn_browser_ID_SECRET");
+    register("pn_server_shopprod_short", "--kind server").exits(2);
+    with_token(&node, &admin, "token revoke shop").exits(0);
+    register(&token, "--kind server")
+        .exits(4)
+        .complains("was revoked");
+    register(&other, "--kind server").exits(0);
+}
+
+#[test]
+fn a_token_without_a_secret_can_be_created_again_until_it_is_revoked() {
+    let (node, admin) = closed(&[]);
+    let by = |line: &str| with_token(&node, &admin, line);
+    let create = "token create --id pipeline --no-secret -e prod --role";
+    let made = by(&format!("{create} editor")).exits(0).prints("created");
+    assert!(!made.out.contains("pn_"));
+    by(&format!("{create} editor")).exits(0).prints("unchanged");
+    by(&format!("{create} admin"))
+        .exits(4)
+        .complains("other rights");
+    by("token revoke pipeline").exits(0);
+    by(&format!("{create} editor"))
+        .exits(4)
+        .complains("was revoked");
+}
+
+#[test]
+fn one_command_revokes_every_sign_in_of_one_person() {
+    let (node, admin) = closed(&[]);
+    let by = |line: &str| with_token(&node, &admin, line);
+    let folder = Folder::new();
+    let sign_in = |id: &str, name: &str| {
+        let token = NewToken::writer(["*"]);
+        let mut value = token.value();
+        value["person"] = json!({"id": id, "name": name});
+        value["expires_at"] = "2999-01-01T00:00:00Z".into();
+        let put = json!([{"op": "put", "kind": "token", "key": token.id(), "value": value}]);
+        let file = folder.path("sign-in.json");
+        std::fs::write(&file, put.to_string()).unwrap();
+        by(&format!("change -f {}", file.display())).exits(0);
+        token
+    };
+    let bobs = [
+        sign_in("u1", "bob"),
+        sign_in("u1", "bob"),
+        sign_in("u1", "robert"),
+    ];
+    let namesakes = [sign_in("u2", "ann"), sign_in("u3", "ann")];
+    with_token(
+        &node,
+        bobs[0].text(),
+        "flag enable f -e prod --at 2999-01-01T00:00:00Z",
+    )
+    .exits(0);
+    by("token revoke bob").exits(2).complains("--all");
+    by("token revoke nobody --all").exits(3);
+    by("token revoke ann --all").exits(2).complains("2 holders");
+    by("token revoke bob --all")
+        .exits(0)
+        .prints("revoked 3 sign-ins")
+        .complains("is suspended: its author was revoked")
+        .complains("identity provider");
+    by(&format!("token revoke {} --all", namesakes[0].id())).exits(0);
+    for token in bobs.iter().chain(&namesakes[..1]) {
+        with_token(&node, token.text(), "flag list").exits(6);
+    }
+    with_token(&node, namesakes[1].text(), "flag list").exits(0);
 }

@@ -82,6 +82,12 @@ impl Releases {
     }
 }
 
+/// Whether new limits make nodes refuse subjects that they evaluated under the old ones.
+#[doc(hidden)]
+pub fn refuses_more_subjects(old: &Limits, new: &Limits) -> bool {
+    new.attributes_max < old.attributes_max || new.context_len_max < old.context_len_max
+}
+
 fn rollout_place(change: &PendingChange) -> Option<(ObjectId, String, u64)> {
     let variant = change.started_rollout()?.variant.clone();
     Some((change.objects().next()?, variant, change.created()))
@@ -246,9 +252,29 @@ impl Machine {
             return self.served_by(object);
         }
         let (old, new) = (self.limits(), value.map_or(Limits::DEFAULT, Limits::stored));
-        let is_lower =
-            new.attributes_max < old.attributes_max || new.context_len_max < old.context_len_max;
+        let is_lower = refuses_more_subjects(old, &new);
         self.environments().filter(|_| is_lower).cloned().collect()
+    }
+
+    /// Where the approver of a change needs the role: in its environments that require approval, or else in all of them.
+    #[doc(hidden)]
+    pub fn approver_environments(&self, change: &PendingChange) -> Vec<String> {
+        let mut gated = change.environments.clone();
+        gated.retain(|name| self.requires_approval(name));
+        match gated.is_empty() || self.level < crate::level::GATED_APPROVERS {
+            true => change.environments.clone(),
+            false => gated,
+        }
+    }
+
+    /// The authors and approvers of unfinished changes. A token of each stays, so that an admin can still revoke them.
+    #[doc(hidden)]
+    pub fn accountable_holders(&self) -> std::collections::BTreeSet<&str> {
+        let holders = self.unfinished().flat_map(|(_, change)| {
+            let authors = change.authors.iter().map(|author| author.id.as_str());
+            authors.chain(change.approver.iter().map(|approver| approver.id.as_str()))
+        });
+        holders.collect()
     }
 
     /// The pending changes that have lapsed and were not dismissed, by key.

@@ -194,6 +194,15 @@ impl ObjectId {
         self.key.clone()
     }
 
+    /// Whether all environments share it, so that a write of it can reach any of them.
+    #[doc(hidden)]
+    pub fn is_shared(&self) -> bool {
+        matches!(
+            self.stored_kind(),
+            Kind::Flag | Kind::Metric | Kind::Application | Kind::Setting
+        )
+    }
+
     /// The ordered bytes under which this object's history is kept; no object's bytes are a
     /// prefix of another's.
     pub fn history_key(&self) -> Vec<u8> {

@@ -29,7 +29,7 @@
 //! | 12 | kill switch records and holds; pending changes that bind what a policy uses, or advance a rollout; webhooks for Teams; evaluation counts and the roster of clients; canaries, value schemas and alert records; pauses of experiments, findings in sums, fixed-length tests, thresholds of metrics, and erasures; relays |
 //! | 13 | the service of a token; clients that run on demand; live reviews; guards of a canary; moved schedules; restored kill switch records; the schemas of generators; planned tests |
 //! | 14 | rollouts that grow in place, and take the buckets of another split; the values that stay of trimmed history; a canary in each service; watermarks; one exposure per subject |
-//! | 15 | approvals that bind only an edit of targets; finished rollouts that keep their attribute; the records of applied files; preview environments |
+//! | 15 | approvals that bind only an edit of targets; finished rollouts that keep their attribute; the records of applied files; preview environments; approvals that cover only some environments |
 //!
 //! [`Command::Raise`]: crate::command::Command::Raise
 
@@ -61,6 +61,9 @@ pub const APPLIED_FILES: u32 = 15;
 
 /// The level from which an environment can have the setting `preview`.
 pub(crate) const PREVIEWS: u32 = 15;
+
+/// The level from which an approver needs the role only where approval is required. An older leader would void that approval.
+pub(crate) const GATED_APPROVERS: u32 = 15;
 
 /// The level from which a new rollout keeps its attribute at 100%. An older leader would expect one variant there.
 pub(crate) const KEPT_ATTRIBUTES: u32 = 15;

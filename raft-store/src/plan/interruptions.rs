@@ -55,8 +55,12 @@ pub(super) fn update(
     }
     let values = decided.values();
     for (object, value) in &values {
-        if object.stored_kind() == Kind::Environment && value.is_none() {
-            others.lapse_within(object.key());
+        match (object.stored_kind(), value) {
+            (Kind::Environment, None) => others.lapse_within(object.key()),
+            (Kind::Environment, _) if parsed(*value)["require_approval"] == true => {
+                others.void_uncovered(object.key())
+            }
+            _ => {}
         }
     }
     for (object, value) in &values {
@@ -180,6 +184,21 @@ impl<'a> Others<'a> {
                 && let Some(other) = self.open(key)
             {
                 other.lapse(format!("environment {environment} was deleted"));
+            }
+        }
+    }
+
+    /// Voids the approvals that leave out an environment which requires one from now on.
+    fn void_uncovered(&mut self, environment: &str) {
+        for (key, change) in self.draft.machine.unfinished() {
+            let mut uncovered = change.approver.iter().flat_map(|one| &one.uncovered);
+            if uncovered.any(|name| name == environment)
+                && !change.only_disables()
+                && let Some(other) = self.open(key)
+            {
+                other.void_approval(format!(
+                    "{environment} requires approval now, and its approver had no role for that"
+                ));
             }
         }
     }

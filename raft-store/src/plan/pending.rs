@@ -20,7 +20,7 @@ use serde_json::Value;
 pub(super) use self::steps::why_inapplicable;
 use super::approvals::{self, Approved};
 use super::forecast::is_bound_by_approval;
-use super::{Authority, Decided, Draft, Refused, expected_effects};
+use super::{Authority, Decided, Draft, Refused, expected_effects, roles};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
@@ -280,7 +280,12 @@ impl Transition<'_> {
                     return Err(self.blocked("needs the approval of another person".into()));
                 }
                 self.change.approved_by = Some(self.origin.actor.to_string());
-                self.change.approver = Some(Approver { id, is_override });
+                let uncovered = roles::uncovered(&self.draft.machine, &id, &self.change);
+                self.change.approver = Some(Approver {
+                    id,
+                    is_override,
+                    uncovered,
+                });
                 self.show_expected();
                 self.proceed();
                 self.record_with_reason(if is_override {

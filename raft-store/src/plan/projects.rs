@@ -101,15 +101,16 @@ pub(super) fn check_author(
     writes.iter().try_for_each(|write| rights.check_edit(write))
 }
 
-/// Checks that a token may approve a pending change: for each of its projects, in each of its environments.
+/// Checks that a token may approve a pending change: for each of its projects, in each of these environments.
 pub(super) fn check_approver(
     machine: &Machine,
     token: &Token,
     change: &PendingChange,
+    environments: &[String],
 ) -> Result<(), Box<Missing>> {
     let writes = writes_of(change);
     let rights = Rights::new(machine, token, writes.iter());
-    let mut environments = Vec::from_iter(change.environments.iter().map(|name| Some(&**name)));
+    let mut environments = Vec::from_iter(environments.iter().map(|name| Some(&**name)));
     if environments.is_empty() {
         environments.push(None);
     }
@@ -211,9 +212,10 @@ impl<'a> Rights<'a> {
         let Some(change) = stored.and_then(|found| PendingChange::parse(&found.value).ok()) else {
             return Ok(());
         };
+        let approves_in = |names: &[String]| check_approver(machine, token, &change, names);
         match action {
-            PendingAction::Approve { .. } => check_approver(machine, token, &change),
-            PendingAction::Cancel if check_approver(machine, token, &change).is_ok() => Ok(()),
+            PendingAction::Approve { .. } => approves_in(&machine.approver_environments(&change)),
+            PendingAction::Cancel if approves_in(&change.environments).is_ok() => Ok(()),
             _ => check_author(machine, token, &change),
         }
     }

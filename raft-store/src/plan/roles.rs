@@ -1,5 +1,7 @@
 //! Whether the people behind a pending change still have the roles that it needs (I12).
 
+use std::slice;
+
 use pennon_evaluator::{Token, TokenRole};
 
 use super::projects;
@@ -52,15 +54,44 @@ pub(super) fn author_keeps(
     }
 }
 
+fn may_approve_in(
+    machine: &Machine,
+    token: &Token,
+    change: &PendingChange,
+    environments: &[String],
+) -> bool {
+    if token.has_limited_roles() {
+        return projects::check_approver(machine, token, change, environments).is_ok();
+    }
+    let mut names = environments.iter();
+    names.all(|name| token.role(name) >= Some(TokenRole::Approver))
+}
+
+/// The environments of a change that its approval by this holder does not cover, and need not.
+pub(super) fn uncovered(machine: &Machine, holder: &str, change: &PendingChange) -> Vec<String> {
+    let Some(token) = token_of(machine, holder) else {
+        return Vec::new();
+    };
+    let needed = machine.approver_environments(change);
+    let mut names = change.environments.clone();
+    names.retain(|name| {
+        !needed.contains(name) && !may_approve_in(machine, token, change, slice::from_ref(name))
+    });
+    names
+}
+
+/// The environments of a change that its approval covers.
+pub(super) fn covered(change: &PendingChange) -> Vec<String> {
+    let mut names = change.environments.clone();
+    if let Some(approver) = &change.approver {
+        names.retain(|name| !approver.uncovered.contains(name));
+    }
+    names
+}
+
 /// Whether its approver may no longer approve it.
 pub(super) fn approver_lacks(machine: &Machine, change: &PendingChange) -> bool {
     let approver = change.approver.as_ref();
     let token = approver.and_then(|approver| token_of(machine, &approver.id));
-    token.is_some_and(|token| {
-        if token.has_limited_roles() {
-            return projects::check_approver(machine, token, change).is_err();
-        }
-        let mut environments = change.environments.iter();
-        environments.any(|name| token.role(name) < Some(TokenRole::Approver))
-    })
+    token.is_some_and(|token| !may_approve_in(machine, token, change, &covered(change)))
 }

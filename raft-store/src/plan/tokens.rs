@@ -4,8 +4,6 @@
 //! the history knows what it allowed. As long as there are tokens one of them is an admin's, or nobody could
 //! revoke the others. Without any the cluster is open.
 
-use std::collections::BTreeSet;
-
 use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 
 use super::{Decided, Refused};
@@ -47,15 +45,11 @@ pub(super) fn make_room(machine: &Machine, now_ms: u64, decided: &mut Decided) {
     if count <= COUNT_MAX {
         return;
     }
-    let mut needed = BTreeSet::new();
-    for (_, change) in machine.unfinished() {
-        needed.extend(change.authors.iter().map(|author| &author.id));
-        needed.extend(change.approver.iter().map(|approver| &approver.id));
-    }
+    let needed = machine.accountable_holders();
     let mut expired = Vec::from_iter(
         machine
             .tokens()
-            .filter(|token| token.is_expired(now_ms) && !needed.contains(&token.holder())),
+            .filter(|token| token.is_expired(now_ms) && !needed.contains(&*token.holder())),
     );
     expired.sort_by_key(|token| token.expiry_order());
     let objects = expired

@@ -14,6 +14,7 @@ mod member;
 mod relay;
 mod seen;
 mod shared;
+mod workloads;
 
 use clap::Args;
 use serde_json::json;

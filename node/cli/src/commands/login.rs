@@ -100,6 +100,9 @@ impl LoginCommand {
         if let Some(fields) = body.as_object_mut() {
             fields.shift_remove("token");
         }
+        if let Some(warning) = &session.warning {
+            asking.terminal.note(format!("warning: {}", shown(warning)));
+        }
         print(asking, &session, &body)
     }
 }

@@ -3,7 +3,11 @@
 //! What must hold: a token is made here and shown once, alone on stdout so that it can go into a file; the cluster
 //! gets its hash.
 
+mod holder;
+mod repeatable;
+
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use futures_util::future::join_all;
@@ -29,13 +33,16 @@ Examples:
   pennon token create --kind server --env production --description \"the shop\" > shop.token
   pennon token create --kind writer --env staging,test --name ci --expires 90d --rate-limit 20
   pennon token create --kind browser --env production --app storefront
+  pennon token create --kind server --env production --from-file shop.token
+  pennon token create --kind writer --env '*' --id flagspipeline --no-secret
   pennon token revoke k3v9x0q2m5t7
+  pennon token revoke bob@example.com --all
 
 Creating the first token turns on authentication; until then, anyone has full access.
 Pass a token to the CLI with --token-file or PENNON_TOKEN_FILE, to applications with PENNON_TOKEN.")]
 pub enum TokenCommand {
     /// Create a token and print it; it cannot be shown again
-    Create(CreateCommand),
+    Create(Box<CreateCommand>),
     /// List tokens
     List,
     /// Revoke a token and close its open streams
@@ -91,6 +98,18 @@ pub struct CreateCommand {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     rate_limit: Option<u32>,
 
+    /// Register the token in this file, pn_KIND_ID_SECRET, instead of generating one. It can be repeated
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "no_secret"])]
+    from_file: Option<PathBuf>,
+
+    /// ID of a token without a secret: 8 to 64 lowercase letters and digits
+    #[arg(long, requires = "no_secret")]
+    id: Option<TokenId>,
+
+    /// Create a token that only the workloads of --workloads-file can use. It can be repeated
+    #[arg(long, requires = "id")]
+    no_secret: bool,
+
     #[command(flatten)]
     why: WriteArgs,
 }
@@ -100,6 +119,10 @@ pub struct RevokeCommand {
     /// Token ID or name, or the full token
     #[arg(value_name = "TOKEN")]
     id: String, // `token` is what --token gives.
+
+    /// Revoke every sign-in of this person, also ended ones, to void their approvals and suspend their schedules
+    #[arg(long)]
+    all: bool,
 
     #[command(flatten)]
     why: WriteArgs,
@@ -140,7 +163,7 @@ fn parse_expiry(text: &str) -> Result<String, &'static str> {
 /// `pennon token`.
 pub(crate) async fn run(command: TokenCommand, asking: Asking) -> Result<(), Failure> {
     match command {
-        TokenCommand::Create(command) => create(command, &asking).await,
+        TokenCommand::Create(command) => create(*command, &asking).await,
         TokenCommand::List => lists::run(&asking, Kind::Token, None).await,
         TokenCommand::Revoke(command) => revoke(command, &asking).await,
     }
@@ -164,21 +187,16 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
         "application": command.app, "rate_limit": command.rate_limit, "relay": relay,
     });
     set_given(&mut value, &given);
+    if let Some(known) = repeatable::KnownToken::of(&command, kind)? {
+        let registered = known.register(asking, &command.why, value).await;
+        return registered.map_err(|failure| failure.with_places(option_of));
+    }
     let name = ObjectName::new(Kind::Token.as_str(), None, token.id());
     let created = command
         .why
         .write(asking, &name, Some(&value), Expected::Absent)
         .await;
-    let option = |pointer: &str| match pointer {
-        "/name" => Some("--name".to_owned()),
-        "/service" => Some("--service".to_owned()),
-        "/environments" => Some("--env".to_owned()),
-        "/roles" => Some("--role".to_owned()),
-        "/limited_roles" => Some("--role or --project".to_owned()),
-        "/application" | "/relay" => Some("--app".to_owned()),
-        _ => None,
-    };
-    let created = created.map_err(|failure| failure.with_places(option));
+    let created = created.map_err(|failure| failure.with_places(option_of));
     // The first one may have closed the cluster, and nobody else has it.
     if matches!(&created, Err(failure) if failure.exit() == Exit::OutcomeUnknown) {
         let shown = made(&token, &value);
@@ -216,6 +234,19 @@ async fn create(command: CreateCommand, asking: &Asking) -> Result<(), Failure> 
     }
 }
 
+/// The option that sets a field of a token.
+fn option_of(pointer: &str) -> Option<String> {
+    match pointer {
+        "/name" => Some("--name".to_owned()),
+        "/service" => Some("--service".to_owned()),
+        "/environments" => Some("--env".to_owned()),
+        "/roles" => Some("--role".to_owned()),
+        "/limited_roles" => Some("--role or --project".to_owned()),
+        "/application" | "/relay" => Some("--app".to_owned()),
+        _ => None,
+    }
+}
+
 /// The field of a token that holds its roles, and its value.
 fn roles(role: Option<&str>, projects: &[String]) -> Result<(&'static str, Value), Failure> {
     let limited = match (role, projects) {
@@ -245,6 +276,9 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
     let id = TokenId::of(&command.id).map(|id| id.to_string());
     let wanted = id.unwrap_or(command.id);
     let mut all = asking.list(Kind::Token, None).await?.into_inner().items;
+    if command.all {
+        return holder::revoke(asking, &command.why, &wanted, &all).await;
+    }
     // A token that cannot be read must not block a revocation, so only its ID matches.
     let has_name = |value: &Value| matches!(lists::holder(value), Ok(Some(name)) if name == wanted);
     all.retain(|one| one.key == wanted || has_name(&one.value));
@@ -269,7 +303,8 @@ async fn revoke(command: RevokeCommand, asking: &Asking) -> Result<(), Failure> 
             .map(|one| format!("{}, written at version {}", one.key, one.version));
         return Err(ids
             .fold(Failure::new(exit, text), Failure::hint)
-            .hint("To find its ID: pennon token list"));
+            .hint("To find its ID: pennon token list")
+            .hint("To revoke all sign-ins of one person, add --all."));
     };
     let name = ObjectName::new(Kind::Token.as_str(), None, &found.key);
     let expected = Expected::At(found.version);

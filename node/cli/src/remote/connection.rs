@@ -14,7 +14,7 @@ use clap::Args;
 use pennon_editing::caller::Caller;
 
 use pennon_client::TcpConnector;
-use pennon_client::admin::{Admin, Response};
+use pennon_client::admin::{Admin, RenewedToken, Response};
 use pennon_client::api::{List, Object, ObjectName, Operation, ops};
 use pennon_raft_store::command::Kind;
 use serde::de::DeserializeOwned;
@@ -55,6 +55,10 @@ pub struct ConnectionArgs {
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 
+    /// In GitHub Actions, authenticate with the job's JWT for this audience, unless a token is given
+    #[arg(long, global = true, env = "PENNON_AUDIENCE", value_name = "AUDIENCE")]
+    audience: Option<String>,
+
     /// CA certificates (PEM) to trust instead of the system trust store [env: PENNON_CA_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -84,6 +88,10 @@ pub struct ConnectionArgs {
     )]
     output: Format,
 
+    /// The JWT for the audience, or why there is none. Only a command that connects fails for that.
+    #[arg(skip)]
+    pub job_token: Option<Result<RenewedToken, String>>,
+
     /// What was made of all this.
     #[arg(skip)]
     made: OnceLock<Asking>,
@@ -100,6 +108,8 @@ pub struct Asking {
     pub urls: Vec<String>,
     /// The token, if one was given.
     pub token: Option<String>,
+    /// Its later texts, if it is a JWT.
+    pub renewed_token: Option<RenewedToken>,
     /// Whom to trust, as PEM, in the place of those that the system trusts.
     pub authority: Option<Vec<u8>>,
     /// The file of that text, which is read again after a failed handshake.
@@ -243,8 +253,20 @@ impl ConnectionArgs {
         let scheme = if authority.is_some() { "https" } else { "http" };
         let urls = self.url.iter().map(|url| with_scheme(scheme, url));
         let urls: Vec<String> = urls.collect();
-        let token = self.token()?.or_else(|| super::credentials::find(&urls));
-        let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?;
+        let job_token = self.job_token.clone().transpose();
+        let job_token = job_token.map_err(|why| Failure::new(Exit::Denied, why))?;
+        let token = self.token()?;
+        let token = token
+            .or_else(|| job_token.as_ref()?.current())
+            .or_else(|| super::credentials::find(&urls));
+        // The kubelet replaces a pod's JWT in its file. A failed read keeps the first one.
+        let jwt_file = self.token_file().filter(|file| {
+            file.is_file() && token.as_ref().is_some_and(|text| text.starts_with("eyJ"))
+        });
+        let from_file = jwt_file.map(|file| RenewedToken::new(move || read_token(&file).ok()));
+        let renewed_token = job_token.or(from_file);
+        let mut admin = Asking::admin(&urls, token.as_deref(), self.timeout)?
+            .with_renewed_token(renewed_token.clone());
         if let Some(authority) = &authority {
             admin = admin
                 .with_root_certificate_from(authority, self.ca_file().as_deref())
@@ -260,6 +282,7 @@ impl ConnectionArgs {
             terminal: self.terminal(),
             urls,
             token,
+            renewed_token,
             authority,
             ca_file: self.ca_file(),
             timeout: self.timeout,
@@ -279,6 +302,14 @@ impl ConnectionArgs {
         self.ca_file
             .clone()
             .or_else(|| of_environment(CA_FILE).map(PathBuf::from))
+    }
+
+    /// The audience for which the job's JWT is needed, because no token is given.
+    pub fn needed_audience(&self) -> Option<&str> {
+        let has_token =
+            self.token.is_some() || self.token_file().is_some() || of_environment(TOKEN).is_some();
+        let audience = self.audience.as_deref();
+        audience.filter(|audience| !has_token && !audience.is_empty())
     }
 
     /// The file that the token comes from, unless it is given as text.

@@ -34,6 +34,7 @@ impl Asking {
             let asked = self.urls.iter().map(async |url| {
                 // A URL that fails has no fresher answer. If all fail, the first answer stands.
                 let admin = self.admin_for(url, self.token.as_deref()).ok()?;
+                let admin = admin.with_renewed_token(self.renewed_token.clone());
                 let hurried = admin.clone().with_timeout(self.timeout.min(OTHERS_TIMEOUT));
                 let response = hurried.call(operation()).await.ok()?;
                 Some((hurried.staleness()?, response, admin))

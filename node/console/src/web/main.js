@@ -32,7 +32,7 @@ import { icon } from './ui/icons.js';
 import { badge, heading, hint, live, refill } from './ui/layout.js';
 import { paletteButton } from './ui/palette.js';
 import { lackNotice } from './ui/rights.js';
-import { closeNotices, notices } from './ui/saved.js';
+import { closeNotices, notices, showWarning } from './ui/saved.js';
 /** @import { Page } from './store.js' */
 
 const POLL_MS = 2000;
@@ -266,7 +266,12 @@ if (isAble) {
   history.scrollRestoration = 'manual';
   for (const type of ['scrollend', 'click']) addEventListener(type, rememberScroll, { capture: true });
   api.token.onChange(() => restart(null));
-  finishSignIn().then(show, (why) => (api.token.get() ? show() : signOut(why.message))).then(poll);
+  /** @param {string} [warning] */
+  const signedIn = async (warning) => {
+    await show();
+    if (warning) showWarning('You may lack roles', warning);
+  };
+  finishSignIn().then(signedIn, (why) => (api.token.get() ? show() : signOut(why.message))).then(poll);
 } else {
   fill(main, hint('The console needs a browser from 2025 or later.'));
 }

@@ -97,18 +97,19 @@ export async function startSignIn(inNewTab) {
   tab.location.assign(url);
 }
 
-/** Completes a sign-in if the provider sent the browser here. Throws if it is refused. */
+/** Completes a sign-in if the provider sent the browser here, and returns the node's warning about it. Throws if it is refused. */
 export async function finishSignIn() {
   const query = new URLSearchParams(location.search);
-  if (!query.has('code') && !query.has('error')) return;
+  if (!query.has('code') && !query.has('error')) return undefined;
   const { state, place = '', inNewTab, ...secrets } = JSON.parse(sessionStorage.getItem(STARTED) ?? '{}');
   sessionStorage.removeItem(STARTED);
   history.replaceState(null, '', redirectUri() + place);
   if (!state || query.get('state') !== state) throw new Error('This sign-in was not started in this tab. Sign in again.');
   if (!query.has('code')) throw new Error(`The identity provider refused: ${query.get('error_description') ?? query.get('error')}`);
-  const { token = '' } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
+  const { token = '', warning } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
   api.token.share(token);
-  if (inNewTab) window.close();
+  if (inNewTab && !warning) window.close();
+  return warning;
 }
 
 /** Ends a sign-in on the cluster. Other tokens, and a cluster that cannot be reached, only lose this tab's copy. */

@@ -104,3 +104,28 @@ volumeMounts:
 - {name: PENNON_TOKEN_FILE, value: /etc/pennon/token/operator.token}
 - {name: PENNON_CA_FILE, value: /etc/pennon/tls/ca.crt}
 {{- end }}
+
+{{- /* The volumes and mounts for workload identity, which nodes and relays share. Each ends a list. */}}
+{{- define "pennon.workloadVolumes" -}}
+{{- with .Values.workloadsConfigMap }}
+- name: workloads
+  configMap: {name: {{ quote . }}}
+{{- end }}
+{{- if .Values.workloadsFromThisCluster }}
+- name: kubernetes
+  projected:
+    defaultMode: 288
+    sources:
+      - serviceAccountToken: {path: token}
+      - configMap: {name: kube-root-ca.crt}
+{{- end }}
+{{- end }}
+
+{{- define "pennon.workloadMounts" -}}
+{{- if .Values.workloadsConfigMap }}
+- {name: workloads, mountPath: /etc/pennon/workloads, readOnly: true}
+{{- end }}
+{{- if .Values.workloadsFromThisCluster }}
+- {name: kubernetes, mountPath: /etc/pennon/kubernetes, readOnly: true}
+{{- end }}
+{{- end }}

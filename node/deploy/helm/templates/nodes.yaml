@@ -36,6 +36,7 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "pennon.pod" . | nindent 6 }}
+        {{- with include "pennon.workloadVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
         {{- with .Values.sinksSecret }}
         - name: sinks
           secret: {secretName: {{ quote . }}, defaultMode: 288}
@@ -72,6 +73,7 @@ spec:
         - name: pennon
           {{- include "pennon.container" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/pennon}
+            {{- with include "pennon.workloadMounts" . }}{{ trim . | nindent 12 }}{{ end }}
             {{- if .Values.sinksSecret }}
             - {name: sinks, mountPath: /etc/pennon/sinks, readOnly: true}
             {{- end }}
@@ -102,6 +104,9 @@ spec:
             - --tls-key=/etc/pennon/tls/tls.key
             - --peer-ca=/etc/pennon/tls/ca.crt
             - --log-format=json
+            {{- if .Values.workloadsConfigMap }}
+            - --workloads-file=/etc/pennon/workloads/workloads.toml
+            {{- end }}
             {{- if .Values.sinksSecret }}
             - --sinks-file=/etc/pennon/sinks/sinks.toml
             {{- end }}

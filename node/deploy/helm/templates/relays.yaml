@@ -47,12 +47,14 @@ spec:
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       {{- include "pennon.pod" $pod | nindent 6 }}
+        {{- with include "pennon.workloadVolumes" . }}{{ trim . | nindent 8 }}{{ end }}
       topologySpreadConstraints:
         - {maxSkew: 1, topologyKey: kubernetes.io/hostname, whenUnsatisfiable: ScheduleAnyway, labelSelector: {matchLabels: {{ toJson $labels }} }}
       containers:
         - name: pennon
           {{- include "pennon.container" . | nindent 10 }}
             - {name: data, mountPath: /var/lib/pennon}
+            {{- with include "pennon.workloadMounts" . }}{{ trim . | nindent 12 }}{{ end }}
           command: [pennon, relay]
           args:
             - {{ printf "--url=%s" ($relays.upstream | default (include "pennon.seeds" (list . "https://%s:7400"))) | quote }}
@@ -64,6 +66,9 @@ spec:
             - --tls-cert=/etc/pennon/tls/tls.crt
             - --tls-key=/etc/pennon/tls/tls.key
             - --log-format=json
+            {{- if .Values.workloadsConfigMap }}
+            - --workloads-file=/etc/pennon/workloads/workloads.toml
+            {{- end }}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

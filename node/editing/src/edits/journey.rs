@@ -11,6 +11,7 @@ mod laws;
 mod movers;
 mod plans;
 mod projects;
+mod reach;
 mod releases;
 mod tokens;
 mod world;

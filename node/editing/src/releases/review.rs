@@ -10,7 +10,7 @@ use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::level::ROLLOUTS_IN_PLACE;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{
-    Clash, Draft, Lifted, Operation, RequestedWrite, clashes, expected_effects,
+    Clash, Lifted, Operation, RequestedWrite, clashes, expected_effects,
 };
 use pennon_raft_store::values::{
     PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite, Ramp,
@@ -25,7 +25,7 @@ use crate::present::title;
 use crate::present::words::labelled;
 use crate::version::UNTIL_UPGRADED;
 use crate::warnings::{ChangeSet, Naming, Outcome};
-use crate::{served, stored};
+use crate::{hidden, served, stored};
 
 const WARNINGS_MAX: usize = 100;
 
@@ -252,7 +252,7 @@ impl Review<'_> {
                     .into(),
             );
         }
-        if let Some(why) = Draft::on(view).why_inapplicable(self.key) {
+        if let Some(why) = hidden::why_inapplicable(view, self.caller, self.key) {
             note(format!("it cannot be applied now: {why}"));
         }
         if change.state != PendingState::Active

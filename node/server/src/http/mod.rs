@@ -14,6 +14,7 @@ use crate::oidc::Provider;
 use crate::plane::DataPlane;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
+use crate::workloads::Workloads;
 
 mod framework;
 mod handlers;
@@ -52,6 +53,7 @@ pub struct App {
     pub(crate) allowed_hosts: Option<AllowedHosts>,
     pub(crate) cors_origins: CorsOrigins,
     pub(crate) oidc: Option<Provider>,
+    pub(crate) workloads: Option<Arc<Workloads>>,
     pub(crate) disabled_reason: DisabledReason,
     pub(crate) integrations: Arc<Integrations>,
 }
@@ -78,6 +80,7 @@ impl App {
             allowed_hosts: None,
             cors_origins: CorsOrigins::default(),
             oidc: None,
+            workloads: None,
             disabled_reason: DisabledReason::default(),
             integrations: Arc::default(),
         }

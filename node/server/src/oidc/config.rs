@@ -47,8 +47,10 @@ fn default_groups_claim() -> String {
     "groups".into()
 }
 
-fn is_loopback(url: &Url) -> bool {
+/// Whether nobody can alter what a URL returns: it uses TLS, or stays on this machine.
+pub(crate) fn is_secure(url: &Url) -> bool {
     match url.host() {
+        _ if url.scheme() == "https" => true,
         Some(Host::Ipv4(address)) => address.is_loopback(),
         Some(Host::Ipv6(address)) => address.is_loopback(),
         host => host == Some(Host::Domain("localhost")),
@@ -63,7 +65,7 @@ impl Config {
         if !keys.contains_key("groups") && !config.has_address_roles() {
             return Err("nobody has a role: add [groups], [emails] or [domains]".into());
         }
-        if config.issuer.url().scheme() != "https" && !is_loopback(config.issuer.url()) {
+        if !is_secure(config.issuer.url()) {
             return Err("issuer must be an https URL".into());
         }
         let tables = [&config.groups, &config.emails, &config.domains];

@@ -137,15 +137,24 @@ pub(super) fn of(config: &Config, claims: &Claims) -> Roles {
     merged(found)
 }
 
+/// Says so if the provider left out the groups, because they are too many.
+pub(super) fn overage(config: &Config, claims: &Claims) -> Option<String> {
+    let claim = &config.groups_claim;
+    let is_left_out = claims.values(claim).is_none() && claims.has_overage(claim);
+    is_left_out.then(|| {
+        format!(
+            "the provider left out the claim {claim:?}, as Entra ID does above 200 groups: \
+             have it send only the groups assigned to the application, or use app roles"
+        )
+    })
+}
+
 /// Says what was received, for a person who got no role.
 pub(super) fn explain(config: &Config, claims: &Claims) -> String {
     let claim = &config.groups_claim;
     let mut reasons = Vec::new();
     match claims.values(claim) {
-        None if claims.has_overage(claim) => reasons.push(format!(
-            "the provider left out the claim {claim:?}, as Entra ID does above 200 groups: \
-             have it send only the groups assigned to the application, or use app roles"
-        )),
+        None if let Some(why) = overage(config, claims) => reasons.push(why),
         None if config.groups.is_empty() => {}
         None => reasons.push(format!(
             "the provider sent no claim {claim:?}, only {}: check groups-claim and scopes",

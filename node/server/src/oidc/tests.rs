@@ -276,6 +276,20 @@ async fn entras_overage_is_explained() {
     }
 }
 
+#[tokio::test]
+async fn an_overage_is_explained_to_someone_who_keeps_a_lesser_role() {
+    let settings = "groups.sre.'*' = 'editor'\ndomains.'example.com'.'*' = 'viewer'";
+    for (claims, is_warned) in [
+        (json!({"_claim_names": {"groups": "src1"}}), true),
+        (json!({"groups": []}), false),
+    ] {
+        let person = sign_in(settings, mock(ada(claims))).await.1.unwrap();
+        assert_eq!(person.roles, roles_everywhere("viewer"));
+        let explains = |warning: String| warning.contains("above 200 groups");
+        assert_eq!(person.warning.is_some_and(explains), is_warned);
+    }
+}
+
 /// In the code flow, Okta's ID token is thin.
 fn okta() -> Mock {
     Mock {

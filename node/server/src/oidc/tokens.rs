@@ -12,10 +12,10 @@ use openidconnect::url::form_urlencoded::{Serializer, byte_serialize};
 use openidconnect::{AuthType, HttpRequest, JsonWebKey, JwsSigningAlgorithm, Nonce};
 use pennon_client::api;
 use pennon_cluster::outbound::OutboundError;
-use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::config::Config;
+use crate::jwt::Jwt;
 
 /// Reduces a discovery document to the fields in use.
 pub(super) fn used_metadata(body: &[u8]) -> Option<Vec<u8>> {
@@ -116,14 +116,11 @@ impl TokenClient<'_> {
         jwt: &str,
         allowed: &[CoreJwsSigningAlgorithm],
     ) -> Result<Value, OutboundError> {
-        let (message, signature) = jwt.rsplit_once('.').ok_or("not a JWT")?;
-        let (header, payload) = message.split_once('.').ok_or("not a JWT")?;
-        let header: Value = serde_json::from_slice(&BASE64_URL_SAFE_NO_PAD.decode(header)?)?;
-        let algorithm = CoreJwsSigningAlgorithm::deserialize(&header["alg"])?;
-        if !allowed.contains(&algorithm) {
-            return Err(format!("discovery does not list the algorithm {}", header["alg"]).into());
-        }
-        // A key refuses an algorithm of another key type, and `none`.
+        let jwt = Jwt::parse(jwt).ok_or("not a JWT")?;
+        let Some(algorithm) = jwt.algorithm().filter(|one| allowed.contains(one)) else {
+            let name = &jwt.header["alg"];
+            return Err(format!("discovery does not list the algorithm {name}").into());
+        };
         let keys = match algorithm.uses_shared_secret() {
             true if self.secret.is_empty() => Vec::new(),
             true => vec![CoreJsonWebKey::new_symmetric(
@@ -131,16 +128,9 @@ impl TokenClient<'_> {
             )],
             false => self.metadata.jwks().keys().clone(),
         };
-        let signature = BASE64_URL_SAFE_NO_PAD.decode(signature)?;
-        let verifies = |key: &CoreJsonWebKey| {
-            key.verify_signature(&algorithm, message.as_bytes(), &signature)
-                .is_ok()
-        };
-        if !keys.iter().any(verifies) {
+        if !keys.iter().any(|key| jwt.is_signed_by(key)) {
             return Err("no key of the provider verifies the signature".into());
         }
-        Ok(serde_json::from_slice(
-            &BASE64_URL_SAFE_NO_PAD.decode(payload)?,
-        )?)
+        Ok(jwt.claims)
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Every request is conditional on the version of the pending change, so a repeated or outdated one changes nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -237,23 +237,21 @@ async fn clean(core: &Core, now_ms: u64) {
     }
 }
 
-/// Ended sign-ins and old finished changes. An author's latest sign-in stays, so that an admin can still revoke them.
+/// Ended sign-ins and old finished changes. The latest sign-in of an author or approver stays, so that an admin can still revoke them.
 fn obsolete(view: &Machine, now_ms: u64) -> Vec<ObjectId> {
     let newest_first = |kind| {
         let mut objects = Vec::from_iter(view.objects_of(kind, None, None));
         objects.sort_by_key(|(_, object)| std::cmp::Reverse(object.version));
         objects.into_iter().map(|(id, _)| id)
     };
-    let authors = BTreeSet::from_iter(
-        view.unfinished()
-            .filter_map(|(_, change)| Some(&change.authors.last()?.id)),
-    );
+    let accountable = view.accountable_holders();
     let mut counts = BTreeMap::new();
     let mut has_ended = |token: &Token| {
         let count = counts.entry(token.holder()).or_insert(0);
         *count += 1;
         *count > SIGN_INS_PER_PERSON
-            || (token.is_expired(now_ms) && !(*count == 1 && authors.contains(&token.holder())))
+            || (token.is_expired(now_ms)
+                && !(*count == 1 && accountable.contains(&*token.holder())))
     };
     let sign_ins = newest_first(Kind::Token).filter(|id| {
         view.token(id.key())

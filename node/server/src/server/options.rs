@@ -18,6 +18,7 @@ use crate::broken::Broken;
 use crate::oidc::Provider;
 use crate::releases::Integrations;
 use crate::settings::DisabledReason;
+use crate::workloads::WorkloadsFile;
 
 /// How a node is started. The same on every node but for name, directory and addresses.
 #[derive(Clone, Debug)]
@@ -105,6 +106,8 @@ pub struct Extensions {
     pub sinks: Vec<Sink>,
     #[doc(hidden)]
     pub oidc: Option<Provider>,
+    #[doc(hidden)]
+    pub workloads: Option<WorkloadsFile>,
     #[doc(hidden)]
     pub disabled_reason: DisabledReason,
     #[doc(hidden)]

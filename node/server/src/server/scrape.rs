@@ -20,6 +20,13 @@ impl Source for Arc<App> {
             connections: self.places.get().map_or(0, |places| places.in_use()),
             connections_max: self.places.get().map_or(0, |places| places.limit),
             is_relay: self.upstream.is_some(),
+            workload_problems: match (&self.workloads, self.plane()) {
+                (Some(workloads), Some(plane)) => {
+                    let view = self.upstream.is_none().then(|| plane.view());
+                    workloads.problems(view.as_deref(), plane.clock.unix_ms())
+                }
+                _ => Vec::new(),
+            },
             relay: self
                 .plane()
                 .filter(|_| self.upstream.is_some())

@@ -19,8 +19,10 @@ use pennon_raft_store::snapshot_file::SnapshotStore;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use tokio::sync::{OwnedMutexGuard, watch};
+use tokio_util::sync::CancellationToken;
 
 use super::{NODE_ID_MAX, NodeError, Storage};
+use crate::workloads::{SavedKeys, Workloads, WorkloadsFile};
 
 /// What Raft needs, and the turn of whoever opened it: the last of them, as it ends when the others are dropped.
 type Opened = (
@@ -75,6 +77,19 @@ impl Store {
                 opened.await.map_err(NodeError::new)?
             }
         }
+    }
+
+    /// Begins to verify the JWTs of workloads, whose keys are saved here.
+    pub(crate) async fn start_workloads(
+        &self,
+        file: Option<WorkloadsFile>,
+        stop: &CancellationToken,
+    ) -> Option<Arc<Workloads>> {
+        let saved = SavedKeys {
+            disk: self.disk.clone(),
+            blocking: self.blocking,
+        };
+        Some(Workloads::start(file?, saved, stop.clone()).await)
     }
 
     /// Refuses the directory of a node to a relay, and the reverse. `file` is one that only `owner` writes.

@@ -424,6 +424,7 @@ async fn show(
         terminal,
         urls: urls.to_vec(),
         token: None,
+        renewed_token: None,
         authority: None,
         ca_file: None,
         timeout: READY_MAX,

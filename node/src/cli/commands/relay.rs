@@ -12,6 +12,7 @@ use pennon_editing::duration::Delay;
 use pennon_server::clock::SystemClock;
 use pennon_server::net::Listen;
 use pennon_server::net::tls::{Files, TlsListener};
+use pennon_server::outbound;
 use pennon_server::relay::{Relay, RelayOptions};
 use pennon_server::server::{Extensions, Storage};
 use pennon_server::settings::{self, DisabledReason, LogFormat};
@@ -19,7 +20,7 @@ use rand::RngExt;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 
-use super::serve::{address, identity, listen, take_files, unusable};
+use super::serve::{address, identity, listen, read_workloads, take_files, unusable};
 use crate::cli::logging;
 
 #[derive(Args, Debug)]
@@ -71,6 +72,9 @@ pub(crate) struct RelayCommand {
         value_delimiter = ','
     )]
     cors_origin: Vec<String>,
+    /// TOML file that maps the JWTs of pods to stored tokens, as for pennon serve
+    #[arg(long, env = "PENNON_WORKLOADS_FILE", value_name = "FILE")]
+    workloads_file: Option<PathBuf>,
     /// The reason that OFREP gives for a disabled flag, as for pennon serve [default: auto]
     #[arg(long, env = "PENNON_OFREP_DISABLED_REASON", value_name = "REASON")]
     ofrep_disabled_reason: Option<DisabledReason>,
@@ -100,6 +104,11 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
     let name = command.name.unwrap_or_else(host);
     logging::start(&command.log, command.log_format.unwrap_or_default())?;
     take_files();
+    // Issuers are all that a relay reaches through the proxy of the environment.
+    if command.workloads_file.is_some() {
+        outbound::configure(None).map_err(|why| Failure::usage(why.to_string()))?;
+        outbound::log_proxies();
+    }
     let mut signals = Signals::take()?;
     let mut random: StdRng = rand::make_rng();
     let nodes = asking.urls.iter().map(|url| asking.admin_for(url, None));
@@ -139,6 +148,7 @@ pub(crate) async fn run(command: RelayCommand, connection: &ConnectionArgs) -> R
             shutdown_delay: command.shutdown_delay.unwrap_or_default().0,
             // A pipe can be read only once.
             relay_token_file: connection.token_file().filter(|file| file.is_file()),
+            workloads: read_workloads(command.workloads_file.as_deref())?,
             connections_max: command.max_connections.map(Into::into),
         }),
     };

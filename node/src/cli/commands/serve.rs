@@ -29,6 +29,7 @@ use pennon_server::releases::{Integrations, Prometheus};
 use pennon_server::server::{Extensions, Node, NodeOptions, Storage, Surroundings};
 use pennon_server::settings::{self, Additional, Given, LogFormat, Settings, SettingsError};
 use pennon_server::sinks::{self, Sink};
+use pennon_server::workloads::WorkloadsFile;
 use rand::RngExt;
 use rand::rngs::StdRng;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -226,6 +227,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         sinks_file,
         autopilot,
         oidc_file,
+        workloads_file,
         prometheus_url,
         prometheus_file,
         webhook_allow,
@@ -264,6 +266,7 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         autopilot: autopilot.unwrap_or(false),
         sinks: read_sinks(sinks_file)?,
         oidc: oidc.map_err(invalid("--oidc-file"))?,
+        workloads: read_workloads(workloads_file.as_deref())?,
         disabled_reason: ofrep_disabled_reason.unwrap_or_default(),
         shutdown_delay: shutdown_delay.unwrap_or_default().0,
         client_retention: client_retention.map(|time| time.0),
@@ -403,6 +406,11 @@ pub(super) fn identity(files: &tls::Files, own: Option<&str>) -> Result<Arc<Iden
             None => failure,
         }
     })
+}
+
+pub(super) fn read_workloads(file: Option<&Path>) -> Result<Option<WorkloadsFile>, Failure> {
+    let read = file.map(WorkloadsFile::read).transpose();
+    read.map_err(|why| Failure::usage(format!("--workloads-file: {why}")))
 }
 
 /// Starts a node on a directory, with randomness of the system. Certificates are read again when they change.

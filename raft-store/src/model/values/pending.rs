@@ -163,6 +163,10 @@ pub struct Approver {
     pub id: String,
     /// Whether an admin overrode the requirement.
     pub is_override: bool,
+    /// The environments of the change in which they lacked the role. None of them required approval.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[doc(hidden)]
+    pub uncovered: Vec<String>,
 }
 
 /// Why a pending change does not go ahead by itself.

@@ -60,7 +60,7 @@ impl Transition<'_> {
         }
         self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {
-            Kind::Environment => Some(object.key().to_owned()),
+            Kind::Environment | Kind::Retention => Some(object.key().to_owned()),
             _ => object.environment().map(ToString::to_string),
         };
         let named = Vec::from_iter(BTreeSet::from_iter(objects.iter().filter_map(named)));
@@ -81,6 +81,7 @@ impl Transition<'_> {
         self.change.approver = admin.map(|admin| Approver {
             id: admin.id.clone(),
             is_override: true,
+            uncovered: Vec::new(),
         });
         self.change.approved_by = overridden_by;
         self.proceed();

@@ -186,18 +186,21 @@ impl Transition<'_> {
         let (writes, unapplied) = (self.writes(&effects), self.change.clone());
         self.note_lifted(&effects);
         self.advance(effects);
+        let covered = roles::covered(&self.change);
         let approved = match self.change.approved_by {
             _ if self.is(Planted::SkipsApproval) => Approved::Everywhere,
-            Some(_) => Approved::In(&self.change.environments),
+            Some(_) => Approved::In(&covered),
             None => Approved::In(&[]),
         };
         match self.decide(writes, approved, false) {
             Err(refused) => {
                 self.change = unapplied;
-                self.suspend(format!(
-                    "it cannot be applied: {}",
-                    explained(refused.rejection)
-                ));
+                // The cause can be in any environment, and not every reader of the change may know it. (I12)
+                let why = match self.change.objects().any(|object| object.is_shared()) {
+                    true => "its review says why".into(),
+                    false => explained(refused.rejection),
+                };
+                self.suspend(format!("it cannot be applied: {why}"));
                 self.save()
             }
             applied => applied,

@@ -30,6 +30,7 @@ pub(super) fn judge(seen: &Seen) -> Vec<Finding> {
     };
     found.extend(seen.given.iter().filter_map(super::relay::relay));
     found.extend(seen.given.iter().filter_map(super::relay::connections));
+    found.extend(seen.given.iter().flat_map(super::relay::workloads));
     if seen.is_at_relay() {
         found.extend(super::environments::at_relay(seen));
         return found;

@@ -210,7 +210,8 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
         failed_reload(numbers),
         complaint(node),
     ];
-    let found: Vec<Finding> = found.into_iter().flatten().collect();
+    let mut found: Vec<Finding> = found.into_iter().flatten().collect();
+    found.extend(super::workloads::problems(numbers));
     let found = match found.is_empty() {
         true => vec![Finding::new(State::Good, "member", facts(node, member))],
         false => found,

@@ -36,3 +36,12 @@ pub(super) fn connections(given: &Given) -> Option<Finding> {
     let numbers = &given.place.node.as_ref().ok()?.numbers;
     Some(super::member::connections(numbers)?.of(numbers.relay_name()?))
 }
+
+pub(super) fn workloads(given: &Given) -> Vec<Finding> {
+    let numbers = given.place.node.as_ref().ok().map(|node| &node.numbers);
+    let Some((numbers, name)) = numbers.and_then(|all| Some((all, all.relay_name()?))) else {
+        return Vec::new();
+    };
+    let problems = super::workloads::problems(numbers).into_iter();
+    problems.map(|one| one.of(name)).collect()
+}

@@ -63,7 +63,7 @@ async function reviewOf(page, key, liveReview) {
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
 const isAuthor = ({ authors }) => Boolean(api.token.get()) && authors.some(({ id }) => id === session.id);
 
-/** @typedef {{editor?: string, approver?: string}} Lacked The roles that the user lacks. */
+/** @typedef {{editor?: string, approver?: string, rejecter?: string}} Lacked The roles that the user lacks. */
 
 /** Why an open change has fewer buttons for this user. @param {PendingChange} value @param {Lacked} lacked */
 function limits(value, lacked) {
@@ -102,7 +102,7 @@ function actions(page, entry, lacked) {
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
   const stop = (value.step > 0 && 'Cancel rollout') || (isWaiting ? 'Reject' : 'Cancel change');
-  const mayStop = !lacked.editor || !lacked.approver;
+  const mayStop = !lacked.editor || !lacked.rejecter;
   if (value.state === 'lapsed') return mayStop && action('Dismiss', 'cancel');
   return OPEN.includes(value.state) && [
     isWaiting && !lacked.approver && !isAuthor(value) && action('Approve', 'approve', { class: 'primary' }),
@@ -128,7 +128,7 @@ export async function releasePage(page, key) {
   const find = () => agenda.entries().find((entry) => entry.key === key);
   const first = find();
   if (!first) return [heading(key), agenda.live(() => hint('This pending change does not exist. Old ones are in the history.'))];
-  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(page, key).catch(problem)), lackedForPending(page, first.value)]);
+  const [review, lacked] = await Promise.all([watch(page, () => reviewOf(page, key).catch(problem)), lackedForPending(page, first.value, first.approver_environments)]);
   const now = () => find() ?? first;
   const [{ kind, key: flag }] = first.value.writes;
   const flagLink = ['flag', 'policy'].includes(kind) && h('p', null, h('a', { href: address(first.value.writes[0].environment ?? page.env, 'flags', flag) }, `Open the flag ${flag}`));

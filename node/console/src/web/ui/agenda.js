@@ -11,7 +11,7 @@ import { badge, hint, live, watch } from './layout.js';
 /** @import { Item, Page } from '../store.js' */
 
 /**
- * @typedef {Item<PendingChange> & {title: string, label: string, outcome?: string, at: string}} Entry Its label omits what the page already names.
+ * @typedef {Item<PendingChange> & {title: string, label: string, outcome?: string, at: string, approver_environments?: string[]}} Entry Its label omits what the page already names.
  * @typedef {object} Agenda
  * @property {Page} page Its `onChange` waits for the node's response.
  * @property {() => Entry[]} entries The earliest first.
@@ -66,9 +66,9 @@ export function status({ value, outcome }) {
 /** @param {Page} page @param {Query} [query] @returns {Promise<Agenda>} */
 export async function watchAgenda(page, query) {
   const [all, watched] = await Promise.all([page.store.list('pending'), watch(page, () => read(path('agenda'), query, page.signal))]);
-  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, outcome, at, ...titles }) => {
+  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, outcome, at, approver_environments, ...titles }) => {
     const item = all.get(pending);
-    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, query), outcome, at }] : [];
+    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, query), outcome, at, approver_environments }] : [];
   });
   return { page: watched, entries, live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))) };
 }

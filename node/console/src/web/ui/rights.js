@@ -48,18 +48,23 @@ export const lackedRole = async (page, name) => {
 };
 
 /**
- * The roles that the user lacks to change and to approve a pending change.
+ * The roles that the user lacks to change, to approve and to reject a pending change.
  * @param {Page} page @param {{writes: (Named & {value?: unknown})[], environments: string[]}} change
+ * @param {string[]} [gated] Where its approver needs the role.
  */
-export async function lackedForPending(page, { writes, environments }) {
-  /** @type {{editor?: string, approver?: string}} */
+export async function lackedForPending(page, { writes, environments }, gated = environments) {
+  /** @type {{editor?: string, approver?: string, rejecter?: string}} */
   const lacked = {};
   for (const write of writes) {
     // An object that the change creates has only the project of its new value.
     const project = await projectOf(page, write) ?? /** @type {{project?: string} | undefined} */ (write.value)?.project;
-    const unapproved = (environments.length > 0 ? environments : ['*']).find((env) => !mayApprove(env, project));
+    const lackedApprover = (/** @type {string[]} */ names) => {
+      const unapproved = (names.length > 0 ? names : ['*']).find((env) => !mayApprove(env, project));
+      return unapproved && roleWords('approver', unapproved, project);
+    };
     lacked.editor ??= lackedEditor(write.environment ?? '*', project);
-    lacked.approver ??= unapproved && roleWords('approver', unapproved, project);
+    lacked.approver ??= lackedApprover(gated);
+    lacked.rejecter ??= lackedApprover(environments);
   }
   return lacked;
 }

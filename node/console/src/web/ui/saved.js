@@ -30,6 +30,16 @@ const close = (notice) => notice.dispatchEvent(new Event('close'));
 
 export const closeNotices = () => [...notices.children].forEach(close);
 
+/** It stays until the user closes it. @param {string} title @param {string} text */
+export function showWarning(title, text) {
+  const onclose = () => notice.remove();
+  const notice = h(
+    'section', { class: 'saved', 'aria-label': title, onclose },
+    h('div', null, h('h2', null, title), h('p', { class: 'notice' }, text)), button('Close', onclose),
+  );
+  notices.prepend(notice);
+}
+
 /**
  * @param {string} title @param {unknown} content
  * @param {{environments: string[], version: number}} delivery Whose receipts to follow.

@@ -20,7 +20,7 @@ use crate::present::diff;
 use crate::releases::review::Review;
 
 use crate::warnings::{self, ChangeSet, Naming};
-use crate::{bookkeeping, stored};
+use crate::{bookkeeping, hidden, stored};
 
 /// How much a summary has.
 #[derive(Clone, Copy, PartialEq)]
@@ -363,7 +363,14 @@ impl Editor {
                 writes,
                 compiled,
             },
-            Planned::Answered(Outcome::Refused { mut refusal, .. }) => {
+            Planned::Answered(Outcome::Refused { refusal, .. }) => {
+                let mut refusal = hidden::visible_refusal(
+                    &self.view,
+                    &self.caller,
+                    &request,
+                    self.now_ms,
+                    refusal,
+                );
                 variants::name_all_users(&self.view, &self.caller, &request, &mut refusal);
                 return Err(EditError::Refused(refusal.into()));
             }

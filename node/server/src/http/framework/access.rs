@@ -24,6 +24,7 @@ use super::call::{Call, ENVIRONMENT};
 use super::problem::Problem;
 use super::route::{Permission, Route};
 use crate::core::ReadError;
+use crate::workloads::{JwtError, is_jwt};
 
 /// The longest wait for a proof that there is no such token, or none at all.
 const CONFIRM_MAX: Duration = Duration::from_secs(2);
@@ -117,14 +118,23 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     }
     let tokens = call.app.admin_tokens();
     let shown = bearer(call)?;
-    let known = |view: Option<&View>| shown.and_then(|text| tokens.caller(text, view));
     let here = call.plane().ok().map(|plane| plane.view());
+    let workload = workload(call, shown).await?;
+    let mapped = workload.as_ref().and_then(|verdict| verdict.as_ref().ok());
+    let known = |view: Option<&View>| match mapped {
+        Some(id) => Some(Caller::Holder(view?.token(id.as_str())?.clone())), // I12
+        None => tokens.caller(shown?, view),
+    };
     if let Some(caller) = known(here.as_ref()) {
         return Ok(caller);
     }
-    let may_exist = shown.is_some_and(|text| TokenId::of(text).is_some());
+    let unknown = || match &workload {
+        Some(verdict) => refused_workload(call, verdict),
+        None => unknown(shown),
+    };
+    let may_exist = mapped.is_some() || shown.is_some_and(|text| TokenId::of(text).is_some());
     if tokens.are_given() && !may_exist {
-        return Err(unknown(shown));
+        return Err(unknown());
     }
     let plane = call.plane()?;
     // After a restart without a quorum, a state from before the first token is still served.
@@ -152,19 +162,68 @@ async fn identify(call: &Call) -> Result<Caller, Problem> {
     match known(Some(&view)) {
         Some(caller) => Ok(caller),
         None if !view.has_tokens() && !tokens.are_given() => Ok(Caller::Anybody),
-        None if is_sure && shown.is_some() && call.app.upstream.is_some() => {
+        None if is_sure
+            && shown.is_some_and(|text| !is_jwt(text))
+            && call.app.upstream.is_some() =>
+        {
             Err(Problem::unauthenticated(
                 "invalid token: a relay accepts only the server and browser tokens of its environments, and this is none of them",
             ))
         }
-        None if is_sure => Err(unknown(shown)),
+        None if is_sure => Err(unknown()),
         None => Err(Problem::read(&ReadError::NoQuorum)),
+    }
+}
+
+/// The stored token that a JWT stands for, or the check that it fails. `None` for any other text, and without the file.
+async fn workload(
+    call: &Call,
+    shown: Option<&str>,
+) -> Result<Option<Result<TokenId, JwtError>>, Problem> {
+    let Some((workloads, text)) = call
+        .app
+        .workloads
+        .as_ref()
+        .zip(shown.filter(|text| is_jwt(text)))
+    else {
+        return Ok(None);
+    };
+    // This spares a known JWT the hash below. The operator's token never gets a verdict, so it still comes first.
+    if let Ok(plane) = call.plane()
+        && let Some(id) = workloads.remembered(text, plane.clock.unix_ms())
+    {
+        return Ok(Some(Ok(id)));
+    }
+    if call.app.admin_tokens().caller(text, None).is_some() {
+        return Ok(None);
+    }
+    let now_ms = call.plane()?.clock.unix_ms();
+    // Boxed, so that the future of every other request stays small.
+    Ok(Some(Box::pin(workloads.verify(text, now_ms)).await))
+}
+
+fn refused_workload(call: &Call, verdict: &Result<TokenId, JwtError>) -> Problem {
+    match verdict {
+        // A client gives up at 401, but the key may be one that the issuer has just added.
+        Err(why @ JwtError::StaleKeys { .. }) => {
+            Problem::not_ready("this JWT", vec![why.to_string()])
+        }
+        Err(why) => Problem::unauthenticated(&format!("invalid JWT: {why}")),
+        Ok(id) if call.app.upstream.is_some() => Problem::unauthenticated(&format!(
+            "the JWT stands for token {id}, but a relay accepts only the server and browser tokens of its environments"
+        )),
+        Ok(id) => Problem::unauthenticated(&format!(
+            "the JWT stands for token {id}, which was revoked or does not exist"
+        )),
     }
 }
 
 fn unknown(shown: Option<&str>) -> Problem {
     Problem::unauthenticated(match shown {
         None => NEEDED,
+        Some(text) if is_jwt(text) => {
+            "invalid token: it is a JWT, and this node or relay has no --workloads-file"
+        }
         Some(_) => UNKNOWN,
     })
 }

@@ -69,6 +69,7 @@ pub(crate) async fn get(call: Call) -> Result<Answer, Problem> {
                     title: title::of_pending(&view, &change),
                     short_title: Some(title::short(&view, &change)),
                     outcome: Some(title::outcome(&change)),
+                    approver_environments: Some(view.approver_environments(&change)),
                     at: time(place.0)
                 });
                 found.push((place, item));

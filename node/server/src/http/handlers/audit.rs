@@ -58,6 +58,8 @@ struct Filter {
     object: Option<ObjectId>,
     /// The objects that decide the wanted flag.
     inputs: Option<BTreeSet<ObjectId>>,
+    /// The stored pending changes that write one of those.
+    pending_inputs: Vec<ObjectId>,
     caller: Caller,
     view: View,
     values: Values,
@@ -85,9 +87,10 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let decided = read.decided;
     // What is newer than the view is left to a later request.
     let below = before.min(upper(decided)).or(upper(decided));
-    let page = call
-        .core()?
-        .consult(move |changes| filter.page(changes, below, limit));
+    let page = call.core()?.consult(move |changes| {
+        filter.find_pending_inputs();
+        filter.page(changes, below, limit)
+    });
     let page = page.await.map_err(|why| Problem::unread(&why))?;
     let body = build!(api::Audit {
         items: page.items,
@@ -125,6 +128,7 @@ impl Filter {
             search: call.param("search").map(str::to_lowercase),
             object,
             inputs: None,
+            pending_inputs: Vec::new(),
             caller: call.caller.clone(),
             view: call.core()?.view(),
             values: Values::of(call),
@@ -141,9 +145,41 @@ impl Filter {
         change.version <= self.since || change.time_ms < self.from_ms
     }
 
-    fn takes(&self, change: &Change) -> bool {
+    fn find_pending_inputs(&mut self) {
+        let Some(inputs) = &self.inputs else { return };
+        let keys = BTreeSet::from_iter(inputs.iter().map(ObjectId::key));
+        let stored = self.view.objects_of(Kind::Pending, None, None);
+        // The search of the text spares most of them the parser, and `takes` drops its false matches.
+        let naming = stored.filter(|(_, found)| keys.iter().any(|key| found.value.contains(key)));
+        self.pending_inputs = naming.map(|(id, _)| id.clone()).collect();
+    }
+
+    /// The pending change of a line, if a filter depends on its contents.
+    ///
+    /// The plain audit of an environment leaves these lines out, because it lists what was served.
+    fn pending_of(&self, changes: &Changes, line: &Line) -> io::Result<Option<PendingChange>> {
+        let is_asked = self.kind == Some(Kind::Pending)
+            || self.actor.is_some()
+            || self.search.is_some()
+            || self.inputs.is_some();
+        if !is_asked || line.change.object.stored_kind() != Kind::Pending {
+            return Ok(None);
+        }
+        let value = changes.resolve(line.clone())?.value;
+        let unreadable = |_| io::Error::other(format!("the {} is invalid", line.change.object));
+        value
+            .map(|text| PendingChange::parse(&text).map_err(unreadable))
+            .transpose()
+    }
+
+    fn takes(&self, change: &Change, pending: Option<&PendingChange>) -> bool {
         let object = &change.object;
-        let within = |wanted: &EnvironmentKey| concerns(object, wanted);
+        // A pending change counts as the objects that it writes.
+        let written = Vec::from_iter(pending.into_iter().flat_map(PendingChange::objects));
+        let objects = || written.iter().chain([object]);
+        let within = |wanted: &EnvironmentKey| objects().any(|one| concerns(one, wanted));
+        // The lines of its steps would repeat those of the objects.
+        let wants_steps = self.kind.is_some() || self.actor.is_some() || self.environment.is_none();
         let by = |wanted: &String| {
             let rest = change.origin.actor.strip_prefix(wanted.as_str());
             // A token's name has behind it what its holder calls himself.
@@ -154,9 +190,8 @@ impl Filter {
         };
         let mentions = |wanted: &String| {
             let reason = change.origin.stated_reason().unwrap_or_default();
-            let texts = [object.key(), &*change.origin.actor, reason];
-            texts
-                .iter()
+            let keys = objects().map(ObjectId::key);
+            keys.chain([&*change.origin.actor, reason])
                 .any(|text| text.to_lowercase().contains(wanted))
         };
         self.caller.may_see_value(object, change.value.as_deref()) // I12
@@ -164,7 +199,8 @@ impl Filter {
             && self.kind.is_none_or(|kind| kind == object.stored_kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
-            && self.inputs.as_ref().is_none_or(|all| all.contains(object))
+            && self.inputs.as_ref().is_none_or(|all| objects().any(|one| all.contains(one)))
+            && pending.is_none_or(|pending| wants_steps || is_decision(pending, change.version))
             && self.to_ms.is_none_or(|to| change.time_ms < to)
             && self.search.as_ref().is_none_or(mentions)
     }
@@ -218,11 +254,16 @@ impl Filter {
 
     /// The next lines to look at, in whole versions. For one flag, it merges the histories of its inputs.
     fn chunk(&self, changes: &Changes, below: Option<Version>) -> io::Result<Vec<Line>> {
-        let (None, Some(inputs)) = (&self.object, &self.inputs) else {
+        // Only the whole history has the pending changes that were deleted since.
+        let inputs = self
+            .inputs
+            .as_ref()
+            .filter(|_| self.kind != Some(Kind::Pending));
+        let (None, Some(inputs)) = (&self.object, inputs) else {
             return changes.lines(self.object.as_ref(), below, CHUNK);
         };
         let mut lines = Vec::new();
-        for object in inputs {
+        for object in inputs.iter().chain(&self.pending_inputs) {
             lines.extend(changes.lines(Some(object), below, CHUNK)?);
         }
         lines.sort_by_cached_key(|line| {
@@ -255,7 +296,8 @@ impl Filter {
                 reached = Some(change.version);
                 // Most records only repeat the line of their policy.
                 scanned += usize::from(change.object.stored_kind() != Kind::KillSwitch);
-                if self.takes(change) && self.adds_to_policy(changes, change)? {
+                let pending = self.pending_of(changes, &one)?;
+                if self.takes(change, pending.as_ref()) && self.adds_to_policy(changes, change)? {
                     let older = match change.previous {
                         Some(_) => changes.line_before(&change.object, reached)?,
                         None => None,
@@ -277,6 +319,19 @@ impl Filter {
             }
         }
     }
+}
+
+/// Whether a version requested, scheduled, approved or cancelled a pending change.
+fn is_decision(change: &PendingChange, version: Version) -> bool {
+    const EVENTS: [&str; 5] = [
+        "requested",
+        "scheduled",
+        "approved",
+        "overridden",
+        "cancelled",
+    ];
+    let latest = change.timeline.last();
+    latest.is_some_and(|one| one.version == version.get() && EVENTS.contains(&one.event.as_str()))
 }
 
 /// A change as the list shows it.

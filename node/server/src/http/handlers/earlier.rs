@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use pennon_client::api;
-use pennon_editing::earlier::{Earlier, concerns};
+use pennon_editing::earlier::{Earlier, concerns, is_only_named};
 use pennon_editing::edits::files::is_applied;
 use pennon_evaluator::document::is_enabled;
 use pennon_evaluator::lint::Warning;
@@ -198,10 +198,15 @@ fn read(
         }
     }
     let mut changed = BTreeMap::new();
+    let mut trimmed = Vec::new();
     for object in written {
         let then = match AsOf::find(changes, view, &object, version)? {
             AsOf::There(written_at, then) => Some((written_at, then.value.to_string().into())),
             AsOf::Deleted(_) | AsOf::Never => None,
+            AsOf::NotRetained(_) if is_only_named(&object) => {
+                trimmed.push(object);
+                continue;
+            }
             missing @ AsOf::NotRetained(_) => {
                 losses.push(Loss {
                     problem: missing.problem(&object, version),
@@ -216,6 +221,7 @@ fn read(
         environment,
         version,
         changed,
+        trimmed,
         disables: disables
             .into_iter()
             .filter_map(|(policy, record)| Some((policy, record?)))

@@ -432,10 +432,10 @@ pub(super) async fn find<T: StoredValue>(
 
 /// Approves, cancels, pauses, moves or resumes, as the route says.
 pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
-    let (_, object, version, change) = find::<PendingChange>(&call).await?;
+    let (read, object, version, change) = find::<PendingChange>(&call).await?;
     let (caller, is_override) = (&call.caller, write::is_override(&call));
     // The leader checks the projects.
-    let has_role = |role| match &change.environments[..] {
+    let has_role = |role, environments: &[String]| match environments {
         [] => caller.best_role(None) >= Some(role),
         names => names
             .iter()
@@ -447,18 +447,19 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
     );
     let action = match call.route.action().1 {
         Some("approve") => {
-            let (role, name) = if is_override {
-                (TokenRole::Admin, "admin")
+            let (role, name, environments) = if is_override {
+                (TokenRole::Admin, "admin", change.environments.clone())
             } else {
-                (TokenRole::Approver, "approver")
+                let gated = read.view.approver_environments(&change);
+                (TokenRole::Approver, "approver", gated)
             };
             let id = author(&call)?.id;
             let is_leaders_check = caller.has_limited_roles() && !is_override;
-            if !has_role(role) && !is_leaders_check {
-                let scope = if change.environments.is_empty() {
+            if !has_role(role, &environments) && !is_leaders_check {
+                let scope = if environments.is_empty() {
                     "all environments".into()
                 } else {
-                    change.environments.join(", ")
+                    environments.join(", ")
                 };
                 return Err(Problem::forbidden(format!(
                     "this needs the {name} role in {scope}"
@@ -474,7 +475,9 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
             }
             PendingAction::Approve { id, is_override }
         }
-        Some("cancel") if has_role(TokenRole::Approver) => PendingAction::Cancel,
+        Some("cancel") if has_role(TokenRole::Approver, &change.environments) => {
+            PendingAction::Cancel
+        }
         verb => {
             if let Some(object) = objects.iter().find(|object| !caller.may_write(object)) {
                 return Err(Problem::forbidden(format!(

@@ -67,7 +67,12 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
 
 pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
     let (core, (provider, request)) = (call.core()?, read(&call)?);
-    let Person { id, name, roles } = provider.finish(request).await.map_err(refused)?;
+    let Person {
+        id,
+        name,
+        roles,
+        warning,
+    } = provider.finish(request).await.map_err(refused)?;
     let view = core.view();
     let exists = |key: &str| key == "*" || view.environments().any(|one| one.as_str() == key);
     for environment in roles.keys().filter(|key| !exists(key)) {
@@ -125,6 +130,7 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
         .ok_or_else(|| Problem::unauthenticated("the sign-in was revoked"))?;
     let mut session = session_of(&caller, &view);
     session.token = Some(token.text().into());
+    session.warning = warning;
     Ok(answer(&session))
 }
 

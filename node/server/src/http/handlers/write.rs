@@ -10,6 +10,7 @@ use std::time::Duration;
 use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_cluster::store::writer::WriteError;
+use pennon_editing::hidden;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
@@ -376,6 +377,8 @@ pub(super) async fn decide(
     let repeatable = request.origin.request.is_some();
     let is_kill_switch = request.is_kill_switch();
     let finality = Finality::before(core, &request);
+    let may_be_quoted = hidden::may_be_quoted(&core.view(), &call.caller, &request);
+    let sent = may_be_quoted.then(|| request.clone());
     let outcome = core.submit(request, timeout(call)?).await;
     let outcome = outcome.map_err(|why| match why {
         WriteError::NoQuorum | WriteError::Unknown if is_kill_switch => unconfirmed(core, &why),
@@ -410,10 +413,32 @@ pub(super) async fn decide(
             let current = current(core, &object, found, version).await;
             Err(Problem::conflict(&object, expected, found, current).decided(decided))
         }
-        Outcome::Refused { refusal, .. } => {
+        Outcome::Refused { refusal, version } => {
+            let refusal = match sent {
+                Some(request) => visible_refusal(call, request, refusal, version).await?,
+                None => refusal,
+            };
             Err(Problem::refusal(&refusal, in_list).decided(decided))
         } // I2
     }
+}
+
+/// The leader knows no caller, so its refusal may quote an environment that this one cannot read.
+async fn visible_refusal(
+    call: &Call,
+    request: Request,
+    refusal: Refusal,
+    version: Version,
+) -> Result<Refusal, Problem> {
+    let core = call.core()?;
+    // A node that lags may give the vague reason in place of one that the caller could have had.
+    let view = core.at_least(version, CURRENT_WAIT_MAX).await;
+    let view = view.unwrap_or_else(|_| core.view());
+    let caller = call.caller.clone();
+    let now_ms = core.sharing.time_ms();
+    let visible =
+        core.compute(move || hidden::visible_refusal(&view, &caller, &request, now_ms, refusal));
+    visible.await.map_err(|why| Problem::internal(&why))
 }
 
 /// The object as the refusal found it: from the view, or from the history when it has moved on.

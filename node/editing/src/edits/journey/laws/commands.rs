@@ -362,6 +362,7 @@ fn undo_since(world: &mut World, here: &str, then: &Machine) -> Option<Done> {
             .then(|| (policy_id(here), KillSwitch::default()))
             .into_iter()
             .collect(),
+        trimmed: Vec::new(),
         version: then.version(),
         environment,
     };

@@ -3,24 +3,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api;
-use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag, Policy};
 use pennon_evaluator::lint::Warning;
+use pennon_evaluator::{Code, Limits};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
-use pennon_raft_store::machine::project_in;
+use pennon_raft_store::machine::{project_in, refuses_more_subjects};
 use pennon_raft_store::plan::{Draft, Request, lifted};
 use pennon_raft_store::values::{PendingAction, PendingChange, PendingState, StoredValue};
 use serde_json::Value;
 
 use super::{Editor, UndoScope, not_revived};
-use crate::earlier::Earlier;
+use crate::earlier::{Earlier, is_only_named};
 use crate::edits::targeting::initial_policy;
 use crate::edits::{EditError, Edited, effects, invalid, note};
 use crate::kinds::KindSpec;
 use crate::managed::{self, Owner, Owners};
 use crate::present::title;
 use crate::warnings::Naming;
-use crate::{bookkeeping, stored};
+use crate::{bookkeeping, shell, stored};
 
 /// How many objects it leaves out because the planner refuses them.
 const REFUSALS_MAX: usize = 100;
@@ -81,6 +81,14 @@ impl Editor {
             if value != current {
                 self.undo_object(object, value, &current, &mut undo);
             }
+        }
+        for object in &earlier.trimmed {
+            undo.explain(
+                object,
+                "all environments share it, and its earlier value is gone",
+            );
+            let kind = KindSpec::of(object.stored_kind()).command;
+            undo.add_command(&format!("{kind} get"), object);
         }
         let mut preview = self.review_valid(&mut undo)?;
         // The advice to stage a new value does not fit the return of an old one.
@@ -163,6 +171,9 @@ impl Editor {
             .map(|(_, text)| &**text);
         if !self.was_served(undo.earlier, object, text) {
             return;
+        }
+        if is_only_named(object) {
+            return undo.leave_shared(object, &value);
         }
         if !self.is_selected(undo, object) {
             // The project's flags can use a segment of any other.
@@ -266,6 +277,15 @@ impl Editor {
                 let policy = ObjectId::policy(earlier.environment.clone(), object.key_arc());
                 earlier.get(&self.view, &policy).is_some()
                     && then.is_some_and(|text| !bookkeeping::is_put(&self.view, object, text))
+            }
+            // A new application had no clients before.
+            Kind::Application => then.is_some_and(|text| {
+                let then: Value = serde_json::from_str(text).unwrap_or_default();
+                then["tags"] != stored::value(&self.view, object)["tags"]
+            }),
+            Kind::Setting => {
+                let then = then.map_or(Limits::DEFAULT, Limits::stored);
+                refuses_more_subjects(&then, self.view.limits())
             }
             kind => matches!(kind, Kind::Policy | Kind::Segment | Kind::Environment),
         }
@@ -417,6 +437,21 @@ impl PeriodUndo<'_> {
     fn leave(&mut self, object: &ObjectId, why: &str) {
         self.explain(object, why);
         self.add_undo_command(object);
+    }
+
+    /// These kinds have no undo of their own, so the command has the earlier value.
+    fn leave_shared(&mut self, object: &ObjectId, then: &Value) {
+        self.explain(object, "all environments share it");
+        let kind = KindSpec::of(object.stored_kind()).command;
+        if then.is_null() {
+            return self.add_command(&format!("{kind} delete"), object);
+        }
+        let value = then.to_string();
+        let options = format!("--force --value {}", shell::argument(&value));
+        self.remaining.push(match object.key() {
+            key if key.starts_with('-') => format!("pennon {kind} put {options} -- {key}"),
+            key => format!("pennon {kind} put {key} {options}"),
+        });
     }
 
     fn leave_running(&mut self, policy: &ObjectId, owner: &Owner) {

@@ -1,0 +1,175 @@
+//! The public keys of one source, kept current by a task of their own.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http::header::AUTHORIZATION;
+use openidconnect::core::CoreJsonWebKeySet;
+use openidconnect::url::Url;
+use pennon_cluster::offload::in_place;
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt};
+use serde_json::Value;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::config::{KeyPlace, KeySource};
+use super::saved::SavedKeys;
+
+const FETCH_MAX: Duration = Duration::from_secs(4);
+const RESPONSE_LEN_MAX: usize = 1 << 20;
+/// Anyone can send a JWT with an unknown key, so fetches are at least this far apart.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+/// For a file, and after a failure.
+const SHORT_PERIOD: Duration = Duration::from_secs(30);
+const LONG_PERIOD: Duration = Duration::from_secs(300);
+
+#[derive(Clone, Default)]
+pub(super) struct KeyState {
+    /// Replaced only when the keys change, which ends the verdicts that they gave.
+    pub(super) keys: Arc<CoreJsonWebKeySet>,
+    /// Why the last fetch failed.
+    pub(super) error: Option<String>,
+    pub(super) fetches: u64,
+    is_pausing: bool,
+}
+
+pub(super) struct Keys {
+    pub(super) source: KeySource,
+    state: watch::Receiver<KeyState>,
+    wanted: Arc<Notify>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Keys {
+    /// Begins with the saved keys, so that an issuer that is down delays nothing.
+    pub(super) async fn follow(source: KeySource, saved: SavedKeys) -> Self {
+        let (sender, state) = watch::channel(KeyState {
+            keys: saved.load(&source).await.into(),
+            ..KeyState::default()
+        });
+        let wanted = Arc::new(Notify::new());
+        let task = keep_current(source.clone(), saved, sender, wanted.clone());
+        Self {
+            source,
+            state,
+            wanted,
+            _task: AbortOnDropHandle::new(tokio::spawn(task)),
+        }
+    }
+
+    pub(super) fn state(&self) -> KeyState {
+        self.state.borrow().clone()
+    }
+
+    /// Fetches the keys now. The error says why they may still be out of date.
+    pub(super) async fn refresh(&self) -> Result<(), String> {
+        let before = self.state();
+        if before.is_pausing {
+            let recent = "they were fetched less than ten seconds ago";
+            return Err(before.error.unwrap_or(recent.into()));
+        }
+        self.wanted.notify_waiters();
+        let mut state = self.state.clone();
+        let after = state.wait_for(|now| now.fetches > before.fetches).await;
+        let after = after.map_err(|_| "this node is stopping")?;
+        after.error.clone().map_or(Ok(()), Err)
+    }
+}
+
+async fn keep_current(
+    source: KeySource,
+    saved: SavedKeys,
+    state: watch::Sender<KeyState>,
+    wanted: Arc<Notify>,
+) {
+    let issuer = source.issuer.as_str();
+    let mut is_saved = false;
+    loop {
+        let fetched = attempt(FETCH_MAX, fetch(&source)).await;
+        match (&fetched, &state.borrow().error) {
+            (Err(why), last) if last.as_ref() != Some(why) => {
+                tracing::warn!(
+                    issuer,
+                    "cannot refresh the keys of workloads, so the earlier ones stay: {why}"
+                );
+            }
+            (Ok(_), Some(_)) => tracing::info!(issuer, "the keys of workloads are current again"),
+            _ => {}
+        }
+        let period = match (&source.place, &fetched) {
+            (KeyPlace::File(_), _) | (_, Err(_)) => SHORT_PERIOD,
+            _ => LONG_PERIOD,
+        };
+        state.send_modify(|state| {
+            state.error = fetched.as_ref().err().cloned();
+            if let Ok(keys) = fetched
+                && keys != *state.keys
+            {
+                state.keys = keys.into();
+                is_saved = false;
+            }
+            state.fetches += 1;
+            state.is_pausing = true;
+        });
+        let current = state.borrow().clone();
+        if !is_saved && current.error.is_none() {
+            is_saved = saved.store(&source, &current.keys).await;
+        }
+        sleep(PAUSE_MIN).await;
+        // Created before the pause ends, so that it misses no request.
+        let requested = wanted.notified();
+        state.send_modify(|state| state.is_pausing = false);
+        let _ = timeout(period - PAUSE_MIN, requested).await;
+    }
+}
+
+async fn fetch(source: &KeySource) -> Result<CoreJsonWebKeySet, OutboundError> {
+    let text = match &source.place {
+        KeyPlace::File(path) => in_place(|| pennon_client::read_text(path))
+            .map_err(|why| format!("cannot read {}: {why}", path.display()))?
+            .into(),
+        KeyPlace::Url(url) => get(source, url).await?,
+        KeyPlace::Discovery(url) => get(source, &discover(source, url).await?).await?,
+    };
+    let keys = serde_json::from_slice(&text);
+    Ok(keys.map_err(|_| r#"the keys are not a JSON Web Key Set, such as {"keys": [...]}"#)?)
+}
+
+async fn discover(source: &KeySource, url: &Url) -> Result<Url, OutboundError> {
+    let document: Value = serde_json::from_slice(&get(source, url).await?)
+        .map_err(|_| format!("{url} returned no JSON"))?;
+    if document["issuer"] != source.issuer {
+        let named = excerpt(document["issuer"].to_string().as_bytes());
+        return Err(format!("its discovery document is that of the issuer {named}").into());
+    }
+    let keys = document["jwks_uri"].as_str().unwrap_or_default();
+    let keys = Url::parse(keys).map_err(|_| "its discovery document has no valid jwks_uri")?;
+    // A node contacts only what its file names, and the bearer token must not go elsewhere.
+    if keys.origin() != url.origin() {
+        return Err(format!(
+            "its keys are on another host; to use them, set jwks-url = \"{keys}\""
+        )
+        .into());
+    }
+    Ok(keys)
+}
+
+async fn get(source: &KeySource, url: &Url) -> Result<Bytes, OutboundError> {
+    let mut request = Request::get(url.as_str());
+    if source.bearer_file.is_some() {
+        let bearer = outbound::password(source.bearer_file.as_ref())?;
+        request = request.header(AUTHORIZATION, format!("Bearer {bearer}"));
+    }
+    // Made for each fetch, because a CA file can be replaced too.
+    let sender = in_place(|| Sender::new(source.ca_file.as_ref()))?;
+    let response = sender
+        .send(request.body(Bytes::new())?, RESPONSE_LEN_MAX)
+        .await?;
+    match response.status() {
+        status if status.is_success() => Ok(response.into_body()),
+        status => Err(format!("{url} returned {status}: {}", excerpt(response.body())).into()),
+    }
+}
