@@ -23,6 +23,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 struct Options {
     environment: String,
     token: Option<String>,
+    token_file: Option<PathBuf>,
     cache_file: Option<PathBuf>,
     connect_timeout: Option<u64>,
     live_review: Option<bool>,
@@ -44,6 +45,9 @@ fn connect(line: &str) -> Result<BlockingClient> {
     let mut builder = Client::builder(urls).environment(options.environment);
     if let Some(token) = options.token {
         builder = builder.token(token);
+    }
+    if let Some(path) = options.token_file {
+        builder = builder.token_file(path);
     }
     if let Some(path) = options.cache_file {
         builder = builder.cache_file(path);

@@ -175,4 +175,5 @@ codes! {
     SinkMissing = "sink-missing",
     SinkOversized = "sink-oversized",
     SinkStalled = "sink-stalled",
+    SinkUnreplicated = "sink-unreplicated",
 }

@@ -86,6 +86,8 @@ api_types! {
         oversized?: u64,
         /// The number of delivered events that the ClickHouse table lacks, and that will be sent again.
         missing?: u64,
+        /// True if there are several ClickHouse servers, and the table is not replicated between them.
+        unreplicated?: bool,
         /// Why the last attempt failed. Only the leader knows.
         error?: String,
     }

@@ -153,7 +153,7 @@ api_types! {
         oldest_version?: Version as "schema::Version",
     }
 
-    /// A member runs an older release.
+    /// A member runs an older release, or holds the feature level.
     struct FeatureNotEnabledProblem {
         /// The feature level that the write requires.
         needs_level: u32,

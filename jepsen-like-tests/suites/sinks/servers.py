@@ -47,13 +47,19 @@ def clickhouse(port: int, profile: str = "") -> Server:
 
 @contextlib.contextmanager
 def chdb(port: int) -> Iterator[None]:
-    """A current ClickHouse engine, which has no HTTP interface of its own."""
+    """A current ClickHouse engine, which has no HTTP interface of its own.
+
+    It cannot create a Replicated database, so it only calls the database `replicated` one.
+    """
+    databases = "(SELECT name, if(name = 'replicated', 'Replicated', engine) AS engine FROM system.databases)"
     engine = session.Session("chdb")
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             sql = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            sql = sql.replace("system.databases", databases)
             try:
+                engine.query("SET deduplicate_insert = 'enable'")
                 for name, value in urllib.parse.parse_qsl(self.path.removeprefix("/?")):
                     if name not in ("query_id", "wait_end_of_query"):
                         engine.query(f"SET {name} = '{value}'")

@@ -79,7 +79,7 @@ backup:
   keep: 168
 
 # More node settings, for example PENNON_MIN_FREE or PENNON_WEBHOOK_ALLOW. PENNON_SHUTDOWN_DELAY defaults to 5.
-# PENNON_MAX_FEATURE_LEVEL: "13" holds the feature level, so that helm rollback can return to release 0.5.0.
+# PENNON_MAX_FEATURE_LEVEL: "14" holds the feature level, so that helm rollback can return to release 0.6.0.
 env: {}
 # For nodes and backups.
 resources:

@@ -229,7 +229,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "A certificate or the CA of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/runbook.md#pennoncertificateexpiring
 
       - alert: PennonTokenExpiring

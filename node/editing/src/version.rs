@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::Cluster;
+use pennon_client::api::{Cluster, Member};
 use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
 use serde_json::Value;
 
@@ -11,8 +11,11 @@ pub const UNTIL_UPGRADED: &str =
     "until all nodes are upgraded and none holds the feature level with PENNON_MAX_FEATURE_LEVEL";
 
 /// Whether a member reports a lower feature level than its release has, and thereby holds the cluster.
-pub fn holds_level(release: &str, feature_level: u32) -> bool {
-    release == env!("CARGO_PKG_VERSION") && feature_level < FEATURE_LEVEL
+pub fn holds_level(member: &Member) -> bool {
+    member.release.as_deref() == Some(env!("CARGO_PKG_VERSION"))
+        && member
+            .feature_level
+            .is_some_and(|level| level < FEATURE_LEVEL)
 }
 
 /// The release that a node runs. Release 0.2.0 reports 0.1.0, and only its feature level tells them apart.

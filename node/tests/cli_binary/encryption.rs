@@ -348,3 +348,54 @@ fn a_node_does_not_start_with_certificates_that_cannot_work() {
         .complains("--peer-advertise");
     assert!(!data.path().join("n1").exists());
 }
+
+/// An authority that ends in so many days, and a certificate for loopback from it that lasts much longer.
+fn authority(days: i64) -> [String; 3] {
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let end = jiff::Timestamp::now() + jiff::SignedDuration::from_hours(24 * days);
+    let end = end.to_zoned(jiff::tz::TimeZone::UTC);
+    params.not_after = rcgen::date_time_ymd(end.year().into(), end.month() as u8, end.day() as u8);
+    let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let node = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let node = node.signed_by(&key, &issuer).unwrap();
+    [issuer.pem(), node.pem(), key.serialize_pem()]
+}
+
+#[test]
+fn the_end_of_the_issuing_authority_is_watched_and_that_of_another_is_not() {
+    for (issuing, other, is_warned) in [(10, 900, true), (900, 10, false)] {
+        let dir = TempDir::new().unwrap();
+        let [authority_pem, certificate, key] = authority(issuing);
+        let authorities = authority(other)[0].clone() + &authority_pem;
+        for (name, text) in [
+            ("ca.pem", authorities),
+            ("node.pem", certificate),
+            ("node.key", key),
+        ] {
+            std::fs::write(file(&dir, name), text).unwrap();
+        }
+        let node = Single::start_with(&[
+            ("PENNON_PEER_CERT", &file(&dir, "node.pem")),
+            ("PENNON_PEER_KEY", &file(&dir, "node.key")),
+            ("PENNON_PEER_CA", &file(&dir, "ca.pem")),
+        ]);
+        let metrics = eventually("the end of the certificate", || {
+            let mut stream = TcpStream::connect(node.url.trim_start_matches("http://")).unwrap();
+            let request = "GET /metrics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+            stream.write_all(request.as_bytes()).unwrap();
+            let page = std::io::read_to_string(stream).unwrap();
+            page.contains("pennon_certificate_reload_failed{")
+                .then_some(page)
+        });
+        assert!(metrics.contains("pennon_certificate_expiry_timestamp_seconds{for=\"ca\"}"));
+        let report = node.run("doctor").exits(0).out;
+        assert_eq!(
+            report.contains("the CA of its certificate expires in 9 days"),
+            is_warned,
+            "{report}"
+        );
+    }
+}

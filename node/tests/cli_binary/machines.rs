@@ -215,6 +215,8 @@ fn a_held_feature_level_is_shown_and_named_where_it_matters() {
     }
     node.run("cluster status")
         .prints("feature level 13: held by PENNON_MAX_FEATURE_LEVEL on");
+    node.run("doctor")
+        .prints("feature level 13 is held by PENNON_MAX_FEATURE_LEVEL on every member");
     node.run(r#"setting put history --dry-run --value {"total":1}"#)
         .complains("PENNON_MAX_FEATURE_LEVEL");
 }

@@ -204,3 +204,27 @@ fn an_export_gives_a_version_to_a_file_whose_creation_an_earlier_level_trimmed()
         .commit("segments/new", "included", json!(["bob"]))
         .exits(0);
 }
+
+#[test]
+fn a_flag_that_an_earlier_level_trimmed_can_be_undone_after_its_next_edit() {
+    let mut aging = Aging {
+        node: Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", "13")]),
+        folder: Folder::new(),
+    };
+    for line in [
+        "env create prod",
+        "flag create web/new:ui",
+        "flag create pay",
+        "flag rollout pay on=10 -e prod",
+        r#"setting put history --value {"total":3}"#,
+    ] {
+        aging.run(line);
+    }
+    let before = aging.policy();
+    aging.age();
+    aging.node = crate::import::at_current_level(aging.node.restart());
+    aging.run("flag rollout pay on=50 -e prod");
+    let edit = aging.run("audit -o json").json()["items"][0]["version"].take();
+    aging.run(&format!("undo {edit} --yes"));
+    assert_eq!(aging.policy(), before);
+}

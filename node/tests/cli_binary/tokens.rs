@@ -21,7 +21,7 @@ fn a_token_is_printed_alone_and_closes_the_cluster() {
     // The cluster is raised to the level of tokens as soon as it has a leader.
     let refused = eventually("a cluster that knows tokens", || {
         let said = node.run("token create --kind server --env prod");
-        (!said.err.contains("older release")).then_some(said)
+        (!said.err.contains("feature level")).then_some(said)
     });
     refused
         .exits(1)
@@ -198,7 +198,7 @@ fn a_token_from_a_file_can_be_registered_again_until_it_is_revoked() {
     register(&as_saved, "--kind server")
         .exits(0)
         .prints("created");
-    with_token(&node, &token, "eval f -e prod --subject u").exits(0);
+    with_token(&node, &token, "eval --all -e prod --subject u").exits(0);
     register(&token, "--kind server")
         .exits(0)
         .prints("unchanged");

@@ -1,10 +1,12 @@
-//! Which commands show the secrets of a webhook, and that those which do not can still restore them.
+//! Which commands show the secrets of a webhook, that those which do not can still restore them, and what it sends.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Single, free_address};
+use crate::support::{Single, free_address, respond_with};
 
 const PATH: &str = "T0PSECRET";
 
@@ -81,4 +83,53 @@ fn a_key_in_the_query_of_a_url_is_a_secret() {
         assert!(!said.out.contains("letmein"), "{line}: {}", said.out);
     }
     node.run("webhook get plain").prints("letmein");
+}
+
+/// Accepts every request, and collects its body.
+fn receiver() -> (String, Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", listener.local_addr().unwrap());
+    let (sender, bodies) = channel();
+    respond_with(listener, move |_, body| {
+        let _ = sender.send(body.to_owned());
+        String::new()
+    });
+    (url, bodies)
+}
+
+#[test]
+fn a_message_says_whether_a_flag_with_many_targets_is_on() {
+    let (url, bodies) = receiver();
+    let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
+    let node = crate::import::at_current_level(node);
+    let keys = Vec::from_iter((0..500).map(|n| format!("{n:036}"))).join(" ");
+    for line in [
+        "env create prod",
+        "flag create small",
+        "flag create wide",
+        &format!("flag target wide -e prod --serve on {keys}"),
+        "flag enable wide -e prod",
+        "flag enable small -e prod",
+        &format!("webhook create json {url}"),
+        &format!("webhook create slack {url} --slack"),
+        &format!("webhook create teams {url} --teams"),
+        "flag disable wide -e prod",
+        "flag enable wide -e prod",
+        "flag disable small wide -e prod",
+    ] {
+        node.run(line).exits(0);
+    }
+    let next = || bodies.recv_timeout(Duration::from_secs(60)).unwrap();
+    let all = Vec::from_iter(std::iter::repeat_with(next).take(9));
+    let count = |text: &str| all.iter().filter(|body| body.contains(text)).count();
+    for (text, expected) in [
+        (r#""key":"wide","op":"change","enabled":false"#, 2),
+        (r#""key":"wide","op":"change","enabled":true"#, 1),
+        ("wide in prod (off)", 2),
+        ("wide in prod (on)", 2),
+        // Beside another flag, the first line names only that one.
+        ("It is off", 4),
+    ] {
+        assert_eq!(count(text), expected, "{text}: {all:#?}");
+    }
 }

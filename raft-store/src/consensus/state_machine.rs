@@ -460,8 +460,8 @@ pub(crate) fn apply_to(
             history_record(change, omits_value, replaced.map(|value| &**value))
         });
         let mut records = Vec::from_iter(records);
-        if level < SPARED_HISTORY && machine.level() >= SPARED_HISTORY {
-            records.extend(spared::initial(machine)?);
+        if level < machine.level() && machine.level() >= SPARED_HISTORY {
+            records.extend(spared::at_raise(machine, history, level < SPARED_HISTORY)?);
         }
         history.record(id.index, records);
     }

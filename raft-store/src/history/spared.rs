@@ -13,7 +13,7 @@ use pennon_evaluator::Version;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{HistoryRecord, Keep};
+use super::{History, HistoryRecord, Keep};
 use crate::machine::{Machine, is_large};
 use crate::model::command::{Change, Origin};
 use crate::model::line::Line;
@@ -78,8 +78,14 @@ fn encode(value: &impl Serialize) -> io::Result<Bytes> {
     codec::encode(FORMAT, value).map_err(io::Error::other)
 }
 
-/// The records of the entry that raises the level: the horizon, and the values whose lines have expired already.
-pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
+/// The records of an entry that raises the level: the values whose lines are gone, and the first time the horizon.
+///
+/// Every later raise looks again, because release 0.6.0 kept only the values that had expired by their age.
+pub(crate) fn at_raise(
+    machine: &Machine,
+    history: &dyn History,
+    is_first: bool,
+) -> io::Result<Vec<HistoryRecord>> {
     let record = |object, body| HistoryRecord {
         object,
         version: VERSION,
@@ -89,11 +95,36 @@ pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
         version: machine.version(),
         time_ms: machine.time_ms(),
     };
-    let mut records = vec![record(HORIZON.to_vec(), encode(&horizon)?)];
+    let mut records = Vec::new();
+    if is_first {
+        records.push(record(HORIZON.to_vec(), encode(&horizon)?));
+    }
     let since_ms = Keep::by(machine).since_ms;
-    for (id, object) in machine.all_objects().filter(|(id, object)| {
-        object.updated_ms < since_ms && id.stored_kind() != crate::command::Kind::AppliedFile
-    }) {
+    // A history that cannot be read is the node's health error, and must not stop it from applying entries.
+    let Ok(extent) = history.extent(HORIZON) else {
+        return Ok(records);
+    };
+    for (id, object) in machine.all_objects() {
+        // Trimming takes the latest line of an object only as the oldest of all.
+        let may_lack_line = extent
+            .oldest
+            .is_none_or(|oldest| object.version.get() <= oldest);
+        let has_expired = is_first && object.updated_ms < since_ms;
+        if id.stored_kind() == crate::command::Kind::AppliedFile || !(may_lack_line || has_expired)
+        {
+            continue;
+        }
+        let key = id.history_key();
+        let has_line = || {
+            history
+                .of_object(&key, None, 1)
+                .map(|lines| !lines.is_empty())
+        };
+        if !matches!(history.spared(&key), Ok(None))
+            || !has_expired && !matches!(has_line(), Ok(false))
+        {
+            continue;
+        }
         let omits_value = is_large(&object.value);
         let change = Change {
             object: id.clone(),
@@ -117,7 +148,7 @@ pub(crate) fn initial(machine: &Machine) -> io::Result<Vec<HistoryRecord>> {
                 undo: None,
             },
         );
-        records.push(record(id.history_key(), encode(&spared)?));
+        records.push(record(key, encode(&spared)?));
     }
     Ok(records)
 }
@@ -214,7 +245,7 @@ fn is_applied(line: &Line) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::{History, HistoryOptions, MemoryHistory, SledHistory};
+    use crate::history::{HistoryOptions, MemoryHistory, SledHistory};
     use crate::model::command::{ClusterId, ObjectId};
     use crate::plan::APPLIED_REASON;
 
@@ -295,7 +326,10 @@ mod tests {
             let memory = MemoryHistory::new(HistoryOptions::default());
             let unraised = MemoryHistory::new(HistoryOptions::default());
             for history in [&sled as &dyn History, &memory] {
-                history.record(1, initial(&Machine::new(ClusterId::new(1))).unwrap());
+                history.record(
+                    1,
+                    at_raise(&Machine::new(ClusterId::new(1)), history, true).unwrap(),
+                );
             }
             for version in 2..600 {
                 let kind = ['a', 'a', 'm', 'a', 'm', 'm', 'd'][version as usize % 7];

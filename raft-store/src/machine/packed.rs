@@ -20,9 +20,12 @@ const COMPRESSED_LEN_MIN: usize = 1 << 20;
 /// The most bytes that the values of one entry expand to.
 pub(crate) const UNPACKED_LEN_MAX: usize = 256 << 20;
 
-/// Whether applying this entry can take milliseconds: it is long, or expands to large values.
+/// Whether applying this entry can take milliseconds: it is long, expands to large values, or is a raise, which reads the history.
 pub(crate) fn is_costly(entry: &[u8]) -> bool {
-    entry.len() >= 128 << 10 || entry.first() == Some(&PACKED_FORMAT)
+    const RAISE_LEN_MAX: usize = 16;
+    let is_raise = entry.len() <= RAISE_LEN_MAX
+        && matches!(codec::decode(COMMAND_FORMAT, entry), Ok(Command::Raise(_)));
+    entry.len() >= 128 << 10 || entry.first() == Some(&PACKED_FORMAT) || is_raise
 }
 
 /// Stands for one empty value or state of the batch, in order. Stored by position: append only.

@@ -330,13 +330,8 @@ pub(super) fn tolerance(cluster: &Cluster) -> String {
 /// A line about an upgrade in progress: only some members support a higher feature level.
 fn upgrade(cluster: &Cluster) -> Option<String> {
     let level = cluster.feature_level;
-    let holders = cluster.members.iter().filter(|member| {
-        member
-            .release
-            .as_deref()
-            .zip(member.feature_level)
-            .is_some_and(|(release, level)| pennon_editing::version::holds_level(release, level))
-    });
+    let members = cluster.members.iter();
+    let holders = members.filter(|member| pennon_editing::version::holds_level(member));
     let holders = Vec::from_iter(holders.map(|member| shown(&member.name))).join(", ");
     if !holders.is_empty() {
         return Some(format!(

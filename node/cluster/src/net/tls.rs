@@ -9,6 +9,7 @@
 //!
 //! Left out: making certificates (`cli/commands/tls.rs`), how clients trust a node (`client/src/net/tls.rs`).
 
+mod authority;
 mod members;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -99,6 +100,7 @@ pub struct Identity {
 struct Current {
     texts: Texts,
     chain: Vec<CertificateDer<'static>>,
+    authority_end: Option<Duration>,
     accept: Arc<ServerConfig>,
     /// The same, without asking the other side for a certificate.
     accept_clients: Arc<ServerConfig>,
@@ -133,6 +135,12 @@ impl Identity {
     #[doc(hidden)]
     pub fn has_failed_reload(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// When the CA that issued its certificate ends, since 1970. Only an identity for peers knows its CA.
+    #[doc(hidden)]
+    pub fn authority_end(&self) -> Option<Duration> {
+        self.current().authority_end
     }
 
     fn current(&self) -> Arc<Current> {
@@ -199,6 +207,12 @@ impl Identity {
                 complained = Some(now);
                 tracing::warn!("{file} {ends}: replace the file; no restart is needed");
             }
+            if let Some(ends) = self.authority_end().map(time_until).and_then(complaint)
+                && is_due
+            {
+                complained = Some(now);
+                tracing::warn!("the CA of {file} {ends}: replace it as in docs/security.md#tls");
+            }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     }
@@ -260,7 +274,12 @@ impl Current {
         });
         let connect = connect.transpose();
         let connect = connect.map_err(|why: rustls::Error| wrong(&files.certificate, &why))?;
+        let authorities = match (&files.authority, &texts.authority) {
+            (Some(file), Some(text)) => certificates(file, text)?,
+            _ => Vec::new(),
+        };
         Ok(Current {
+            authority_end: authority::end_of_issuer(&chain, &authorities),
             texts,
             chain,
             accept: Arc::new(accept),

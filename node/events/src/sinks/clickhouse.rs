@@ -2,6 +2,7 @@
 
 mod results;
 mod select;
+mod server;
 #[cfg(test)]
 mod tests;
 
@@ -60,8 +61,17 @@ struct Refusal {
 }
 
 impl Refusal {
+    fn has_code(&self, code: u32) -> bool {
+        let rest = self.text.strip_prefix(&format!("Code: {code}"));
+        rest.is_some_and(|rest| rest.starts_with([',', '.']))
+    }
+
     fn is_unknown_table(&self) -> bool {
-        self.text.starts_with("Code: 60,") || self.text.starts_with("Code: 60.")
+        self.has_code(60)
+    }
+
+    fn is_unknown_setting(&self) -> bool {
+        self.has_code(115)
     }
 }
 
@@ -83,6 +93,9 @@ pub(super) struct ClickHouse {
     sender: Sender,
     is_prepared: AtomicBool,
     has_warned: AtomicBool,
+    /// What the server said when the table was last prepared.
+    has_replicated_database: AtomicBool,
+    knows_deduplicate_insert: AtomicBool,
 }
 
 impl Config {
@@ -127,6 +140,8 @@ impl Config {
             sender: Sender::new(self.ca_file.as_ref())?,
             is_prepared: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
+            has_replicated_database: AtomicBool::new(false),
+            knows_deduplicate_insert: AtomicBool::new(false),
             config: self,
         })
     }
@@ -146,12 +161,22 @@ impl ClickHouse {
                 self.post(self.create_statement().into()).await?;
                 self.post(sql).await
             }
+            // Another server answers now, or this one was replaced. The next attempt asks what it knows.
+            Err(why) if why.downcast_ref().is_some_and(Refusal::is_unknown_setting) => {
+                self.is_prepared.store(false, Ordering::Relaxed);
+                Err(why)
+            }
             result => result,
         }
     }
 
     fn create_statement(&self) -> String {
         let (on_cluster, engine) = match &self.config.cluster {
+            // Such a database replicates only definitions. It fills in the path itself, and refuses ON CLUSTER.
+            _ if self.has_replicated_database.load(Ordering::Relaxed) => (
+                String::new(),
+                "ReplicatedReplacingMergeTree(precedence)".into(),
+            ),
             None => (String::new(), "ReplacingMergeTree(precedence)".into()),
             Some(cluster) => {
                 // The path has no {shard}, so every server has all rows.
@@ -191,6 +216,10 @@ impl ClickHouse {
             id: None,
         };
         let mut parameters = String::new();
+        // From version 26.2 on, `insert_deduplicate` has no effect.
+        if sql.starts_with(b"INSERT") && self.knows_deduplicate_insert.load(Ordering::Relaxed) {
+            parameters += "&deduplicate_insert=disable";
+        }
         if sql.starts_with(b"SELECT") {
             let id = running
                 .id
@@ -225,6 +254,7 @@ impl ClickHouse {
         if self.is_prepared.load(Ordering::Relaxed) {
             return Ok(None);
         }
+        self.ask_server().await?;
         if self.execute(format!("EXISTS TABLE {table}")).await?.trim() != "1" {
             self.post(self.create_statement().into()).await?;
         }

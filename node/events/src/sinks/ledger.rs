@@ -62,6 +62,11 @@ impl<'a> Ledger<'a> {
         self.entry_of_epoch("missing")
     }
 
+    /// 1 while several ClickHouse servers do not share the table.
+    pub(super) fn unreplicated(self) -> Entry<'a> {
+        self.entry("unreplicated")
+    }
+
     /// What 0.3.0 found to be lost of a metric's outcomes or an experiment's exposures, and the latest time of those.
     pub(super) fn lost_by_name(self, metric: &str, experiment: &str) -> (u64, u64) {
         let get = |entry: &str| {

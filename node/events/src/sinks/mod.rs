@@ -278,6 +278,9 @@ impl Sinks {
         erased: &Erased,
     ) -> Result<(), SinkError> {
         let (environment, now_ms) = (ledger.environment, self.sharing.time_ms());
+        // Only the leader asks the server, and the ledger tells the other nodes.
+        let lacks_replication = server.lacks_replication().await?;
+        ledger.unreplicated().set(lacks_replication.into());
         let mut expected = ledger.expected();
         expected.raise_to(counts);
         let phases = expected::open_phases(&self.sharing.raft.view(), environment, now_ms);
@@ -356,6 +359,7 @@ impl Sinks {
                     last_gap_ms: ledger.last_gap_ms().nonzero().max(last_loss_ms),
                     oversized: ledger.oversized().nonzero(),
                     missing: ledger.missing().nonzero(),
+                    unreplicated: ledger.unreplicated().nonzero().map(|_| true),
                     error: seen.and_then(|seen| seen.error.clone())
                 })
             })

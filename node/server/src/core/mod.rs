@@ -338,6 +338,7 @@ impl Core {
             gap,
             oversized,
             missing,
+            unreplicated,
             error,
             ..
         } in &sinks
@@ -357,6 +358,12 @@ impl Core {
                 warnings.push(Code::SinkOversized.warning(format!(
                     "sink {name} skipped {count} events that exceed the topic's max.message.bytes; \
                      the leader's log has their ids"
+                )));
+            }
+            if *unreplicated == Some(true) {
+                warnings.push(Code::SinkUnreplicated.warning(format!(
+                    "the table of sink {name} is not replicated, so each ClickHouse server has only some rows; \
+                     set a new `table`, restart the nodes, and copy the rows as in docs/sinks.md#migrating-a-table"
                 )));
             }
             if let Some(count) = missing {

@@ -452,6 +452,9 @@ pub(super) fn watch_certificates(
         let purposes = shared.to_vec();
         tokio::spawn(Arc::clone(&shared[0].1).keep(move |end| {
             for (purpose, identity) in &purposes {
+                if let Some(end) = identity.authority_end() {
+                    metrics.certificate_ends("ca", end);
+                }
                 metrics.certificate_ends(purpose, end);
                 metrics.certificate_reloaded(purpose, !identity.has_failed_reload());
             }

@@ -6,8 +6,8 @@
 //! Left out: each member (`member.rs`), applications (`environments.rs`).
 
 use jiff::SignedDuration;
-use pennon_client::admin::Cluster;
-use pennon_editing::version::mixed_releases;
+use pennon_client::admin::{Cluster, Member};
+use pennon_editing::version::{holds_level, mixed_releases};
 use pennon_evaluator::Code;
 
 use super::environments::environments;
@@ -202,7 +202,12 @@ fn unseen_cluster(refusal: &Refusal) -> Finding {
 
 fn of_cluster(cluster: &Cluster, seen: &Seen) -> Vec<Finding> {
     let found = [cut_off(cluster, seen).unwrap_or_else(|| verdict(cluster))].into_iter();
-    let more = [voters(cluster), changing(cluster), releases(cluster)];
+    let more = [
+        voters(cluster),
+        changing(cluster),
+        releases(cluster),
+        held_level(cluster),
+    ];
     found.chain(more.into_iter().flatten()).collect()
 }
 
@@ -292,6 +297,37 @@ fn releases(cluster: &Cluster) -> Option<Finding> {
     let todo =
         "Upgrade the remaining nodes one at a time. Some features need all nodes to be upgraded.";
     Some(Finding::new(State::Warning, "release", text).todo(todo))
+}
+
+/// A hold on some members ends for good when those are rebuilt without it.
+fn held_level(cluster: &Cluster) -> Option<Finding> {
+    const CHECK: &str = "feature-level";
+    let level = cluster.feature_level;
+    // A hold below the cluster's level came too late, and holds nothing.
+    let holds = |member: &&Member| holds_level(member) && member.feature_level >= Some(level);
+    let (holders, others): (Vec<_>, Vec<_>) = cluster.members.iter().partition(holds);
+    let names = |members: &[&Member]| {
+        Vec::from_iter(members.iter().map(|one| one.name.as_str())).join(", ")
+    };
+    let held = format!("feature level {level} is held by PENNON_MAX_FEATURE_LEVEL on");
+    // Neither a member of an older release nor one that is down can say whether it has the setting.
+    let mut lacking = others.clone();
+    lacking.retain(|one| one.feature_level > Some(level));
+    let text = match (&holders[..], &others[..], &lacking[..]) {
+        ([], ..) => return None,
+        (_, [], _) => format!("{held} every member, so the upgrade can be taken back"),
+        (_, _, []) => format!(
+            "{held} {}, so the upgrade can be taken back",
+            names(&holders)
+        ),
+        _ => {
+            let text = format!("{held} {}, but not on {}", names(&holders), names(&lacking));
+            return Some(Finding::new(State::Warning, CHECK, text).todo(
+                "Set it on every member, or replacing a machine can raise the level for good. To keep the release, remove it everywhere.",
+            ));
+        }
+    };
+    Some(Finding::new(State::Good, CHECK, text))
 }
 
 /// The clocks of all nodes against each other, and against the one here.

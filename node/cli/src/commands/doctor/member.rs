@@ -34,6 +34,7 @@ const FILES_PART_MAX: f64 = 0.8;
 
 /// So long before its end a certificate is worth a look, as nodes themselves say.
 const CERTIFICATE_LEFT_MIN: f64 = 30.0 * DAY;
+const EXPIRY: &str = "pennon_certificate_expiry_timestamp_seconds";
 const DAY: f64 = 86_400.0;
 
 const MIB: f64 = 1_048_576.0;
@@ -207,6 +208,7 @@ fn of_node(name: &str, node: &Node, member: Option<&Member>, now: Timestamp) -> 
         files(numbers),
         connections(numbers),
         certificate(numbers, now),
+        authority(numbers, now),
         failed_reload(numbers),
         complaint(node),
     ];
@@ -340,7 +342,8 @@ fn files(numbers: &Numbers) -> Option<Finding> {
 }
 
 fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
-    let all = numbers.all("pennon_certificate_expiry_timestamp_seconds");
+    let all = numbers.all(EXPIRY);
+    let all = all.filter(|(labels, _)| value(labels, "for") != Some("ca"));
     let (labels, end) = all.min_by(|one, other| one.1.total_cmp(&other.1))?;
     let left = end - now.as_second() as f64;
     let whom = value(labels, "for").unwrap_or("all");
@@ -359,6 +362,23 @@ fn certificate(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
         _ => return None,
     };
     Some(Finding::new(state, "certificate", text).todo(RENEWAL))
+}
+
+/// A renewal would not help here, so it has a remedy of its own.
+fn authority(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
+    let mut all = numbers.all(EXPIRY);
+    let (_, end) = all.find(|(labels, _)| value(labels, "for") == Some("ca"))?;
+    let text = match end - now.as_second() as f64 {
+        ..=0.0 => "the CA of its certificate has expired, so many clients refuse the node".into(),
+        left if left < CERTIFICATE_LEFT_MIN => {
+            format!(
+                "the CA of its certificate expires in {} days",
+                (left / DAY).floor()
+            )
+        }
+        _ => return None,
+    };
+    Some(Finding::new(State::Warning, "ca", text).todo("Replace the CA; see docs/security.md#tls."))
 }
 
 fn failed_reload(numbers: &Numbers) -> Option<Finding> {

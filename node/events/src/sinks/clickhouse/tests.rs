@@ -34,6 +34,15 @@ fn a_cluster_gets_a_replicated_table() {
 }
 
 #[test]
+fn a_replicated_database_gets_a_replicated_table_without_a_path() {
+    let sink = open("url = 'http://host'\ntable = 'db.events'\ncluster = 'eu-1'").unwrap();
+    sink.has_replicated_database.store(true, Ordering::Relaxed);
+    let sql = sink.create_statement();
+    assert!(sql.contains("ENGINE = ReplicatedReplacingMergeTree(precedence) "));
+    assert!(!sql.contains("ON CLUSTER"));
+}
+
+#[test]
 fn text_stays_inside_its_literal() {
     let mut event = outcomes(0..1).remove(0);
     event.subject_key = "it's \\ \0".into();

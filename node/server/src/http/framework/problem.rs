@@ -286,7 +286,7 @@ static MEANINGS: [Meaning; 27] = [
         slug: Slug::FeatureNotEnabled,
         code: Code::FeatureNotEnabled,
         status: StatusCode::CONFLICT,
-        title: "a member of the cluster runs an older release",
+        title: "the cluster's feature level is too low",
         explanation: "The write uses a feature that a member's release does not support. Nothing was changed. \
          `needs_level` is the required feature level and `feature_level` is the cluster's. Upgrade or remove \
          the older members (see GET /v1/cluster), then retry; the level rises automatically.",

@@ -40,6 +40,8 @@ pub(super) struct Entry {
     /// A deleted token has its last value, if the history still has that.
     pub(super) change: Change,
     pub(super) is_deleted: bool,
+    /// Of a policy that exists.
+    pub(super) is_enabled: Option<bool>,
     /// Empty unless the webhook is for a chat.
     pub(super) diff: Vec<String>,
 }
@@ -193,10 +195,10 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         ..
     } = &set.first()?.change;
     let describe = |line: &&Entry| {
-        let Change { object, value, .. } = &line.change;
+        let object = &line.change.object;
         let mut shown = json!({"kind": object.stored_kind().as_str(), "environment": object.environment().map(|key| key.as_str()), "key": object.key(), "op": operation(line)});
-        if let (Kind::Policy, Some(value)) = (object.stored_kind(), value) {
-            shown["enabled"] = pennon_evaluator::document::is_enabled(value).into();
+        if let Some(is_enabled) = line.is_enabled {
+            shown["enabled"] = is_enabled.into();
         }
         shown
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use pennon_editing::present::diff;
-use pennon_evaluator::Version;
+use pennon_evaluator::{Version, document};
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
@@ -81,12 +81,25 @@ pub(super) fn read(
     lines.sort_by(|a, b| {
         (a.change.version, &a.change.object).cmp(&(b.change.version, &b.change.object))
     });
-    let entries = lines.into_iter().map(|line| {
+    // A large value is rebuilt from the next one, so the newest comes first.
+    let entries = lines.into_iter().rev().map(|line| {
         let kind = line.change.object.stored_kind();
         let is_deleted = line.change.value.is_none() && !line.omits_value;
-        let diff = match format == Format::Json || is_deleted || kind.is_operational() {
-            true => Vec::new(),
-            false => diff_of(view, changes, &line)?,
+        let is_enabled = match kind {
+            // The line omits a large value, and such a flag has the most customers.
+            Kind::Policy => changes.resolve(line.clone())?.value,
+            _ => None,
+        };
+        let is_enabled = is_enabled.and_then(|text| document::is_enabled(&text));
+        let diff = match is_enabled {
+            _ if format == Format::Json || is_deleted || kind.is_operational() => Vec::new(),
+            Some(is_on) => diff_of(view, changes, &line)?.unwrap_or_else(|| {
+                let state = if is_on { "on" } else { "off" };
+                vec![format!(
+                    "It is {state}. Its differences are too large or too old to list"
+                )]
+            }),
+            None => diff_of(view, changes, &line)?.unwrap_or_default(),
         };
         let mut change = match kind {
             Kind::Pending | Kind::Token => changes.resolve(line)?,
@@ -98,14 +111,17 @@ pub(super) fn read(
         Ok(Entry {
             change,
             is_deleted,
+            is_enabled,
             diff,
         })
     });
-    entries.collect()
+    let mut entries = entries.collect::<io::Result<Vec<_>>>()?;
+    entries.reverse();
+    Ok(entries)
 }
 
-/// Empty if a value is large or no longer retained. Of new objects, only a policy or a segment says who is affected.
-fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Vec<String>> {
+/// `None` if a value is large or no longer retained. Of new objects, only a policy or a segment says who is affected.
+fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Option<Vec<String>>> {
     let change = &line.change;
     let value = |line: &Line| {
         serde_json::from_str::<Value>(line.change.value.as_deref().filter(|_| !line.is_large())?)
@@ -123,9 +139,7 @@ fn diff_of(view: &Machine, changes: &Changes, line: &Line) -> io::Result<Vec<Str
         }
     };
     let values = before.zip(value(line));
-    Ok(values.map_or_else(Vec::new, |(before, after)| {
-        diff::in_view(view, &change.object, &before, &after).lines
-    }))
+    Ok(values.map(|(before, after)| diff::in_view(view, &change.object, &before, &after).lines))
 }
 
 /// Finds the changes that the limit per object has removed: a line then follows a version that was never read.

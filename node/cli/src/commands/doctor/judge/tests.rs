@@ -696,3 +696,17 @@ fn a_member_at_a_forwarded_port_is_reachable() {
     seen.advertised[1].place.node = Err(silence(Reached::Nothing, "unknown name"));
     assert_eq!(judge(&seen), judge(&well()));
 }
+
+#[test]
+fn a_level_that_only_some_members_hold_is_a_warning() {
+    let found = after(|seen| {
+        let cluster = seen.given[0].cluster.as_mut().unwrap();
+        cluster.feature_level = 14;
+        for (member, level) in cluster.members.iter_mut().zip([14, 15, 14]) {
+            member.release = Some(env!("CARGO_PKG_VERSION").into());
+            member.feature_level = Some(level);
+        }
+    });
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert!(found[0].contains("on n1, n3, but not on n2"), "{found:?}");
+}

@@ -27,6 +27,7 @@ fn line(object: ObjectId, value: Value) -> Entry {
     Entry {
         change,
         is_deleted: false,
+        is_enabled: value["enabled"].as_bool(),
         diff: Vec::new(),
     }
 }
