@@ -32,6 +32,16 @@ class TestValues:
         }.items():
             assert rendered.count(text) == count, text
 
+    def test_nodes_and_relays_get_the_workloads_file(self):
+        values = "workloadsConfigMap=w,workloadsFromThisCluster=true,relays.replicas=2,relays.tokenSecret=r"
+        rendered = cli(f"helm template pennon {SOURCE} --set {REQUIRED},{values}")
+        for text in [
+            'configMap: {name: "w"}',
+            "mountPath: /etc/pennon/kubernetes",
+            "--workloads-file=/etc/pennon/workloads/workloads.toml",
+        ]:
+            assert rendered.count(text) == 3, text
+
     def test_hooks_before_a_sync_start_without_their_secrets(self):
         rendered = cli(f"helm template pennon {SOURCE} --set {REQUIRED}")
         assert "helm.sh/hook: pre-upgrade" in rendered

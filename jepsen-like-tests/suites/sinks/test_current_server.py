@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from rig.cluster import Cluster
-from rig.processes import free_addresses, until
+from rig.processes import PENNON, free_addresses, run, until
 from sinks import servers
 from sinks.events import exposure, send, start, statuses, wait_for_sinks, write_sinks
 
@@ -19,6 +19,7 @@ def url(tmp_path_factory):
         contextlib.chdir(tmp_path_factory.mktemp("current")),
         servers.chdb(int(address.split(":")[1])),
     ):
+        run(PENNON, "tls", "create", "127.0.0.1")  # servers.sql loads this CA.
         for name in ["db", "replicated"]:
             servers.sql(f"http://{address}", f"CREATE DATABASE {name}")
         yield f"http://{address}"

@@ -82,7 +82,10 @@ pub fn visible_refusal(
     };
     let why = format!("something in {ELSEWHERE} stops this change");
     let vague = match Rejection::from(&refusal) {
-        Rejection::KillSwitch(object, _) => Rejection::KillSwitch(object, why).into(),
+        Rejection::KillSwitch(policy, _) => {
+            let why = format!("{why} of the flag {}", policy.key());
+            Rejection::KillSwitch(policy, why).into()
+        }
         Rejection::WrongState(object, _) => Rejection::WrongState(object, why).into(),
         Rejection::Other(Refusal::InUse { object, .. }) => Refusal::InUse {
             object,

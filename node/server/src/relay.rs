@@ -125,7 +125,9 @@ impl Relay {
         app.report_queue = Some(reports.clone());
         app.waiting_for("this relay has not reached the cluster yet".into());
         let stop = CancellationToken::new();
-        app.workloads = store.start_workloads(extensions.workloads, &stop).await;
+        app.workloads = store
+            .start_workloads(extensions.workloads, clock.clone(), &stop)
+            .await;
         let app = Arc::new(app);
         let outbox = Arc::new(Outbox::new(upstream.clone(), clock.clone()));
         let plane = Arc::new(DataPlane {

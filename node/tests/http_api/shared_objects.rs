@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Api, furnished, serving};
+use crate::support::{Api, flag, furnished, serving};
 
 const REGISTER: &str = "/v1/applications/register";
 
@@ -51,6 +51,21 @@ async fn an_application_and_the_limits_are_audited_and_remain_after_an_undo() {
             r#"pennon app put register --force --value '{"tags":["pos"]}'"#
         ])
     );
+    node.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_audit_of_a_flag_has_the_application_that_dropped_it() {
+    let (node, api) = furnished().await;
+    let mut tagged = flag();
+    tagged["tags"] = json!(["pos"]);
+    api.replace("/v1/flags/a", tagged).await.ok();
+    let since = api.create(REGISTER, json!({"tags": ["pos"]})).await;
+    for tags in [json!(["pos", "web"]), json!(["pso"]), json!(["web"])] {
+        api.replace(REGISTER, json!({"tags": tags})).await.ok();
+    }
+    let query = format!("flag=a&since_version={}", since.version());
+    assert_eq!(audit(&api, &query).await, ["application register"]);
     node.shutdown().await;
 }
 

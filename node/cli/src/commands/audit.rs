@@ -156,6 +156,10 @@ fn print_in_words(terminal: &Terminal, line: AuditLine) -> Result<(), Failure> {
             .chain(reason),
     );
     terminal.line(terminal.paint(shown(&head), Paint::Bold) + &shown(&by))?;
+    // The diff of a pending change would be that of its stored state.
+    if let Some(step) = &line.short_title {
+        return terminal.line(format!("    {}", shown(step)));
+    }
     let mut changed = match (line.object.kind == Kind::KillSwitch.as_str(), line.lines) {
         (true, _)
             if line

@@ -196,7 +196,7 @@ impl Node {
         app.cors_origins = CorsOrigins(cors_origins);
         app.disabled_reason = disabled_reason;
         app.connections_max = connections_max;
-        app.workloads = store.start_workloads(workloads, &stop).await;
+        app.workloads = store.start_workloads(workloads, clock.clone(), &stop).await;
         (app.oidc, app.integrations) = (oidc, Arc::new(integrations));
         let shared = Arc::new(Shared {
             app: Arc::new(app),

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use pennon_cluster::clock::Clock;
 use pennon_cluster::net::BoxFuture;
 use pennon_events::exposures::sharing::Sharing;
 use pennon_fleet::context::RecordStore;
@@ -83,11 +84,13 @@ impl Store {
     pub(crate) async fn start_workloads(
         &self,
         file: Option<WorkloadsFile>,
+        clock: Arc<dyn Clock>,
         stop: &CancellationToken,
     ) -> Option<Arc<Workloads>> {
         let saved = SavedKeys {
             disk: self.disk.clone(),
             blocking: self.blocking,
+            clock,
         };
         Some(Workloads::start(file?, saved, stop.clone()).await)
     }

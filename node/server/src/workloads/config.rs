@@ -76,6 +76,9 @@ pub(super) fn claim_text(value: &Value) -> Option<String> {
 
 /// Relative paths start in `directory`.
 pub(super) fn parse(text: &str, directory: &Path) -> Result<Vec<Entry>, String> {
+    if text.lines().any(|line| line.trim() == "[workload]") {
+        return Err("begin each entry with [[workload]], in double brackets".into());
+    }
     let file: File = toml::from_str(text).map_err(|why| toml_error(text, &why, why.message()))?;
     let numbered = file.workload.into_iter().zip(1..);
     numbered

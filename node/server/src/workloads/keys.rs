@@ -30,6 +30,8 @@ const LONG_PERIOD: Duration = Duration::from_secs(300);
 pub(super) struct KeyState {
     /// Replaced only when the keys change, which ends the verdicts that they gave.
     pub(super) keys: Arc<CoreJsonWebKeySet>,
+    /// When the issuer was last known to have exactly these, in Unix milliseconds.
+    pub(super) fetched_ms: u64,
     /// Why the last fetch failed.
     pub(super) error: Option<String>,
     pub(super) fetches: u64,
@@ -46,8 +48,10 @@ pub(super) struct Keys {
 impl Keys {
     /// Begins with the saved keys, so that an issuer that is down delays nothing.
     pub(super) async fn follow(source: KeySource, saved: SavedKeys) -> Self {
+        let (keys, fetched_ms) = saved.load(&source).await;
         let (sender, state) = watch::channel(KeyState {
-            keys: saved.load(&source).await.into(),
+            keys: keys.into(),
+            fetched_ms,
             ..KeyState::default()
         });
         let wanted = Arc::new(Notify::new());
@@ -88,6 +92,7 @@ async fn keep_current(
     let issuer = source.issuer.as_str();
     let mut is_saved = false;
     loop {
+        let began_ms = saved.clock.unix_ms();
         let fetched = attempt(FETCH_MAX, fetch(&source)).await;
         match (&fetched, &state.borrow().error) {
             (Err(why), last) if last.as_ref() != Some(why) => {
@@ -105,18 +110,21 @@ async fn keep_current(
         };
         state.send_modify(|state| {
             state.error = fetched.as_ref().err().cloned();
-            if let Ok(keys) = fetched
-                && keys != *state.keys
-            {
-                state.keys = keys.into();
-                is_saved = false;
+            if let Ok(keys) = fetched {
+                state.fetched_ms = began_ms;
+                if keys != *state.keys {
+                    state.keys = keys.into();
+                    is_saved = false;
+                }
             }
             state.fetches += 1;
             state.is_pausing = true;
         });
         let current = state.borrow().clone();
         if !is_saved && current.error.is_none() {
-            is_saved = saved.store(&source, &current.keys).await;
+            is_saved = saved
+                .store(&source, &current.keys, current.fetched_ms)
+                .await;
         }
         sleep(PAUSE_MIN).await;
         // Created before the pause ends, so that it misses no request.

@@ -1,14 +1,17 @@
 //! The last keys of each source, in the data directory.
 //!
-//! A file is a JSON Web Key Set. Its name is a hash of the issuer and of where the keys come from.
+//! A file is a JSON Web Key Set with the further field `fetched_ms`. Its name is a hash of the issuer and of where the keys come from.
 
 use std::io;
 use std::sync::Arc;
 
 use openidconnect::core::CoreJsonWebKeySet;
+use pennon_cluster::clock::Clock;
 use pennon_evaluator::SecretHash;
 use pennon_raft_store::disk::{Disk, Open, read_whole};
 use pennon_raft_store::raft::Blocking;
+use serde::Deserialize;
+use serde_json::Value;
 
 use super::config::{KeyPlace, KeySource};
 
@@ -19,6 +22,8 @@ const LEN_MAX: u64 = 2 << 20;
 pub(crate) struct SavedKeys {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) blocking: Blocking,
+    /// Dates each fetch.
+    pub(crate) clock: Arc<dyn Clock>,
 }
 
 fn name(source: &KeySource) -> String {
@@ -41,12 +46,16 @@ impl SavedKeys {
         self.blocking.run(move || work(&*disk)).await?
     }
 
-    /// Empty if none were saved. A damaged file is logged, and the next fetch replaces it.
-    pub(super) async fn load(&self, source: &KeySource) -> CoreJsonWebKeySet {
+    /// The keys, and when they were fetched. Empty if none were saved. A damaged file is logged, and the next fetch replaces it.
+    pub(super) async fn load(&self, source: &KeySource) -> (CoreJsonWebKeySet, u64) {
         let path = format!("{DIRECTORY}/{}", name(source));
         let loaded = self.run(move |disk| {
             let bytes = read_whole(&*disk.open(&path, Open::Existing)?, LEN_MAX)?;
-            serde_json::from_slice(&bytes).map_err(io::Error::other)
+            let saved: Value = serde_json::from_slice(&bytes)?;
+            Ok((
+                CoreJsonWebKeySet::deserialize(&saved)?,
+                u64::deserialize(&saved["fetched_ms"])?,
+            ))
         });
         loaded.await.unwrap_or_else(|why| {
             if why.kind() != io::ErrorKind::NotFound {
@@ -55,14 +64,19 @@ impl SavedKeys {
                     "cannot read the saved keys of workloads: {why}"
                 );
             }
-            CoreJsonWebKeySet::default()
+            Default::default()
         })
     }
 
     /// Returns whether they are durable. A failure is logged.
-    pub(super) async fn store(&self, source: &KeySource, keys: &CoreJsonWebKeySet) -> bool {
+    pub(super) async fn store(
+        &self,
+        source: &KeySource,
+        keys: &CoreJsonWebKeySet,
+        fetched_ms: u64,
+    ) -> bool {
         let path = format!("{DIRECTORY}/{}", name(source));
-        let text = serde_json::json!(keys).to_string();
+        let text = serde_json::json!({"keys": keys.keys(), "fetched_ms": fetched_ms}).to_string();
         let stored = self.run(move |disk| {
             disk.create_dir_all(DIRECTORY)?;
             disk.sync_dir("")?;

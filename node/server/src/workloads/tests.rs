@@ -20,6 +20,19 @@ fn base64(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
+#[derive(Debug)]
+struct StoppedClock;
+
+impl pennon_cluster::clock::Clock for StoppedClock {
+    fn monotonic(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn unix_ms(&self) -> u64 {
+        NOW_MS
+    }
+}
+
 struct Signer {
     id: &'static str,
     key: KeyPair,
@@ -99,6 +112,7 @@ impl Machine {
         let saved = SavedKeys {
             disk: self.disk.clone(),
             blocking: Blocking::Inline,
+            clock: Arc::new(StoppedClock),
         };
         Workloads::start(file, saved, CancellationToken::new()).await
     }
@@ -252,6 +266,21 @@ async fn saved_keys_outlast_a_restart_without_the_issuer() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_jwt_that_can_never_pass_is_refused_for_good_while_the_issuer_is_down() {
+    let (machine, _, _) = one_cluster().await;
+    machine.write("keys.json", "Bad Gateway");
+    let workloads = machine.start().await;
+    for (claims, expected) in [
+        (json!({"iat": NOW - 1}), "does not list its key"),
+        (json!({"exp": NOW}), "has expired"),
+        (json!({"iat": NOW}), "cannot be refreshed now"),
+    ] {
+        let outcome = outcome(&workloads, &Signer::new("k0").sign(claims)).await;
+        assert!(outcome.contains(expected), "{outcome}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_changed_file_counts_within_thirty_seconds_unless_it_is_invalid() {
     let (machine, signer, workloads) = one_cluster().await;
     let jwt = signer.sign(json!({}));
@@ -285,6 +314,7 @@ fn a_wrong_file_is_refused_with_what_is_expected() {
         ),
         (entry("shoptoken", "claims.sub = ['a', 'b']"), "one text"),
         (entry("shoptoken", "claims.sub = ''"), "one text"),
+        ("[workload]".into(), "double brackets"),
         (entry("shoptoken", ""), "missing field `claims`"),
         (
             entry("pn_server_abcdefgh_secret", "claims.sub = 'a'"),

@@ -88,6 +88,8 @@ pub(super) async fn verify(
     if candidates.is_empty() {
         return Err(JwtError::Audience(quoted(&claims["aud"])));
     }
+    // Before the keys, so that a client hears of the expiry even while the issuer is down.
+    let expires_ms = check_times(claims, now_ms)?;
     // The signature comes before the claims, so that a stranger cannot probe for those of an entry.
     let mut sources: Vec<&Arc<Keys>> = Vec::new();
     for (_, keys) in &candidates {
@@ -96,7 +98,6 @@ pub(super) async fn verify(
         }
     }
     let signers = signers(&jwt, &sources).await?;
-    let expires_ms = check_times(claims, now_ms)?;
     let mut names = BTreeSet::new();
     for (entry, keys) in candidates {
         let Some((_, set)) = signers.iter().find(|(one, _)| Arc::ptr_eq(one, keys)) else {
@@ -147,7 +148,19 @@ async fn signers<'a>(
         return Ok(signers);
     }
     let key = quoted(&jwt.header["kid"]);
-    Err(match refreshed.into_iter().find_map(Result::err) {
+    // A JWT from before the last fetch has no new key, but a withdrawn one. Only that refusal makes a client read its file again.
+    let issued_ms = jwt.claims["iat"]
+        .as_f64()
+        .map_or(f64::MAX, |seconds| seconds * 1e3);
+    let mut unsure = sources
+        .iter()
+        .zip(refreshed)
+        .filter_map(|(keys, refreshed)| {
+            refreshed
+                .err()
+                .filter(|_| issued_ms >= keys.state().fetched_ms as f64)
+        });
+    Err(match unsure.next() {
         Some(cause) => JwtError::StaleKeys { key, cause },
         None => JwtError::UnknownKey(key),
     })

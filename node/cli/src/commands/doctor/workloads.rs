@@ -19,7 +19,7 @@ pub(super) fn problems(numbers: &Numbers) -> Vec<Finding> {
             ),
             Some("token") => (
                 format!("the token of workload {entry} has expired, was revoked or does not exist"),
-                "Create it with pennon token create --id ID --no-secret, or correct the entry.",
+                "Remove the entry, or give it the ID of a valid token from pennon token create --id ID --no-secret.",
             ),
             _ => (
                 format!("the keys of workload {entry} cannot be refreshed, so a JWT with a new key fails"),

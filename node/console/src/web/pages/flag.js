@@ -84,8 +84,7 @@ async function overview(page, key, flag) {
     return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'), dependents(page, page.result?.dependents));
   };
   const future = agenda.live((entries) => {
-    // A rejected request changed nothing, so the past changes do not show it.
-    const open = entries.filter((entry) => isOpen(entry) || (entry.outcome === 'rejected' && Number(entry.version) > Number(policies.get(key)?.version ?? 0)));
+    const open = entries.filter(isOpen);
     return h('div', { class: 'changes future' }, open.toReversed().map((entry) => upcomingRow(page, entry)), open.length > 0 && h('p', { class: 'now' }, 'Now'));
   });
   return [

@@ -68,7 +68,8 @@ const isAuthor = ({ authors }) => Boolean(api.token.get()) && authors.some(({ id
 /** Why an open change has fewer buttons for this user. @param {PendingChange} value @param {Lacked} lacked */
 function limits(value, lacked) {
   if (value.state !== 'awaiting_approval') return OPEN.includes(value.state) && lackNotice(lacked.editor, 'Pausing, resuming or stopping it');
-  return isAuthor(value) ? hint('You requested this change, so another person must approve it.') : lackNotice(lacked.approver, 'Approving');
+  if (isAuthor(value)) return hint('You requested this change, so another person must approve it.');
+  return lackNotice(lacked.approver, 'Approving') || lackNotice(lacked.editor && lacked.rejecter, 'Rejecting');
 }
 
 /** @param {Page} page @param {Entry} entry @param {Lacked} lacked */

@@ -14,6 +14,8 @@ use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_editing::earlier::concerns;
 use pennon_editing::present::{diff, title};
+use pennon_editing::stored;
+use pennon_evaluator::document::Flag;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::changes::{Changes, Line};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
@@ -58,8 +60,10 @@ struct Filter {
     object: Option<ObjectId>,
     /// The objects that decide the wanted flag.
     inputs: Option<BTreeSet<ObjectId>>,
-    /// The stored pending changes that write one of those.
-    pending_inputs: Vec<ObjectId>,
+    /// The tags of that flag, by which applications select it.
+    tags: Vec<String>,
+    /// The applications, and the stored pending changes that may write an input. Only some of their lines concern the flag.
+    near_inputs: Vec<ObjectId>,
     caller: Caller,
     view: View,
     values: Values,
@@ -83,12 +87,15 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let mut filter = Filter::read(&call)?;
     let read = read::global(&call, Consistency::Linearizable).await?;
     filter.inputs = super::agenda::flag_inputs(&call, &read.view)?;
+    let flag = call.param("flag").map(ObjectId::flag);
+    let flag = flag.and_then(|flag| stored::document::<Flag>(&read.view, &flag));
+    filter.tags = flag.map_or(Vec::new(), |flag| flag.tags);
     filter.view = read.view;
     let decided = read.decided;
     // What is newer than the view is left to a later request.
     let below = before.min(upper(decided)).or(upper(decided));
     let page = call.core()?.consult(move |changes| {
-        filter.find_pending_inputs();
+        filter.find_near_inputs();
         filter.page(changes, below, limit)
     });
     let page = page.await.map_err(|why| Problem::unread(&why))?;
@@ -128,7 +135,8 @@ impl Filter {
             search: call.param("search").map(str::to_lowercase),
             object,
             inputs: None,
-            pending_inputs: Vec::new(),
+            tags: Vec::new(),
+            near_inputs: Vec::new(),
             caller: call.caller.clone(),
             view: call.core()?.view(),
             values: Values::of(call),
@@ -145,13 +153,15 @@ impl Filter {
         change.version <= self.since || change.time_ms < self.from_ms
     }
 
-    fn find_pending_inputs(&mut self) {
+    fn find_near_inputs(&mut self) {
         let Some(inputs) = &self.inputs else { return };
         let keys = BTreeSet::from_iter(inputs.iter().map(ObjectId::key));
         let stored = self.view.objects_of(Kind::Pending, None, None);
         // The search of the text spares most of them the parser, and `takes` drops its false matches.
         let naming = stored.filter(|(_, found)| keys.iter().any(|key| found.value.contains(key)));
-        self.pending_inputs = naming.map(|(id, _)| id.clone()).collect();
+        let applications = self.view.objects_of(Kind::Application, None, None);
+        let near = naming.chain(applications.filter(|_| !self.tags.is_empty()));
+        self.near_inputs = near.map(|(id, _)| id.clone()).collect();
     }
 
     /// The pending change of a line, if a filter depends on its contents.
@@ -199,7 +209,7 @@ impl Filter {
             && self.kind.is_none_or(|kind| kind == object.stored_kind())
             && self.environment.as_ref().is_none_or(within)
             && self.key.as_ref().is_none_or(|key| key == object.key())
-            && self.inputs.as_ref().is_none_or(|all| objects().any(|one| all.contains(one)))
+            && self.inputs.as_ref().is_none_or(|all| objects().any(|one| all.contains(one)) || object.stored_kind() == Kind::Application)
             && pending.is_none_or(|pending| wants_steps || is_decision(pending, change.version))
             && self.to_ms.is_none_or(|to| change.time_ms < to)
             && self.search.as_ref().is_none_or(mentions)
@@ -242,6 +252,10 @@ impl Filter {
                         .is_some_and(|text| KillSwitch::parse(text).is_ok_and(|record| record.hold))
                         || policy_then(environment)?.0 != change.version
                 }
+                (Kind::Application, _) if self.inputs.is_some() => {
+                    let before = changes.replaced_by(change)?.and_then(|one| one.value);
+                    self.selects_flag(before.as_deref()) != self.selects_flag(change.value.as_deref())
+                }
                 (Kind::Alert | Kind::Pause | Kind::Watermark, _) => self.kind.is_some(),
                 (Kind::Flag, Some(environment)) if self.inputs.is_none() => {
                     let (version, exists) = policy_then(environment)?;
@@ -250,6 +264,14 @@ impl Filter {
                 _ => true,
             },
         )
+    }
+
+    /// A value that is missing or too large for its line selects nothing.
+    fn selects_flag(&self, application: Option<&str>) -> bool {
+        let value = application.and_then(|text| text.parse::<serde_json::Value>().ok());
+        let value = value.unwrap_or_default();
+        let mut selected = value["tags"].as_array().into_iter().flatten();
+        selected.any(|one| self.tags.iter().any(|tag| one == tag))
     }
 
     /// The next lines to look at, in whole versions. For one flag, it merges the histories of its inputs.
@@ -263,7 +285,7 @@ impl Filter {
             return changes.lines(self.object.as_ref(), below, CHUNK);
         };
         let mut lines = Vec::new();
-        for object in inputs.iter().chain(&self.pending_inputs) {
+        for object in inputs.iter().chain(&self.near_inputs) {
             lines.extend(changes.lines(Some(object), below, CHUNK)?);
         }
         lines.sort_by_cached_key(|line| {

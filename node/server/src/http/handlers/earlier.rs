@@ -203,9 +203,15 @@ fn read(
         let then = match AsOf::find(changes, view, &object, version)? {
             AsOf::There(written_at, then) => Some((written_at, then.value.to_string().into())),
             AsOf::Deleted(_) | AsOf::Never => None,
-            AsOf::NotRetained(_) if is_only_named(&object) => {
-                trimmed.push(object);
-                continue;
+            AsOf::NotRetained(oldest) if is_only_named(&object) => {
+                let above = oldest.and_then(|oldest| oldest.checked_add(1));
+                let first = changes.lines(Some(&object), above, 1)?.pop();
+                // If it was created in the period, an earlier one of its name had been deleted, and served nobody.
+                if first.is_none_or(|line| line.change.previous.is_some()) {
+                    trimmed.push(object);
+                    continue;
+                }
+                None
             }
             missing @ AsOf::NotRetained(_) => {
                 losses.push(Loss {

@@ -85,7 +85,7 @@ impl Editor {
         for object in &earlier.trimmed {
             undo.explain(
                 object,
-                "all environments share it, and its earlier value is gone",
+                "all environments share it, and its earlier value is gone, so check it by hand",
             );
             let kind = KindSpec::of(object.stored_kind()).command;
             undo.add_command(&format!("{kind} get"), object);
