@@ -28,6 +28,10 @@ type browserFlag struct {
 // may see. It records no exposures and counts no reads, because the page reports its own.
 func (f *Flags) BrowserFlags(subject Subject, application string) string {
 	held := f.held.Load()
+	isFresh := held != nil && held.IsFresh(nowAtLatest())
+	if !isFresh {
+		f.shared.WarnIfClosed()
+	}
 	if held == nil || held.Visibility == nil {
 		return "null"
 	}
@@ -38,7 +42,6 @@ func (f *Flags) BrowserFlags(subject Subject, application string) string {
 		subject.Attributes = maps.Clone(subject.Attributes)
 		delete(subject.Attributes, "$host")
 	}
-	isFresh := held.IsFresh(nowAtLatest())
 	flags := []browserFlag{}
 	held.EachFlag(func(node *eval.Node) {
 		if !held.Visibility.Shows(node.Name(), application) {

@@ -54,6 +54,7 @@ func newClient(shared *live.Shared, policy StalePolicy, exposures Exposures) *Cl
 		recordsDue:     exposures == ExposuresAutomatic,
 		recordsAny:     exposures != ExposuresOff,
 	}}
+	shared.ChecksAge.Store(c.defaultIfStale)
 	c.lifetime, c.end = context.WithCancel(context.Background())
 	return c
 }
@@ -172,9 +173,10 @@ func (c *Client) Flush(ctx context.Context) (lost uint64, err error) {
 
 // Close disconnects, writes the cache and sends the remaining events and counts. It gives up after 5 seconds without
 // progress, and fails if events were lost since the last Flush. Evaluations keep working on the last snapshot, which
-// turns stale.
+// turns stale. The first stale one logs a warning.
 func (c *Client) Close() error {
 	c.closeOnce.Do(func() {
+		c.shared.MarkClosed()
 		if c.driver != nil {
 			c.driver.Close()
 		}

@@ -137,6 +137,9 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 	f.shared.Counts.AddBulk()
 	all := map[string]Details{}
 	held, now := f.held.Load(), nowAtLatest()
+	if held == nil || !held.IsFresh(now) {
+		f.shared.WarnIfClosed()
+	}
 	if held == nil {
 		return all
 	}
@@ -168,6 +171,7 @@ func nowAtLatest() time.Duration { return clock.Now() + clock.ErrorMax }
 func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value {
 	held := f.held.Load()
 	if held == nil {
+		f.shared.WarnIfClosed()
 		f.countUndecided(flag, nil, usage.Default)
 		return Value{}
 	}
@@ -175,9 +179,12 @@ func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value
 	if f.shared.Proposals.Any() {
 		f.shared.Proposals.Read(flag, eval.Subject(subject), f.shared.Env(held))
 	}
-	if f.isDefaultIfStale(node) && !held.IsFresh(nowAtLatest()) {
-		f.countUndecided(flag, node, usage.Default)
-		return Value{}
+	if (f.shared.ChecksAge.Load() || node != nil && node.DefaultIfStale()) && !held.IsFresh(nowAtLatest()) {
+		f.shared.WarnIfClosed()
+		if f.isDefaultIfStale(node) {
+			f.countUndecided(flag, node, usage.Default)
+			return Value{}
+		}
 	}
 	if node == nil {
 		f.countUndecided(flag, nil, usage.NotFound)
@@ -192,6 +199,7 @@ func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value
 func (f *Flags) details(flag string, subject Subject, record recording, fits func(Value) bool) Details {
 	held := f.held.Load()
 	if held == nil {
+		f.shared.WarnIfClosed()
 		f.countUndecided(flag, nil, usage.Default)
 		return Details{Reason: ReasonNotReady, Age: AgeUnknown}
 	}
@@ -225,7 +233,11 @@ func (f *Flags) beforeDecision(held *session.Held, node *eval.Node, now time.Dur
 	if node != nil {
 		d.Enabled, d.ConfigVersion = node.IsEnabled(), node.ConfigVersion
 	}
-	if !d.Fresh && f.isDefaultIfStale(node) {
+	if d.Fresh {
+		return d
+	}
+	f.shared.WarnIfClosed()
+	if f.isDefaultIfStale(node) {
 		d.Reason = ReasonStale
 	}
 	return d

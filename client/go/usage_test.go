@@ -46,7 +46,7 @@ type usageRead struct {
 	Times        int
 }
 
-func (r usageRead) make(c *Client) {
+func (r usageRead) make(c *Flags) {
 	map[string]func(){
 		"boolean": func() { c.Bool(r.Flag, r.Subject, false) },
 		"string":  func() { c.String(r.Flag, r.Subject, "") },
@@ -56,6 +56,7 @@ func (r usageRead) make(c *Client) {
 		"details": func() { c.Details(r.Flag, r.Subject) },
 		"record":  func() { c.RecordExposure(r.Flag, r.Subject) },
 		"all":     func() { c.AllFlags(r.Subject) },
+		"browser": func() { c.BrowserFlags(r.Subject, "") },
 	}[r.Getter]()
 }
 
@@ -76,7 +77,7 @@ func TestUsageCases(t *testing.T) {
 			c, log := offline(t, file.Snapshot.States...)
 			for _, read := range one.Reads {
 				for range read.Times {
-					read.make(c)
+					read.make(&c.Flags)
 				}
 			}
 			exposures := map[string]int{}

@@ -205,6 +205,23 @@ func TestShutdownSendsExposuresAndOutcomes(t *testing.T) {
 	expect(t, status.EventsSent, status.EventsRecorded)
 }
 
+func TestAClosedClientWarnsOnce(t *testing.T) {
+	node := httptest.NewServer(http.NotFoundHandler())
+	defer node.Close()
+	var log strings.Builder
+	empty := `{"environment": "production", "version": 1, "states": [], "digest": "` + strings.Repeat("0", 32) + `"}`
+	flags, err := pennon.Start(pennon.Config{
+		URLs: []string{node.URL}, Environment: "production", Bootstrap: []byte(empty), Logger: slog.New(slog.NewTextHandler(&log, nil)),
+	})
+	expect(t, err, nil)
+	expect(t, flags.Close(), nil)
+	provider := pennonprovider.New(flags)
+	for range 3 {
+		provider.BooleanEvaluation(ctx, "f", false, nil)
+	}
+	expect(t, strings.Count(log.String(), "was closed"), 1)
+}
+
 func TestARejectedTokenIsAnError(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
 	defer node.Close()

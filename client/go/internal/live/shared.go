@@ -35,6 +35,11 @@ type Shared struct {
 	Logger   *slog.Logger
 
 	Proposals review.Proposals
+	// ChecksAge makes every getter read the clock: for the stale policy, or for WarnIfClosed. It is one field, so that
+	// the warning adds no check to the reads of a running client.
+	ChecksAge atomic.Bool
+
+	isClosed, isCloseLogged atomic.Bool
 
 	env, envWithHost   eval.Env
 	loggedAttributes   loggedNames

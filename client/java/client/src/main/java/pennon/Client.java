@@ -89,7 +89,7 @@ public class Client extends Flags implements AutoCloseable {
   /** The current snapshot, so that one request sees one version. It ages, so do not keep it. */
   public Flags pin() {
     Held pinned = held();
-    return new Flags(clock, stalePolicy, recorder) {
+    return new Flags(clock, stalePolicy, recorder, staleReads) {
       @Override
       Held held() {
         return pinned;
@@ -205,10 +205,11 @@ public class Client extends Flags implements AutoCloseable {
   /**
    * Disconnects, writes the cache and sends the remaining events and counts. It gives up on events
    * after five seconds without progress, or a minute in all. Evaluations go on with the last
-   * snapshot.
+   * snapshot, and the first stale one logs a warning.
    */
   @Override
   public void close() {
+    staleReads.markClosed();
     backend.close();
   }
 

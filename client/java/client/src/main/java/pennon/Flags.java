@@ -30,9 +30,15 @@ public abstract class Flags {
   final Clock clock;
   final StalePolicy stalePolicy;
   final Recorder recorder;
+  final StaleReads staleReads;
   private final Proposals proposals;
 
   Flags(Clock clock, StalePolicy stalePolicy, Recorder recorder) {
+    this(clock, stalePolicy, recorder, new StaleReads(stalePolicy));
+  }
+
+  Flags(Clock clock, StalePolicy stalePolicy, Recorder recorder, StaleReads staleReads) {
+    this.staleReads = staleReads;
     this.clock = clock;
     this.stalePolicy = stalePolicy;
     this.recorder = recorder;
@@ -131,6 +137,9 @@ public abstract class Flags {
     SortedMap<String, Details> all = new TreeMap<>();
     long now = clock.now();
     Held held = held();
+    if (held == null || !held.isFresh(now)) {
+      staleReads.warnIfClosed();
+    }
     if (held == null) {
       return all;
     }
@@ -164,13 +173,16 @@ public abstract class Flags {
    */
   public String browserFlags(Subject subject, String application) {
     Held held = held();
+    boolean isFresh = held != null && held.isFresh(clock.now());
+    if (!isFresh) {
+      staleReads.warnIfClosed();
+    }
     if (held == null || held.visibility() == null) {
       return "null";
     }
     if (!held.visibility().knows(application)) {
       BrowserFlags.warnOfUnknown(application);
     }
-    boolean isFresh = held.isFresh(clock.now());
     long unixMillis = clock.wallMillis().getAsLong();
     Attributes attributes = attributes(subject).inBrowser();
     SortedMap<String, Map<String, Object>> items = new TreeMap<>();
@@ -197,14 +209,18 @@ public abstract class Flags {
   private Object value(String flag, Subject subject, Predicate<Object> fits) {
     Held held = held();
     if (held == null) {
+      staleReads.warnIfClosed();
       countDefault(flag, null);
       return null;
     }
     Node node = held.snapshot().flag(flag);
     review(flag, subject, held);
-    if (isDefaultWhenStale(node) && !held.isFresh(clock.now())) {
-      countDefault(flag, node);
-      return null;
+    if (checksAge(node) && !held.isFresh(clock.now())) {
+      staleReads.warnIfClosed();
+      if (isDefaultWhenStale(node)) {
+        countDefault(flag, node);
+        return null;
+      }
     }
     if (node == null) {
       recorder.counts().addUnknown(flag, Result.NOT_FOUND);
@@ -219,15 +235,19 @@ public abstract class Flags {
       String flag, Subject subject, Predicate<Object> fits, boolean isExposureForced) {
     Held held = held();
     if (held == null) {
+      staleReads.warnIfClosed();
       countDefault(flag, null);
       return new Details(Outcome.NOT_READY, -1, null, null, 0);
     }
     review(flag, subject, held);
     long now = clock.now();
     Node node = held.snapshot().flag(flag);
-    if (isDefaultWhenStale(node) && !held.isFresh(now)) {
-      countDefault(flag, node);
-      return new Details(Outcome.STALE, -1, node, held, now);
+    if (checksAge(node) && !held.isFresh(now)) {
+      staleReads.warnIfClosed();
+      if (isDefaultWhenStale(node)) {
+        countDefault(flag, node);
+        return new Details(Outcome.STALE, -1, node, held, now);
+      }
     }
     if (node == null) {
       recorder.counts().addUnknown(flag, Result.NOT_FOUND);
@@ -278,6 +298,10 @@ public abstract class Flags {
       return outcome.variant() == null ? Result.NOT_FOUND : Result.DEFAULT;
     }
     return fits.test(outcome.value()) ? Result.VARIANT : Result.WRONG_TYPE;
+  }
+
+  private boolean checksAge(Node node) {
+    return staleReads.checksAge() || (node != null && node.isDefaultWhenStale());
   }
 
   private boolean isDefaultWhenStale(Node node) {

@@ -72,8 +72,11 @@ class CountsTest {
   }
 
   private static void read(Flags flags, Fields read) {
+    read(flags, read, Subject.of(read.text("key"), Kit.copy(read.object("attributes"))));
+  }
+
+  static void read(Flags flags, Fields read, Subject subject) {
     String flag = read.text("flag");
-    Subject subject = Subject.of(read.text("key"), Kit.copy(read.object("attributes")));
     switch (read.text("getter")) {
       case "boolean" -> flags.getBoolean(flag, subject, false);
       case "string" -> flags.getString(flag, subject, "");
@@ -83,6 +86,7 @@ class CountsTest {
       case "details" -> flags.details(flag, subject);
       case "record" -> flags.recordExposure(flag, subject);
       case "all" -> flags.allFlags(subject);
+      case "browser" -> flags.browserFlags(subject);
       default -> throw new AssertionError(read);
     }
   }

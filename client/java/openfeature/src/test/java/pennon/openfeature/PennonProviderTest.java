@@ -32,6 +32,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.BooleanSupplier;
+import java.util.logging.Logger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
@@ -54,6 +55,23 @@ class PennonProviderTest {
   @AfterEach
   void shutDown() {
     api.shutdown();
+  }
+
+  @Test
+  void aClosedClientWarnsOnce() {
+    flags.setStale(true).close();
+    PennonProvider provider = new PennonProvider(flags);
+    List<String> lines = new CopyOnWriteArrayList<>();
+    Logger logger = Logger.getLogger("pennon");
+    logger.setFilter(line -> !lines.add(line.getMessage()));
+    try {
+      assertTrue(provider.getBooleanEvaluation("on", false, ADA).getValue());
+      assertTrue(provider.getBooleanEvaluation("on", false, ADA).getValue());
+    } finally {
+      logger.setFilter(null);
+    }
+    assertEquals(1, lines.size());
+    assertTrue(lines.get(0).contains("was closed"), lines.get(0));
   }
 
   @Test
