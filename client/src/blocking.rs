@@ -4,22 +4,25 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
+use pennon_client_core::stopped::StopCause;
 use pennon_evaluator::Version;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 use crate::error::Error;
 use crate::eval::flags::{Client, TaskGuard};
+use crate::eval::task::Task;
 use crate::exposures::Flushed;
-use crate::platform::process::Process;
+use crate::platform::logging::emit;
 use crate::transport::Driver;
 
 const DROP_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// A [`Client`] that runs on its own thread. It dereferences to one for evaluations, and its waiting methods block.
 ///
-/// Updates stop when it is closed or dropped, also for clones of the inner client. Dropping it sends the last
-/// events and a goodbye, and waits for up to two seconds. [`BlockingClient::close`] waits longer.
+/// Updates stop when it is closed or dropped, also for clones of the inner client, whose first stale read then logs a
+/// warning. To share it, put it in an [`Arc`]. Dropping it sends the last events and a goodbye, and waits for up to two
+/// seconds. [`BlockingClient::close`] waits longer, and so does [`Client::close`] on a clone.
 ///
 /// ```no_run
 /// use pennon_client::{Client, Subject};
@@ -33,9 +36,8 @@ const DROP_WAIT_MAX: Duration = Duration::from_secs(2);
 pub struct BlockingClient {
     client: Client,
     runtime: Handle,
-    process: Process,
-    /// The thread, which ends when the sender is dropped.
-    running: Mutex<Option<(oneshot::Sender<()>, std::thread::JoinHandle<()>)>>,
+    task: Arc<Task>,
+    thread: Mutex<Option<std::thread::JoinHandle<()>>>,
 }
 
 impl BlockingClient {
@@ -52,11 +54,12 @@ impl BlockingClient {
             // Does not wait for a name lookup that hangs.
             runtime.shutdown_background();
         });
+        let task = Arc::new(Task::on_thread(alive, Arc::clone(&shared.exposures)));
         Ok(BlockingClient {
-            client: Client::new(shared, None),
+            client: Client::new(shared, Some(Arc::clone(&task))),
             runtime: handle,
-            process: Process::default(),
-            running: Mutex::new(Some((alive, thread.map_err(failed)?))),
+            task,
+            thread: Mutex::new(Some(thread.map_err(failed)?)),
         })
     }
 
@@ -66,7 +69,7 @@ impl BlockingClient {
         T: Send + 'static,
         F: Future<Output = Result<T, Error>> + Send + 'static,
     {
-        if self.process.has_forked() {
+        if self.task.has_forked() {
             return Err(Error::forked());
         }
         let (done, result) = mpsc::channel();
@@ -118,12 +121,11 @@ impl BlockingClient {
     /// Disconnects, writes the cache and sends the remaining events. It gives up after five seconds without
     /// progress, or after a minute.
     pub fn close(&self) {
-        if self.process.has_forked() {
+        if !self.task.stop(StopCause::Closed) {
             return;
         }
-        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((alive, thread)) = running.take() {
-            drop(alive);
+        let mut running = self.thread.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(thread) = running.take() {
             // A panic of the thread is reported by the status.
             let _ = thread.join();
         }
@@ -132,17 +134,16 @@ impl BlockingClient {
 
 impl Drop for BlockingClient {
     fn drop(&mut self) {
-        if self.process.has_forked() {
+        if !self.task.stop(StopCause::BlockingClientDropped) {
             return;
         }
         let running = self
-            .running
+            .thread
             .get_mut()
             .unwrap_or_else(PoisonError::into_inner);
-        let Some((alive, thread)) = running.take() else {
+        let Some(thread) = running.take() else {
             return;
         };
-        drop(alive);
         // A callback may hold the last reference, and its thread cannot wait for itself.
         if thread.thread().id() == std::thread::current().id() {
             return;
@@ -152,7 +153,8 @@ impl Drop for BlockingClient {
             std::thread::sleep(Duration::from_millis(1));
         }
         if let left @ 1.. = self.client.unsent_events() {
-            tracing::warn!(
+            emit!(
+                warn,
                 "{left} exposures or outcomes are still unsent, and are dropped if the process ends now"
             );
         }

@@ -23,8 +23,9 @@ use crate::broken::Broken;
 use crate::cache::{self, Cache, Identity};
 use crate::error::Error;
 use crate::eval::evaluation::StalePolicy;
-use crate::eval::flags::{Client, Shared, Task, TaskGuard};
+use crate::eval::flags::{Client, Shared, TaskGuard};
 use crate::eval::status::Report;
+use crate::eval::task::Task;
 use crate::exposures::{self, Exposures};
 use crate::net::endpoint::{Connector, Endpoint, TcpConnector};
 use crate::net::proxy::ProxyConnector;
@@ -32,6 +33,7 @@ use crate::net::proxy::ProxyConnector;
 use crate::net::tls::{Roots, Tls};
 use crate::net::token::Token;
 use crate::platform::clock::{BootClock, Clock};
+use crate::platform::logging::emit;
 use crate::platform::process::{Instance, host_name, program_name};
 use crate::session::{Counters, Event, Polling, Session, Settings};
 use crate::snapshot::held::{Restored, Source};
@@ -461,8 +463,9 @@ impl ClientBuilder {
         let shared = Arc::clone(&driver.shared);
         let (alive, gone) = oneshot::channel();
         let guard = TaskGuard(Arc::downgrade(&shared));
-        let handle = runtime.spawn(driver.run(gone, guard));
-        Ok(Client::new(shared, Some(Task { alive, handle })))
+        runtime.spawn(driver.run(gone, guard));
+        let task = Task::on_runtime(alive, Arc::clone(&shared.exposures));
+        Ok(Client::new(shared, Some(Arc::new(task))))
     }
 
     /// As [`ClientBuilder::connect`], for programs without tokio: the client runs on its own thread.
@@ -582,7 +585,8 @@ impl ClientBuilder {
             .staleness_max
             .is_some_and(|bound| bound < Duration::from_secs(4))
         {
-            tracing::warn!(
+            emit!(
+                warn,
                 "staleness_max is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn \
                  stale on a healthy cluster; lower the environment's staleness bound instead"
             );

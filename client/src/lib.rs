@@ -55,6 +55,11 @@
 //! measured by a monotonic clock that runs during suspend. Otherwise it is `STALE`, and uses the last good
 //! snapshot or your default; [`StalePolicy`] and the flag's own `on_stale` say which.
 //!
+//! # Logging
+//!
+//! Warnings go to your `tracing` subscriber. Without one, they go to the `log` crate's logger, such as `env_logger`.
+//! Their targets start with `pennon_client`.
+//!
 //! # Cargo features
 //!
 //! | Feature | Effect |

@@ -67,6 +67,7 @@ use pennon_evaluator::{Detail, Freshness, Reason as Decided, Subject, ValueRef};
 use crate::builder::CONNECT_DEADLINE_DEFAULT;
 use crate::eval::evaluation::{Evaluation, Reason};
 use crate::eval::flags::Client;
+use crate::platform::logging::emit;
 
 static METADATA: LazyLock<ProviderMetadata> = LazyLock::new(|| ProviderMetadata::new("Pennon"));
 
@@ -104,7 +105,10 @@ impl Provider {
         for name in ignored {
             let mut warned = self.warned.lock().unwrap_or_else(PoisonError::into_inner);
             if warned.len() < WARNED_MAX && warned.insert(name.clone()) {
-                tracing::warn!("ignoring an unusable value in the context field {name:?}");
+                emit!(
+                    warn,
+                    "ignoring an unusable value in the context field {name:?}"
+                );
             }
         }
         subject

@@ -48,6 +48,7 @@ use crate::net::endpoint::{Connector, Endpoint};
 use crate::net::http1::{Connection, Outgoing};
 use crate::net::refusal::{Refusal, refusal};
 use crate::net::token::Token;
+use crate::platform::logging::emit;
 use crate::platform::process::Instance;
 use crate::session::{Attempt, Effect, Event, Polled, ReceiptId, Session};
 use crate::snapshot::held::{FreshnessLog, Restored};
@@ -231,7 +232,7 @@ impl Driver {
         if let Event::Restored(restored) = &event
             && let Some(warning) = restored.warning()
         {
-            tracing::warn!(environment = self.environment.as_str(), "{warning}");
+            emit!(warn, environment = self.environment.as_str(), "{warning}");
         }
         let requested = matches!(event, Event::Requested { .. });
         // Bytes of a message to come are nothing to report.
@@ -295,7 +296,7 @@ impl Driver {
             .freshness_log
             .warning(self.session.held().map(Arc::as_ref), now)
         {
-            tracing::warn!(environment = self.environment.as_str(), "{warning}");
+            emit!(warn, environment = self.environment.as_str(), "{warning}");
         }
         let cache = self.cache.as_ref().map(Cache::status);
         if is_news {
@@ -322,7 +323,12 @@ impl Driver {
         let times = times.and_modify(|times| *times += 1).or_insert(1_u64);
         let environment = self.environment.as_str();
         if times.is_power_of_two() {
-            tracing::warn!(environment, times, "reconnecting: {error}");
+            emit!(
+                warn,
+                environment = environment,
+                times = times,
+                "reconnecting: {error}"
+            );
         }
     }
 
@@ -335,7 +341,11 @@ impl Driver {
             let version = held.snapshot.version();
             // A panic of the application's must not leave it with a state that nobody renews.
             if catch_unwind(AssertUnwindSafe(|| call(version))).is_err() {
-                tracing::error!(%version, "the on_version callback panicked");
+                emit!(
+                    error,
+                    version = tracing::field::display(version),
+                    "the on_version callback panicked"
+                );
             }
         }
     }

@@ -107,7 +107,7 @@ impl Getter {
 }
 
 /// What a flag evaluates to for a subject, and what that rests on.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Evaluation<'a> {
     held: HeldRef<'a>,
     outcome: Outcome,
@@ -132,8 +132,30 @@ impl serde::Serialize for Evaluation<'_> {
     }
 }
 
+/// Shows the fields that are serialized.
+impl std::fmt::Debug for Evaluation<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Evaluation")
+            .field("value", &self.value())
+            .field("variant", &self.variant())
+            .field("reason", &format_args!("{}", self.reason()))
+            .field("detail", &self.detail().map(Detail::as_str))
+            .field("rule_id", &self.rule_id())
+            .field("experiment", &self.experiment())
+            .field("bucket", &self.bucket())
+            .field("config_version", &self.config_version().get())
+            .field(
+                "snapshot_version",
+                &self.snapshot_version().map(Version::get),
+            )
+            .field("age", &self.age())
+            .field("freshness", &self.freshness())
+            .finish()
+    }
+}
+
 /// The part of an [`Evaluation`] without a destructor, which the compiler removes from a getter that ignores it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 struct Outcome {
     decision: Decision,
     /// When it was decided, at the latest.
@@ -145,7 +167,6 @@ struct Outcome {
 }
 
 /// How the state of an evaluation is kept.
-#[derive(Debug)]
 enum HeldRef<'a> {
     Borrowed(Option<&'a Held>),
     Guarded(Guard<Option<Arc<Held>>>),
@@ -408,10 +429,13 @@ impl<'a> Page<'a> {
         let (decision, hash) =
             snapshot.decide_for_counting(flag, subject, supplied, &clock, &mut fault);
         outcome.decision = decision;
-        if self.gives_default(held, decision, outcome.freshness) {
-            outcome.reason = Reason::Stale;
-            counts.read(snapshot, flag, hash, decision, ReadResult::Default);
-            return (outcome, None);
+        if outcome.freshness == Freshness::Stale {
+            counts.warn_if_stopped();
+            if self.gives_default(held, decision, outcome.freshness) {
+                outcome.reason = Reason::Stale;
+                counts.read(snapshot, flag, hash, decision, ReadResult::Default);
+                return (outcome, None);
+            }
         }
         outcome.reason = Reason::Decided(decision.reason());
 
@@ -441,10 +465,20 @@ impl<'a> Page<'a> {
     ) -> impl Iterator<Item = (&'a str, Evaluation<'a>)> + use<'a, 's> {
         let counts = self.terms.exposures.counts();
         counts.bulk_read();
+        self.warn_if_stopped_and_stale();
         if let Some(held) = self.held.filter(|_| counts.proposals.are_active()) {
             observe(held, self.terms.clock, self.terms.exposures, None, subject);
         }
         self.decide_all(subject, self.held.and_then(|held| self.supplied(held)))
+    }
+
+    /// For a read of all flags, which may find none to decide.
+    fn warn_if_stopped_and_stale(&self) {
+        let counts = self.terms.exposures.counts();
+        let is_stale = |held: &Held| held.judge_by(self.terms.clock).1 == Freshness::Stale;
+        if counts.stop.is_due() && self.held.is_none_or(is_stale) {
+            counts.warn_if_stopped();
+        }
     }
 
     /// Decides every flag that is not archived, and records nothing.

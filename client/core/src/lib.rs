@@ -26,5 +26,7 @@ pub mod snapshot;
 #[cfg(test)]
 #[path = "../../tests/client/common/states.rs"]
 mod states;
+#[doc(hidden)]
+pub mod stopped;
 pub mod testing;
 pub mod usage;

@@ -139,7 +139,7 @@ export class Client extends BaseClient {
     return this.#core.takeLost() as Flushed & void;
   }
 
-  /** Disconnects, sends the remaining events and counts, and writes the cache. */
+  /** Disconnects, sends the remaining events and counts, and writes the cache. The first stale read after that logs a warning. */
   close(): Promise<void> {
     return (this.#closing ??= this.#close());
   }

@@ -174,7 +174,7 @@ export class Core {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
       const result = this.#wasm.value(length, this.clock.atLatest(), this.clock.unixMs, pin, getter);
-      if (result === DEFAULT_WITH_WARNING) return void this.#logWarning();
+      if (result === DEFAULT_WITH_WARNING) return void this.#logWarnings();
       const found = result < 0 ? result === -2 : result === 0 ? undefined : this.#text(result);
       if (--this.#untilCheck <= 0) this.#checkQueue();
       return found;
@@ -199,7 +199,7 @@ export class Core {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
       const text = this.#text(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, getter, Number(record)));
-      this.#logWarning();
+      this.#logWarnings();
       if (--this.#untilCheck <= 0) this.#checkQueue();
       return this.#withValue(flag, JSON.parse(text) as RawDetails);
     } catch {
@@ -211,6 +211,7 @@ export class Core {
     try {
       const length = writeSubject(this.#input, this.log, '', key, attributes);
       const text = this.#text(this.#wasm.all_flags(length, this.clock.now(), this.clock.unixMs, pin));
+      this.#logWarnings();
       const found = JSON.parse(text) as [string, RawDetails][];
       return Object.fromEntries(found.map(([flag, details]) => [flag, this.#withValue(flag, details)]));
     } catch {
@@ -222,7 +223,7 @@ export class Core {
     try {
       const length = writeSubject(this.#input, this.log, application ?? '', key, attributes);
       const text = this.#text(this.#wasm.browser_flags(length, this.clock.now(), this.clock.unixMs, pin));
-      this.#logWarning();
+      this.#logWarnings();
       return text;
     } catch {
       return 'null';
@@ -247,14 +248,15 @@ export class Core {
     return details;
   }
 
-  #logWarning(): void {
-    const length = this.#wasm.warning();
-    if (length > 0) this.log.warn(this.#text(length));
+  #logWarnings(): void {
+    for (let length = this.#wasm.warning(); length > 0; length = this.#wasm.warning()) this.log.warn(this.#text(length));
   }
 
   #checkQueue(): void {
     // A closed client has no timer that would report a loss.
     this.#untilCheck = this.last.closed ? 1 : this.#checkInterval;
+    // So every read of a closed client comes here, also one that found a stale value and left a warning.
+    if (this.last.closed) this.#logWarnings();
     const result = this.#wasm.check_queue();
     if (result > 0) this.log.warn(this.#text(result));
     if (result !== 0) this.onFilling?.();

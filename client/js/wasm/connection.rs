@@ -15,6 +15,7 @@ use pennon_client_core::response::{self, Refusal};
 use pennon_client_core::session::{Attempt, Effect, Event, ReceiptId, Session, Settings};
 use pennon_client_core::settings::{self, Address};
 use pennon_client_core::snapshot::held::{FreshnessLog, Held, Restored};
+use pennon_client_core::stopped::StopCause;
 use pennon_evaluator::Freshness;
 use pennon_evaluator::wire::{FRAME_LEN_MAX_DEFAULT, FrameDecoder, HEADER_USAGE};
 use rand::rngs::StdRng;
@@ -156,6 +157,7 @@ impl Connection {
                 self.abort(|purpose| matches!(purpose, Purpose::Probe));
                 self.disconnect();
                 self.is_closed = true;
+                flags.recorder.counts().mark_stopped(StopCause::Closed);
                 self.rejoin(flags);
                 self.say_goodbye(flags);
                 None

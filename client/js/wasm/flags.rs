@@ -1,7 +1,7 @@
 //! What evaluations read: the current snapshot and pinned ones.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 use crate::clock::{HostClock, to_ms};
 
 thread_local! {
-    /// The warning of the last evaluation, until JavaScript fetches it.
-    pub(crate) static WARNING: RefCell<String> = const { RefCell::new(String::new()) };
+    /// The warnings of the last evaluation, until JavaScript fetches them.
+    pub(crate) static WARNINGS: RefCell<VecDeque<String>> = const { RefCell::new(VecDeque::new()) };
 }
 
 pub(crate) struct Flags {
@@ -34,7 +34,7 @@ impl Flags {
         let (recorder, queue) = Recorder::with_capacity(exposures, Arc::new(HostClock), capacity);
         recorder
             .counts()
-            .warn_with(|warning| WARNING.set(warning.to_owned()));
+            .warn_with(|warning| WARNINGS.with_borrow_mut(|all| all.push_back(warning.to_owned())));
         Flags {
             held: None,
             pins: BTreeMap::new(),

@@ -13,13 +13,14 @@ mod messages;
 mod subject;
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 
 use pennon_client_core::evaluation::Getter;
 use pennon_client_core::platform::clock::Clock;
 use pennon_evaluator::Subject;
 
 use crate::clock::HostClock;
-use crate::flags::{Flags, WARNING};
+use crate::flags::{Flags, WARNINGS};
 use crate::host::Host;
 
 /// Buffers that grew beyond this are freed after use.
@@ -82,7 +83,7 @@ pub extern "C" fn value(len: usize, now: f64, unix: f64, pin: u32, getter: u32) 
     with_subject(len, now, unix, |flags, flag, subject, output| {
         let accept = |value| Getter::numbered(getter).accept(value);
         let Some(value) = flags.page(pin).value_as(flag, subject, accept) else {
-            return if WARNING.with_borrow(String::is_empty) {
+            return if WARNINGS.with_borrow(VecDeque::is_empty) {
                 0
             } else {
                 -3
@@ -113,10 +114,13 @@ pub extern "C" fn details(
     })
 }
 
-/// Returns the length of the last evaluation's warning, or 0.
+/// Returns the length of the last evaluation's next warning, or 0.
 #[unsafe(no_mangle)]
 pub extern "C" fn warning() -> isize {
-    INSTANCE.with_borrow_mut(|instance| write(&mut instance.output, &WARNING.take()))
+    let Some(warning) = WARNINGS.with_borrow_mut(VecDeque::pop_front) else {
+        return 0;
+    };
+    INSTANCE.with_borrow_mut(|instance| write(&mut instance.output, &warning))
 }
 
 /// Evaluates all flags. Returns the length of the list.

@@ -190,7 +190,10 @@ class Client(Flags):
         return self._native.flush(timeout)
 
     def close(self) -> None:
-        """Disconnects, writes the cache and sends the remaining events and counts."""
+        """Disconnects, writes the cache and sends the remaining events and counts.
+
+        Evaluations go on with the last snapshot. The first stale one logs a warning.
+        """
         self._native.close()
         _process.unregister(self._native)
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::testing::TestClient;
-use pennon_client::{Client, Page, Pinned};
+use pennon_client::{Client, Freshness, Page, Pinned};
 use pennon_client_core::evaluation::Getter;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
@@ -88,15 +88,16 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = flag.py();
         let getter = Getter::numbered(getter);
+        let mut is_stale = false;
         let value = with_subject(flag, key, attributes, &self.reported, |flag, subject| {
             self.read(py, |page| {
-                results::value(
-                    py,
-                    page.value_as(flag, subject, |value| getter.accept(value)),
-                )
+                let (found, value) = page.evaluate_as(flag, subject, |value| getter.accept(value));
+                is_stale = found.freshness() == Freshness::Stale;
+                results::value(py, value)
             })
         })??;
-        if value.is_none() {
+        // A fresh read that finds its value has no warning.
+        if is_stale || value.is_none() {
             log::after_evaluation(py)?;
         }
         Ok(value)
@@ -132,7 +133,7 @@ impl Flags {
     ) -> PyResult<Bound<'py, PyDict>> {
         let py = key.py();
         let no_flag = PyString::new(py, "").into_any();
-        with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
+        let all = with_subject(&no_flag, key, attributes, &self.reported, |_, subject| {
             self.read(py, |page| {
                 let all = PyDict::new(py);
                 for (flag, evaluation) in page.all_flags(subject) {
@@ -140,7 +141,9 @@ impl Flags {
                 }
                 Ok(all)
             })
-        })?
+        })?;
+        log::after_evaluation(py)?;
+        all
     }
 
     #[pyo3(signature = (key, attributes, application))]

@@ -201,6 +201,7 @@ impl Live {
     pub(crate) fn close(&self, py: Python<'_>) {
         let was_closed = self.is_closed.swap(true, Ordering::Relaxed);
         let task = self.task.load_full();
+        task.client.mark_closed();
         if task.is_inherited() {
             std::mem::forget(task);
             return;

@@ -15,8 +15,8 @@ const WARNINGS_MAX: usize = 256;
 
 thread_local! {
     static CURRENT: RefCell<Option<Arc<Log>>> = const { RefCell::new(None) };
-    /// Waits until the evaluation has ended, because a log handler could change the subject that it borrows.
-    static OF_EVALUATION: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// They wait until the evaluation has ended, because a log handler could change the subject that it borrows.
+    static OF_EVALUATION: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The warnings of one task.
@@ -50,9 +50,9 @@ impl Log {
     }
 }
 
-/// Logs the warning of this thread's last evaluation, if it gave one.
+/// Logs the warnings of this thread's last evaluation.
 pub(crate) fn after_evaluation(py: Python<'_>) -> PyResult<()> {
-    if let Some(warning) = OF_EVALUATION.take() {
+    for warning in OF_EVALUATION.take() {
         let logger = py.import("pennon._listener")?.getattr("logger")?;
         logger.call_method1("warning", ("%s", warning))?;
     }
@@ -80,7 +80,7 @@ impl tracing::Subscriber for Collector {
             return;
         }
         if event.metadata().target() == "pennon_client::evaluation" {
-            OF_EVALUATION.set(Some(warning.message));
+            OF_EVALUATION.with_borrow_mut(|warnings| warnings.push(warning.message));
         } else if let Some(log) = CURRENT.with_borrow(Clone::clone) {
             log.add(warning.message);
         }

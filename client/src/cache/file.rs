@@ -23,6 +23,7 @@ use pennon_client_core::cache::{
 use pennon_evaluator::Version;
 use tokio::task::JoinHandle;
 
+use crate::platform::logging::emit;
 use crate::session::Event;
 use crate::snapshot::held::{Held, Restored};
 
@@ -322,7 +323,11 @@ impl Cache {
             && self.status.warning.as_ref() != Some(warning)
         {
             let cache_fault = warning.fault().as_str();
-            tracing::warn!(cache_fault, "the flag cache is not used: {warning}");
+            emit!(
+                warn,
+                cache_fault = cache_fault,
+                "the flag cache is not used: {warning}"
+            );
         }
         self.status.warning = warning;
     }

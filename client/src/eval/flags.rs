@@ -12,19 +12,21 @@ use std::fmt;
 use std::sync::{Arc, MutexGuard, Once, PoisonError, Weak};
 use std::time::Duration;
 
+use pennon_client_core::stopped::StopCause;
 use pennon_evaluator::{Freshness, Subject, Version};
 use serde::de::DeserializeOwned;
-use tokio::sync::{Mutex, mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::cache::CacheStatus;
 use crate::error::Error;
 use crate::eval::evaluation::{Evaluation, Page, StalePolicy, Terms};
 use crate::eval::status::{Report, Status, StatusWatch};
+use crate::eval::task::Task;
 use crate::exposures::collected::Collected;
 use crate::exposures::{Flushed, Recorder};
 use crate::net::endpoint::Endpoint;
 use crate::platform::clock::Clock;
+use crate::platform::logging::emit;
 use crate::session::Session;
 use crate::snapshot::changes::Changes;
 use crate::snapshot::current::Current;
@@ -69,6 +71,7 @@ pub(crate) struct TaskGuard(pub(crate) Weak<Shared>);
 impl Drop for TaskGuard {
     fn drop(&mut self) {
         if let Some(shared) = self.0.upgrade() {
+            shared.exposures.counts().mark_stopped(StopCause::TaskEnded);
             shared.show(|report| report.stop(Error::task_ended()));
             shared.ended.send_replace(true);
         }
@@ -83,7 +86,7 @@ impl Shared {
         first: Report,
     ) -> Shared {
         // The Python client recognizes the target.
-        let warn = |warning: &str| tracing::warn!(target: "pennon_client::evaluation", "{warning}");
+        let warn = |warning: &str| emit!(warn, target: "pennon_client::evaluation", "{warning}");
         first.exposures.counts().warn_with(warn);
         Shared {
             clock,
@@ -194,7 +197,10 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 
 /// Decides flags inside the application.
 ///
-/// Cloning is cheap and clones share everything; the stream ends when the last one is dropped.
+/// Cloning is cheap and clones share everything; the stream ends when the last one is dropped. It also ends at
+/// [`Client::close`], with the Tokio runtime, and with the [`BlockingClient`](crate::BlockingClient) that a clone came from.
+/// The first stale read after that logs a warning with the cause.
+///
 /// A client inherited through `fork` reports STALE: create a new one in the child process, with
 /// [`ClientBuilder::inherit`](crate::ClientBuilder::inherit).
 ///
@@ -215,41 +221,42 @@ fn renew<T>(value: &watch::Sender<T>, change: impl FnOnce(&mut T) -> bool) -> bo
 #[derive(Clone)]
 pub struct Client {
     shared: Arc<Shared>,
-    task: Arc<Mutex<Option<Task>>>,
-}
-
-/// The background task of a client on the caller's runtime.
-pub(crate) struct Task {
-    /// The task ends when this is dropped.
-    pub(crate) alive: oneshot::Sender<()>,
-    pub(crate) handle: JoinHandle<()>,
+    /// None in a test client, and if the host runs the task.
+    task: Option<Arc<Task>>,
 }
 
 impl Client {
-    pub(crate) fn new(shared: Arc<Shared>, task: Option<Task>) -> Client {
-        Client {
-            shared,
-            task: Arc::new(Mutex::new(task)),
-        }
+    pub(crate) fn new(shared: Arc<Shared>, task: Option<Arc<Task>>) -> Client {
+        Client { shared, task }
     }
 
     /// Disconnects, writes the cache, sends the remaining events and counts, and says goodbye. It gives up after five
     /// seconds without progress, or after a minute. Call it before the runtime ends.
     ///
-    /// All clones then keep the last snapshot, which turns stale. A [`BlockingClient`](crate::BlockingClient) has its own `close`.
+    /// All clones then keep the last snapshot, which turns stale, and the first stale read logs a warning. On a clone of a
+    /// [`BlockingClient`](crate::BlockingClient), it closes that client too.
     pub async fn close(&self) {
         if let Some(mut collected) = self.shared.collect() {
+            self.mark_closed();
             collected.waiting = None;
             drop(TaskGuard(Arc::downgrade(&self.shared)));
         }
-
-        // The lock makes a second caller wait for the first.
-        let mut task = self.task.lock().await;
-        if let Some(Task { alive, handle }) = task.take() {
-            drop(alive);
-            // A panic of the task is reported by the status.
-            let _ = handle.await;
+        let Some(task) = &self.task else {
+            return;
+        };
+        if task.stop(StopCause::Closed) {
+            // The sender outlives this call. A panic of the task is reported by the status.
+            let _ = self.shared.ended.subscribe().wait_for(|ended| *ended).await;
         }
+    }
+
+    /// Makes the first stale read warn of a close, for a host that stops the task itself. It takes no lock.
+    #[doc(hidden)]
+    pub fn mark_closed(&self) {
+        self.shared
+            .exposures
+            .counts()
+            .mark_stopped(StopCause::Closed);
     }
 
     pub(crate) fn unsent_events(&self) -> u64 {
@@ -566,8 +573,9 @@ impl Client {
     pub fn track(&self, metric: &str, subject: &Subject, value: impl Into<Option<f64>>) {
         if *self.shared.ended.borrow() {
             self.shared.late_outcome_warning.call_once(|| {
-                tracing::warn!(
-                    metric,
+                emit!(
+                    warn,
+                    metric = metric,
                     "outcomes are dropped, because the client has stopped"
                 )
             });
@@ -624,7 +632,10 @@ impl Client {
     pub async fn flush_exposures(&self, timeout: Duration) -> Result<(), Error> {
         let lost = self.flush(timeout).await?.lost;
         if lost > 0 {
-            tracing::warn!("{lost} exposures or outcomes were lost since the last flush");
+            emit!(
+                warn,
+                "{lost} exposures or outcomes were lost since the last flush"
+            );
         }
         Ok(())
     }

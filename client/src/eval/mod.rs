@@ -2,5 +2,6 @@
 
 pub(crate) mod flags;
 pub(crate) mod status;
+pub(crate) mod task;
 
 pub(crate) use pennon_client_core::evaluation;

@@ -26,6 +26,7 @@ use crate::net::http1::{self, Connection, NoAnswer, Outgoing};
 use crate::net::refusal::{Refusal, refusal};
 use crate::net::token::Token;
 use crate::platform::clock::Clock;
+use crate::platform::logging::emit;
 
 /// The longest answer that is read: a line for each of a thousand events.
 const ANSWER_LEN_MAX: usize = 1 << 20;
@@ -146,7 +147,7 @@ impl Sender {
     fn log_losses(&mut self, now: Duration) {
         if let Some(warning) = self.losses.warning(&self.recorder, now) {
             let environment = self.destination.environment.as_str();
-            tracing::warn!(environment, "{warning}");
+            emit!(warn, environment = environment, "{warning}");
         }
     }
 
@@ -176,7 +177,7 @@ impl Sender {
         answer.unwrap_or_else(|Unsettled { refusal, unsent }| {
             self.denied |= refusal.error.is_denied();
             if !failed_before {
-                tracing::warn!("exposure upload will be retried: {}", refusal.error);
+                emit!(warn, "exposure upload will be retried: {}", refusal.error);
             }
             Answer::Later {
                 retry_after: refusal.retry_after,
@@ -334,7 +335,7 @@ async fn ask(
     if let Answer::Outcomes(outcomes) = &coded.answer
         && let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref())
     {
-        tracing::warn!("a node rejected an event: {why}");
+        emit!(warn, "a node rejected an event: {why}");
     }
     Ok(coded)
 }
@@ -344,7 +345,7 @@ fn meaning(unsettled: Unsettled) -> Result<CodedAnswer, Unsettled> {
     let answer = unsettled.refusal.final_upload_answer();
     if answer == Some(Answer::Refused) {
         let why = &unsettled.refusal.error;
-        tracing::warn!("exposures were rejected and dropped: {why}");
+        emit!(warn, "exposures were rejected and dropped: {why}");
     }
     answer.map(Into::into).ok_or(unsettled)
 }

@@ -49,6 +49,7 @@ mod with {
 
     use crate::error::Error;
     use crate::net::endpoint::{Endpoint, Io};
+    use crate::platform::logging::emit;
 
     /// Whom to trust.
     #[derive(Clone, Debug)]
@@ -140,7 +141,11 @@ mod with {
                 && let Some(trust) = &self.config
                 && let Err(why) = trust.reload()
             {
-                tracing::warn!(%why, "cannot read the CA file again; keeping its previous certificates");
+                emit!(
+                    warn,
+                    why = tracing::field::display(&why),
+                    "cannot read the CA file again; keeping its previous certificates"
+                );
             }
             Ok(Box::new(connected.map_err(explained)?))
         }

@@ -8,6 +8,7 @@ use http::HeaderValue;
 
 use crate::error::Error;
 use crate::net::http1::bearer;
+use crate::platform::logging::emit;
 use crate::platform::text_file::read_text;
 
 /// How often the file is read while the token stays rejected.
@@ -65,7 +66,7 @@ impl Token {
             Ok(header) => self.header.replace(header) != self.header,
             Err(error) => {
                 if !was_unreadable {
-                    tracing::warn!("keeping the previous token: {error}");
+                    emit!(warn, "keeping the previous token: {error}");
                 }
                 false
             }

@@ -1,5 +1,6 @@
-//! Operating system services: clocks, process identity and text files.
+//! Operating system services: clocks, logging, process identity and text files.
 
 pub(crate) mod clock;
+pub(crate) mod logging;
 pub(crate) mod process;
 pub(crate) mod text_file;

@@ -20,6 +20,7 @@ mod polling;
 mod proxy;
 mod receipts;
 mod startup;
+mod stopped;
 mod stream;
 mod tcp;
 mod testing;

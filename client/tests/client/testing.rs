@@ -150,3 +150,18 @@ fn a_subject_from_serde_follows_the_rule_of_ofrep() {
     assert_eq!(Subject::from_serde("u", &fields).unwrap(), rated);
     assert!(Subject::from_serde("u", &[1]).is_err());
 }
+
+#[test]
+fn debug_of_an_evaluation_shows_its_value_and_reason_and_no_internals() {
+    let flags = TestClient::new().set("color", "blue");
+    let ada = Subject::new("ada");
+    assert_eq!(
+        format!("{:?}", flags.evaluate("color", &ada)),
+        "Evaluation { value: Some(\"blue\"), variant: Some(\"value\"), reason: STATIC, detail: None, \
+         rule_id: None, experiment: None, bucket: None, config_version: 2, snapshot_version: Some(2), \
+         age: Some(0ns), freshness: Fresh }"
+    );
+    let missing = format!("{:?}", flags.pin().evaluate("typo", &ada));
+    let start = "Evaluation { value: None, variant: None, reason: FLAG_NOT_FOUND,";
+    assert!(missing.starts_with(start), "{missing}");
+}

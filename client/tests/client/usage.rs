@@ -1,6 +1,5 @@
 //! Evaluation counts: the kit's cases, the rules for reports, and the goodbye.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
@@ -9,52 +8,14 @@ use pennon_client::{Client, ClientBuilder, Clock, Subject};
 use pennon_client_core::snapshot::readable::{self, Answer};
 use pennon_evaluator::wire::{Intent, MEDIA_TYPE_FRAMES, StreamMessage};
 use serde_json::{Value, json};
-use tracing::span;
 
 use crate::common::net::{Door, Net, Request, Requests, Stream, TokioClock, heartbeat, hello};
 use crate::common::states::{delta_message, environment, snapshot_message, version};
+use crate::common::warnings::take_warnings;
 
 const LONG: Duration = Duration::from_secs(3_600);
 /// Longer than a closing client tries.
 const QUIET: Duration = Duration::from_secs(10);
-
-thread_local! {
-    static WARNINGS: RefCell<Vec<String>> = RefCell::default();
-}
-
-/// Collects each thread's warnings. It is global, because tests in parallel can hide events from a scoped subscriber.
-struct Collector;
-
-impl tracing::Subscriber for Collector {
-    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
-        *metadata.level() == tracing::Level::WARN
-    }
-
-    fn event(&self, event: &tracing::Event<'_>) {
-        event.record(
-            &mut |field: &tracing::field::Field, value: &dyn std::fmt::Debug| {
-                if field.name() == "message" {
-                    WARNINGS.with_borrow_mut(|all| all.push(format!("{value:?}")));
-                }
-            },
-        );
-    }
-
-    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
-        span::Id::from_u64(1)
-    }
-
-    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
-    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
-    fn enter(&self, _: &span::Id) {}
-    fn exit(&self, _: &span::Id) {}
-}
-
-/// The warnings since the last call. The first call starts collecting.
-fn take_warnings() -> Vec<String> {
-    let _ = tracing::subscriber::set_global_default(Collector);
-    WARNINGS.take()
-}
 
 #[derive(Debug, Default)]
 struct WallClock(TokioClock);
@@ -73,7 +34,7 @@ fn kit() -> Value {
     serde_json::from_str(include_str!("../../conformance/usage.json")).unwrap()
 }
 
-fn kit_snapshot() -> StreamMessage {
+pub(crate) fn kit_snapshot() -> StreamMessage {
     let text = kit()["snapshot"].to_string();
     match readable::answer(text.as_bytes(), &environment()).unwrap() {
         Answer::Full(snapshot) => StreamMessage::snapshot(&snapshot),

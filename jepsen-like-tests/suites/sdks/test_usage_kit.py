@@ -18,6 +18,8 @@ from rig.processes import ROOT, WORK, run, until
 
 KIT_FILE = ROOT / "client/conformance/usage.json"
 KIT = json.loads(KIT_FILE.read_text())
+STOPPED_FILE = ROOT / "client/conformance/stopped.json"
+STOPPED = json.loads(STOPPED_FILE.read_text())
 GETTERS = {
     "boolean": "get_bool",
     "string": "get_str",
@@ -48,7 +50,10 @@ class Handler(BaseHTTPRequestHandler):
     server: Node
 
     def do_GET(self) -> None:
-        self.respond(KIT["snapshot"])
+        if self.path.startswith("/down/"):
+            self.send_error(503)
+        else:
+            self.respond(KIT["snapshot"])
 
     def do_POST(self) -> None:
         name = self.path.split("/")[1]
@@ -107,7 +112,7 @@ def check_metadata(found: list[Any]) -> None:
         assert case["metadata"].items() <= metadata.items()
 
 
-def perform(client: pennon.Client, read: Any, uses_provider: bool) -> Any:
+def perform(client: Any, read: Any, uses_provider: bool) -> Any:
     flag, getter = read["flag"], read["getter"]
     subject = (read.get("key", "ada"), read.get("attributes", {}))
     if uses_provider and getter in RESOLVERS:
@@ -117,6 +122,8 @@ def perform(client: pennon.Client, read: Any, uses_provider: bool) -> Any:
         return getattr(client, GETTERS[getter])(flag, *subject, default=None)
     if getter == "all":
         return client.all_flags(*subject)
+    if getter == "browser":
+        return client.browser_flags(*subject)
     return (client.record_exposure if getter == "record" else client.details)(
         flag, *subject
     )
@@ -166,6 +173,78 @@ def test_javascript_follows_the_kit(node: Node, runtime: str) -> None:
     assert {header for _, header in node.on_demand} == {
         "1" if runtime == "edge" else None
     }
+
+
+def check_stopped_case(case: Any, warnings: list[str]) -> None:
+    # A client without a node also logs its failed connections.
+    warnings = [text for text in warnings if "reconnecting" not in text]
+    stopped = [t for t in warnings if STOPPED["says"] in t and STOPPED["cause"] in t]
+    logged = [text.split('"')[1] for text in warnings if text not in stopped]
+    assert (len(stopped), logged) == (case["warnings"], case["logged"]), case["why"]
+
+
+@pytest.mark.parametrize("uses_provider", [False, True])
+def test_a_closed_python_client_warns_as_the_kit_says(
+    node: Node, caplog: pytest.LogCaptureFixture, uses_provider: bool
+) -> None:
+    for case in STOPPED["cases"]:
+        bootstrap = json.dumps(KIT["snapshot"]).encode()
+        is_fresh = case["snapshot"] == "fresh"
+        with pennon.Client(
+            f"{node.url}/{'app' if is_fresh else 'down'}",
+            environment="production",
+            polling="only",
+            exposures="off",
+            stale_policy=case["stale_policy"],
+            bootstrap=bootstrap if case["snapshot"] == "stale" else None,
+            connect_timeout=None if case["snapshot"] == "none" else 60,
+        ) as client:
+            flags = client.pin() if case["pinned"] else client
+            if case["closed"]:
+                client.close()
+            caplog.clear()
+            for _ in range(3):
+                perform(flags, case, uses_provider and not case["pinned"])
+                check_stopped_case(case, caplog.messages)
+
+
+@pytest.mark.parametrize("runtime", ["node", "provider"])
+def test_a_closed_javascript_client_warns_as_the_kit_says(
+    node: Node, runtime: str
+) -> None:
+    command = ["node", WORK / "sdks/stopped.mjs", STOPPED_FILE, KIT_FILE]
+    found = json.loads(run(*command, node.url, runtime, timeout=300).stdout)
+    for case, reads in zip(STOPPED["cases"], found, strict=True):
+        assert len(reads) == 3
+        for warnings in reads:
+            check_stopped_case(case, warnings)
+
+
+def test_a_python_client_that_outlives_its_with_block_warns_once(
+    node: Node, caplog: pytest.LogCaptureFixture
+) -> None:
+    options: Any = {"environment": "production", "polling": "only", "staleness_max": 1}
+    with pennon.Client(f"{node.url}/app", **options) as client:
+        pass
+    caplog.clear()
+    until(lambda: not client.status().fresh)
+    assert client.is_enabled("split", "ada") and client.is_enabled("split", "ada")
+    assert ["was closed" in text for text in caplog.messages] == [True]
+
+
+def test_a_python_client_that_a_forked_child_closed_warns_once(node: Node) -> None:
+    body = """
+import logging
+if os.fork() == 0:
+    warnings = []
+    logging.getLogger("pennon").addFilter(lambda line: warnings.append(line.getMessage()))
+    client.close()
+    client.is_enabled("switch", "ada")
+    client.is_enabled("switch", "ada")
+    os._exit(0 if ["was closed" in text for text in warnings] == [True] else 1)
+assert os.wait()[1] == 0
+"""
+    run_python(node, body)
 
 
 @pytest.mark.parametrize("header", [None, "1"])

@@ -4,13 +4,10 @@ import { readFileSync } from 'node:fs';
 import { Client } from 'pennon';
 import { EdgeClient } from 'pennon/edge';
 import { PennonProvider } from 'pennon/openfeature';
+import { perform } from './reads.mjs';
 
 const [file, url, runtime] = process.argv.slice(2);
 const kit = JSON.parse(readFileSync(file, 'utf8'));
-const GETTERS = {
-  boolean: 'getBoolean', string: 'getString', integer: 'getBigInt', number: 'getNumber', json: 'getJson', details: 'details', record: 'recordExposure',
-};
-const RESOLVERS = { boolean: 'resolveBooleanEvaluation', string: 'resolveStringEvaluation', number: 'resolveNumberEvaluation' };
 
 async function open(name, warnings) {
   const options = { environment: 'production', logger: { warn: (text) => warnings.push(text) } };
@@ -20,23 +17,18 @@ async function open(name, warnings) {
   return client;
 }
 
-function perform(client, { flag, getter, key, attributes }) {
-  if (getter === 'all') return client.allFlags(key, attributes);
-  if (runtime !== 'provider' || !RESOLVERS[getter]) return client[GETTERS[getter]](flag, key, attributes);
-  return new PennonProvider(client)[RESOLVERS[getter]](flag, undefined, { targetingKey: key, ...attributes });
-}
-
 const warnings = [];
 for (const [n, { reads }] of kit.cases.entries()) {
   warnings.push([]);
   const client = await open(n, warnings[n]);
-  for (const read of reads) for (let i = 0; i < read.times; i++) await perform(client, read);
+  const provider = runtime === 'provider' ? new PennonProvider(client) : undefined;
+  for (const read of reads) for (let i = 0; i < read.times; i++) await perform(client, read, provider);
   await (runtime === 'edge' ? client.flush(60_000) : client.close());
 }
 
 const metadata = [];
 if (runtime === 'provider') {
   const client = await open('provider', []);
-  for (const read of kit.provider) metadata.push((await perform(client, { ...read, key: 'ada' })).flagMetadata);
+  for (const read of kit.provider) metadata.push((await perform(client, { ...read, key: 'ada' }, new PennonProvider(client))).flagMetadata);
 }
 console.log(JSON.stringify({ warnings, metadata }));

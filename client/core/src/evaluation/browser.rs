@@ -9,6 +9,7 @@ use crate::snapshot::held::Source;
 impl Page<'_> {
     /// As `Client::browser_flags`.
     pub fn browser_flags(&self, subject: &Subject, application: Option<&str>) -> String {
+        self.warn_if_stopped_and_stale();
         let Some(held) = self
             .held
             .filter(|held| held.visibility.is_some() || held.source == Source::Code)

@@ -13,6 +13,7 @@ use smol_str::SmolStr;
 use super::shortened;
 use super::table::Table;
 use crate::proposals::Proposals;
+use crate::stopped::{StopCause, StopWarning};
 
 const CAPACITY_MIN: usize = 1_024;
 /// The most flags that are warned about.
@@ -68,6 +69,7 @@ pub struct Counts {
     unknown: Table,
     /// The same before the first snapshot. It is separate, so that valid keys leave room for mistyped ones.
     not_ready: Table,
+    pub(crate) stop: StopWarning,
     bulk: AtomicU64,
     lost: AtomicU64,
     warned: Mutex<BTreeSet<Arc<str>>>,
@@ -78,6 +80,21 @@ impl Counts {
     /// Sets the function that logs a warning. It is called on the evaluating thread.
     pub fn warn_with(&self, warn: fn(&str)) {
         self.warn.get_or_init(|| warn);
+    }
+
+    /// Makes the next stale read warn that the client has stopped.
+    #[doc(hidden)]
+    pub fn mark_stopped(&self, cause: StopCause) {
+        self.stop.arm(cause);
+    }
+
+    /// For a read that is stale or has no snapshot. The limit on warnings about flags does not apply.
+    #[cold]
+    #[inline(never)]
+    pub(crate) fn warn_if_stopped(&self) {
+        if let Some((warning, warn)) = self.stop.take().zip(self.warn.get()) {
+            warn(warning);
+        }
     }
 
     /// `flag_hash` is that of `Snapshot::decide_for_counting`.
@@ -123,6 +140,7 @@ impl Counts {
     }
 
     pub(crate) fn read_without_snapshot(&self, flag: &str) {
+        self.warn_if_stopped();
         self.add_unknown(&self.not_ready, flag, ReadResult::Default);
     }
 

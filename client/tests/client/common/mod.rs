@@ -4,3 +4,4 @@
 
 pub mod net;
 pub mod states;
+pub mod warnings;

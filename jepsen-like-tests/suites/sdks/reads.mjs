@@ -1,0 +1,14 @@
+// The getters of the conformance kit.
+
+const GETTERS = {
+  boolean: 'getBoolean', string: 'getString', integer: 'getBigInt', number: 'getNumber', json: 'getJson', details: 'details', record: 'recordExposure',
+};
+const RESOLVERS = { boolean: 'resolveBooleanEvaluation', string: 'resolveStringEvaluation', number: 'resolveNumberEvaluation' };
+
+/** Makes one read, through the OpenFeature provider if there is one and it has this getter. */
+export function perform(flags, { flag, getter, key, attributes }, provider) {
+  if (getter === 'all') return flags.allFlags(key, attributes);
+  if (getter === 'browser') return flags.browserFlags(key, attributes);
+  if (!provider || !RESOLVERS[getter]) return flags[GETTERS[getter]](flag, key, attributes);
+  return provider[RESOLVERS[getter]](flag, undefined, { targetingKey: key, ...attributes });
+}
