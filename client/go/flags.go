@@ -148,7 +148,8 @@ func (f *Flags) AllFlags(subject Subject) map[string]Details {
 		if node.IsArchived() {
 			return
 		}
-		d := f.beforeDecision(held, node, now)
+		var d Details
+		f.beforeDecision(&d, held, node, now)
 		if d.Reason != ReasonStale {
 			decision, _ := node.Evaluate(eval.Subject(subject), f.shared.Env(held), nil)
 			d.describe(node, decision)
@@ -179,16 +180,11 @@ func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value
 	if f.shared.Proposals.Any() {
 		f.shared.Proposals.Read(flag, eval.Subject(subject), f.shared.Env(held))
 	}
-	if (f.shared.ChecksAge.Load() || node != nil && node.DefaultIfStale()) && !held.IsFresh(nowAtLatest()) {
-		f.shared.WarnIfClosed()
-		if f.isDefaultIfStale(node) {
-			f.countUndecided(flag, node, usage.Default)
+	switch { // This compiles to fewer instructions than one condition with ||.
+	case node == nil, node.DefaultIfStale(), f.shared.ChecksAge.Load():
+		if !f.isDecidable(flag, held, node) {
 			return Value{}
 		}
-	}
-	if node == nil {
-		f.countUndecided(flag, nil, usage.NotFound)
-		return Value{}
 	}
 	if decision, result := f.read(held, node, subject, recording{due: f.recordsDue}, fits); result == usage.Variant {
 		return Value{decision.Variant}
@@ -196,7 +192,24 @@ func (f *Flags) value(flag string, subject Subject, fits func(Value) bool) Value
 	return Value{}
 }
 
-func (f *Flags) details(flag string, subject Subject, record recording, fits func(Value) bool) Details {
+// isDecidable is false for a stale default or an unknown flag, and then counts the read.
+func (f *Flags) isDecidable(flag string, held *session.Held, node *eval.Node) bool {
+	checksAge := f.shared.ChecksAge.Load() || f.isDefaultIfStale(node)
+	if checksAge && !held.IsFresh(nowAtLatest()) {
+		f.shared.WarnIfClosed()
+		if f.isDefaultIfStale(node) {
+			f.countUndecided(flag, node, usage.Default)
+			return false
+		}
+	}
+	if node == nil {
+		f.countUndecided(flag, nil, usage.NotFound)
+		return false
+	}
+	return true
+}
+
+func (f *Flags) details(flag string, subject Subject, record recording, fits func(Value) bool) (d Details) {
 	held := f.held.Load()
 	if held == nil {
 		f.shared.WarnIfClosed()
@@ -207,7 +220,7 @@ func (f *Flags) details(flag string, subject Subject, record recording, fits fun
 	if f.shared.Proposals.Any() {
 		f.shared.Proposals.Read(flag, eval.Subject(subject), f.shared.Env(held))
 	}
-	d := f.beforeDecision(held, node, nowAtLatest())
+	f.beforeDecision(&d, held, node, nowAtLatest())
 	switch {
 	case d.Reason == ReasonStale:
 		f.countUndecided(flag, node, usage.Default)
@@ -227,20 +240,19 @@ func (f *Flags) isDefaultIfStale(node *eval.Node) bool {
 	return f.defaultIfStale || node != nil && node.DefaultIfStale()
 }
 
-// beforeDecision has the reason ReasonStale if the flag must not be evaluated.
-func (f *Flags) beforeDecision(held *session.Held, node *eval.Node, now time.Duration) (d Details) {
+// beforeDecision sets the reason ReasonStale if the flag must not be evaluated. It fills d in place to save a copy.
+func (f *Flags) beforeDecision(d *Details, held *session.Held, node *eval.Node, now time.Duration) {
 	d.Reason, d.Version, d.Fresh, d.Age = ReasonFlagNotFound, held.Version, held.IsFresh(now), ageOf(held, now)
 	if node != nil {
 		d.Enabled, d.ConfigVersion = node.IsEnabled(), node.ConfigVersion
 	}
 	if d.Fresh {
-		return d
+		return
 	}
 	f.shared.WarnIfClosed()
 	if f.isDefaultIfStale(node) {
 		d.Reason = ReasonStale
 	}
-	return d
 }
 
 func (f *Flags) countUndecided(flag string, node *eval.Node, result usage.Result) {

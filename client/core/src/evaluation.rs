@@ -422,20 +422,18 @@ impl<'a> Page<'a> {
             );
         }
         let snapshot = &held.snapshot;
-        (outcome.at, outcome.freshness) = held.judge_by(self.terms.clock); // I5
+        let warn = || counts.warn_if_stopped();
+        (outcome.at, outcome.freshness) = held.judge_noting_stale(self.terms.clock, warn); // I5
         let mut fault = FirstFault::default();
         let clock = || self.terms.clock.unix_ms();
         let supplied = self.supplied(held);
         let (decision, hash) =
             snapshot.decide_for_counting(flag, subject, supplied, &clock, &mut fault);
         outcome.decision = decision;
-        if outcome.freshness == Freshness::Stale {
-            counts.warn_if_stopped();
-            if self.gives_default(held, decision, outcome.freshness) {
-                outcome.reason = Reason::Stale;
-                counts.read(snapshot, flag, hash, decision, ReadResult::Default);
-                return (outcome, None);
-            }
+        if self.gives_default(held, decision, outcome.freshness) {
+            outcome.reason = Reason::Stale;
+            counts.read(snapshot, flag, hash, decision, ReadResult::Default);
+            return (outcome, None);
         }
         outcome.reason = Reason::Decided(decision.reason());
 
@@ -473,11 +471,19 @@ impl<'a> Page<'a> {
     }
 
     /// For a read of all flags, which may find none to decide.
+    #[inline]
     fn warn_if_stopped_and_stale(&self) {
-        let counts = self.terms.exposures.counts();
+        if self.terms.exposures.counts().stop.is_due() {
+            self.warn_if_stale();
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn warn_if_stale(&self) {
         let is_stale = |held: &Held| held.judge_by(self.terms.clock).1 == Freshness::Stale;
-        if counts.stop.is_due() && self.held.is_none_or(is_stale) {
-            counts.warn_if_stopped();
+        if self.held.is_none_or(is_stale) {
+            self.terms.exposures.counts().warn_if_stopped();
         }
     }
 

@@ -55,6 +55,7 @@ impl StopWarning {
             .compare_exchange(RUNNING, cause as u8, Relaxed, Relaxed);
     }
 
+    #[inline]
     pub(crate) fn is_due(&self) -> bool {
         !matches!(self.0.load(Relaxed), RUNNING | WARNED)
     }
