@@ -154,6 +154,12 @@ const TIME_OF_DAY: &[(&str, &str)] = &[
     ),
     ("node/cluster/src/clock.rs", "hands it in"),
     ("node/cluster/src/auth.rs", "expires tokens"),
+    ("node/server/src/http/framework/access.rs", "expires JWTs"),
+    (
+        "node/server/src/workloads/keys.rs",
+        "dates an issuer's keys",
+    ),
+    ("node/cluster/src/net/tls/authority.rs", "verifies a chain"),
     (
         "node/cli/src/commands/token.rs",
         "turns --expires into a time",
@@ -485,11 +491,12 @@ fn the_time_of_day_is_read_in_few_places_and_never_for_ages() {
 fn policies_are_read_as_documents_and_not_by_field_name() {
     let fields = "serve when weights rollout rules targets prerequisites included excluded \
                   bucket_by off_variant";
-    // The parser of drafts, the merge of files, four tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
+    // The parser of drafts, the two merges of files, four tests, and readers of LaunchDarkly's flags and of traces, whose fields have some of the same names.
     let exempt = [
         "node/analysis/src/report/journey.rs",
         "node/editing/src/edits/draft.rs",
         "node/editing/src/edits/files.rs",
+        "node/editing/src/edits/files/sync.rs",
         "node/editing/src/edits/journey/files.rs",
         "node/editing/src/edits/journey/movers.rs",
         "node/editing/src/edits/journey/movers/accuracy.rs",

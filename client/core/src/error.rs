@@ -302,7 +302,7 @@ impl Error {
     }
 
     pub fn task_ended() -> Error {
-        let why = "the client's background task ended; keep its tokio runtime alive, or create a new client";
+        let why = "the client was closed, or its background task or runtime has ended; create a new client";
         Error::new(Kind::Stopped, why.to_owned())
     }
 

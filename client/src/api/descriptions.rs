@@ -12,6 +12,8 @@ api_types! {
         compare_with?: String,
         /// Whether to add their recent reads. That asks every member, so it can take seconds.
         with_reads?: bool,
+        /// A value to look for in their targeting, such as a customer.
+        mentions?: String,
     }
 
     /// Descriptions, in the order of the request.
@@ -66,6 +68,8 @@ api_types! {
         differences: Vec<super::ObjectDiff>,
         /// With `with_reads`: its reads in each of the last 30 minutes, the oldest first.
         reads?: Vec<u64>,
+        /// With `mentions`: the rules, targets and segments that have the value, in words.
+        mentions?: Vec<String>,
     }
 
     /// Who gets a feature.

@@ -17,6 +17,12 @@ api_types! {
         severity: String [extend("enum" = ["good", "unknown", "warning", "bad"])],
         /// What was found.
         text: String,
+        /// The same in one sentence, without ids and commands.
+        summary?: String,
+        /// Who caused it, as in the history.
+        by?: String,
+        /// When, in RFC 3339.
+        at?: String,
         /// What to do about it.
         remedy?: String,
         /// The environment that it is about.

@@ -5,6 +5,8 @@ use serde_json::Value;
 api_types! {
     /// The subjects whose result a change alters. They are found with test subjects, so a group can be missing.
     struct Movers {
+        /// The whole change in a sentence or two. Omitted if it concerns no flag.
+        sentence?: String,
         /// Those with losses come first.
         flags: Vec<FlagMovers>,
         /// What was left out.
@@ -21,6 +23,10 @@ api_types! {
         if_enabled: bool,
         /// The same in words.
         title: String,
+        /// What happens, such as `Goes from 10% to 50% of users. Nobody loses it.`
+        sentence?: String,
+        /// False if the groups add nothing to the sentence.
+        needs_table?: bool,
         /// Losses come first. Empty if no change was found.
         groups: Vec<MovedGroup>,
         /// The new rules and targets that fail to reach some of their subjects.

@@ -11,12 +11,16 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{KillSwitch, LostKillSwitch, Obstacle, PendingChange};
+use pennon_raft_store::values::{
+    KillSwitch, LostKillSwitch, Obstacle, PendingChange, PendingState,
+};
 
 pub use self::webhooks::{webhook_problems, webhooks};
 use crate::kinds::KINDS;
 use crate::lapses;
 use crate::lint::{Objects, Write};
+use crate::present::flag::timestamp;
+use crate::present::title;
 use crate::present::words::counted;
 use crate::time::in_words;
 
@@ -195,6 +199,7 @@ pub fn releases(
         }
         let mut finding = severity.finding("releases", text).with_remedy(remedy);
         finding.pending = Some(key.to_string());
+        sum_up(&mut finding, view, change, obstacle);
         Some(finding)
     });
     let open = all
@@ -206,6 +211,42 @@ pub fn releases(
         "releases",
         format!("pending changes: {open} open, none stuck"),
     )
+}
+
+/// Adds what the console shows first: the flag, one sentence, who and when.
+fn sum_up(
+    finding: &mut Finding,
+    view: Option<&Machine>,
+    change: &PendingChange,
+    obstacle: Obstacle,
+) {
+    let objects = Vec::from_iter(change.objects());
+    if let [policy] = &objects[..]
+        && policy.stored_kind() == Kind::Policy
+    {
+        finding.flag = Some(policy.key().into());
+        finding.environment = policy.environment().map(ToString::to_string);
+    }
+    let what = match view {
+        _ if change.rollout.is_some() => "The rollout".into(),
+        Some(view) => format!("The change \"{}\"", title::short(view, change)),
+        None => "A pending change".into(),
+    };
+    let state = match obstacle {
+        Obstacle::Blind => "waits, because its guard has no data",
+        Obstacle::Held => "waits for its guard",
+        Obstacle::Suspended => "is suspended until someone resumes it",
+        Obstacle::Lapsed => "has lapsed, and will not go ahead",
+        _ if change.state == PendingState::Paused => "is overdue, and still paused",
+        _ => "is overdue, and still awaits approval",
+    };
+    finding.summary = Some(format!("{what} {state}."));
+    let mut events = change.timeline.iter();
+    let cause = events.rfind(|one| one.event == obstacle.as_str());
+    if let Some(event) = cause.or(change.timeline.first()) {
+        finding.by = Some(event.by.clone());
+        finding.at = Some(timestamp(event.at_ms).to_string());
+    }
 }
 
 /// A kill switch that a recovery has lost, unless its policy was written since.
@@ -232,6 +273,9 @@ pub fn lost_kill_switch(
     let mut finding = Severity::Warning.finding("recovery", text);
     finding.environment = Some(environment.clone());
     finding.flag = Some(flag.clone());
+    finding.summary = Some(format!(
+        "It was turned off before the recovery, and is {state} now."
+    ));
     Some(finding.with_remedy(format!(
         "Repeat it: pennon flag disable {flag} --env {environment}{hold} --reason TEXT"
     )))
@@ -278,6 +322,10 @@ pub fn restarting(
     });
     let mut finding = Severity::Warning.finding("restarts", text);
     finding.environment = Some(environment.to_string());
+    finding.summary = Some(format!(
+        "{service} keeps restarting after a change to what it reads."
+    ));
+    finding.at = Some(timestamp(since_ms).to_string());
     // One command cancels all steps of a rollout.
     let mut commands = BTreeSet::new();
     finding.changes = Some(

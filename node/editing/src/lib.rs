@@ -31,6 +31,7 @@ pub mod openfeature;
 pub mod placeholder;
 pub mod present;
 pub mod projects;
+mod reassignment;
 pub mod releases;
 pub mod restore;
 mod rollouts;

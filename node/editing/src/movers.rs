@@ -7,6 +7,8 @@ mod candidates;
 mod comparison;
 mod counts;
 mod example;
+mod growth;
+pub(crate) mod headline;
 mod input;
 mod lists;
 pub(crate) mod readers;
@@ -92,6 +94,10 @@ pub(crate) fn examine(
         } else {
             entry.title += &format!(", {condition}");
             entry.if_enabled = true;
+            headline::add(&mut entry, versions, is_new);
+            entry.sentence = entry
+                .sentence
+                .map(|effect| format!("Only {condition}: {effect}"));
             later = Some(entry);
         }
     }
@@ -103,6 +109,7 @@ pub(crate) fn examine(
         actual.notes.extend(needless_targeting(versions, key));
     }
     if !actual.groups.is_empty() || later.is_none() {
+        headline::add(&mut actual, versions, is_new);
         examined.entries.push(actual);
     }
     examined.entries.extend(later);

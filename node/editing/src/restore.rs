@@ -13,6 +13,7 @@ use pennon_raft_store::plan::{Operation, RequestedWrite, lifted};
 use pennon_raft_store::values::{AppliedFile, ExperimentConfig, PendingChange, Ramp, StoredValue};
 
 use crate::lint::Objects;
+use crate::present::status;
 use crate::rollouts;
 use crate::stored::{flag_of, used_by};
 
@@ -36,12 +37,13 @@ pub fn skip(
     } else {
         without_rollouts(view, wanted)
     };
-    for (policy, rollout, text) in stopped {
+    for (policy, rollout, text, status) in stopped {
         let key = format!(
             "{}-{}",
             policy.environment().map_or("", |key| key.as_str()),
             rollout.created()
         );
+        keep_guards(view, wanted, &policy, &rollout);
         if rollout.state.is_open() && rollout.started_rollout().is_some_and(Ramp::is_guarded) {
             let message = format!(
                 "skipped the {policy}: it would get a rule of rollout {key} that no guard watches; force the restore to accept that"
@@ -49,9 +51,10 @@ pub fn skip(
             skipped.insert(policy, Code::Rollout.warning(message));
             continue;
         }
-        keep_guards(view, wanted, &policy, &rollout);
-        let message =
-            format!("the {policy} is restored without rollout {key}, which has moved on or ended");
+        let message = format!(
+            "the {policy} is restored without rollout {key}, which has moved on or ended. \
+             Its status becomes: {status}"
+        );
         wanted.insert(policy.clone(), text);
         returned.insert(policy, Code::Rollout.warning(message));
     }
@@ -126,8 +129,11 @@ pub fn applied_files(
     writes.collect()
 }
 
-/// The policies that would get back the rule of a rollout, each with that rollout and its text without it.
-fn without_rollouts(view: &Machine, wanted: &Wanted) -> Vec<(ObjectId, PendingChange, Arc<str>)> {
+/// The policies that would get back the rule of a rollout, each with that rollout, and its text and status without it.
+fn without_rollouts(
+    view: &Machine,
+    wanted: &Wanted,
+) -> Vec<(ObjectId, PendingChange, Arc<str>, String)> {
     let policies = wanted
         .iter()
         .filter(|(object, text)| object.stored_kind() == Kind::Policy && text.contains("rollout-"));
@@ -143,6 +149,7 @@ fn without_rollouts(view: &Machine, wanted: &Wanted) -> Vec<(ObjectId, PendingCh
             object.clone(),
             rollout,
             policy.to_json_like(&written).to_string().into(),
+            status::of_policy(view, object, &flag, &policy).text,
         ))
     });
     found.collect()
@@ -189,7 +196,12 @@ fn keep_flag(view: &Machine, wanted: &mut Wanted, policy: &ObjectId) {
         };
         wanted.insert(object.clone(), found.value.clone());
         let needed = needs(&object, &found.value).into_iter();
-        unvisited.extend(needed.filter(|used| !wanted.contains_key(used)));
+        // An experiment's phases describe the splits of its policy, so the backup's would not fit.
+        unvisited.extend(
+            needed.filter(|used| {
+                used.stored_kind() == Kind::Experiment || !wanted.contains_key(used)
+            }),
+        );
     }
 }
 

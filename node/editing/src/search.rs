@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::edits::buckets::Layout;
 use crate::present::diff::{Outline, has_changes};
+use crate::present::{sentence, words};
 use crate::stored::{self, document};
 
 #[derive(Default)]
@@ -38,7 +39,9 @@ impl TargetingSearch {
                 objects.any(|object| *known.entry(object).or_insert_with_key(test))
             };
             self.mentions.as_ref().is_none_or(|text| {
-                any_object(&mut mentioning, &|object| mentions(view, object, text))
+                any_object(&mut mentioning, &|object| {
+                    !mentions(view, object, text).is_empty()
+                })
             }) && self.differs_from.as_ref().is_none_or(|other| {
                 any_object(&mut differing, &|object| differs(view, object, other))
             })
@@ -46,29 +49,52 @@ impl TargetingSearch {
     }
 }
 
+/// The targets, rules and segments of a policy that have a value, in words.
+pub fn places(view: &Machine, policy: &ObjectId, value: &str) -> Vec<String> {
+    let text = value.to_lowercase();
+    let segments = stored::segments_below(view, policy).into_iter();
+    let segments =
+        segments.filter_map(|key| Some(ObjectId::segment(policy.environment()?.clone(), key)));
+    let objects = [policy.clone()].into_iter().chain(segments);
+    objects
+        .flat_map(|object| mentions(view, &object, &text))
+        .collect()
+}
+
 /// A rule's value may contain the text, as a domain contains a customer's name. A subject key must equal it.
-fn mentions(view: &Machine, object: &ObjectId, text: &str) -> bool {
-    let is_key = |key: &String| key.to_lowercase() == text;
+fn mentions(view: &Machine, object: &ObjectId, text: &str) -> Vec<String> {
+    let has_key = |keys: &[String]| keys.iter().any(|key| key.to_lowercase() == text);
     let is_in = |clause: &Clause| {
         clause.values.iter().any(|value| match value.as_str() {
             Some(value) => value.to_lowercase().contains(text),
             None => text.parse().ok().as_ref() == Some(value),
         })
     };
-    match object.stored_kind() {
-        Kind::Policy => document(view, object).is_some_and(|policy: Policy| {
-            policy.rules.iter().flat_map(|rule| &rule.when).any(is_in)
-                || policy
-                    .targets
-                    .iter()
-                    .flat_map(|target| &target.subjects)
-                    .any(is_key)
-        }),
-        _ => document(view, object).is_some_and(|segment: Segment| {
-            segment.rules.iter().flat_map(|rule| &rule.when).any(is_in)
-                || segment.included.iter().chain(&segment.excluded).any(is_key)
-        }),
+    let mut found = Vec::new();
+    if object.stored_kind() == Kind::Policy {
+        let Some(policy) = document(view, object) else {
+            return found;
+        };
+        let policy = words::labelled(stored::flag_of(view, object).as_ref(), policy);
+        let targets = policy.targets.iter().filter(|one| has_key(&one.subjects));
+        found.extend(targets.map(|one| format!("targeted with {}", words::name(&one.variant))));
+        for (number, rule) in (1..).zip(&policy.rules) {
+            if rule.when.iter().any(is_in) {
+                let (condition, served) = (sentence::of(&rule.when), words::serve(&rule.serve));
+                found.push(format!("rule {number} ({condition}) serves {served}"));
+            }
+        }
+    } else if let Some(segment) = document::<Segment>(view, object) {
+        let key = object.key();
+        found.extend(has_key(&segment.included).then(|| format!("included in segment {key}")));
+        found.extend(has_key(&segment.excluded).then(|| format!("excluded from segment {key}")));
+        let rules = segment
+            .rules
+            .iter()
+            .filter(|rule| rule.when.iter().any(is_in));
+        found.extend(rules.map(|rule| format!("segment {key} ({})", sentence::of(&rule.when))));
     }
+    found
 }
 
 fn differs(view: &Machine, object: &ObjectId, other: &EnvironmentKey) -> bool {

@@ -25,8 +25,25 @@ const GROUPS: [(&str, &str); 7] = [
     ),
 ];
 
-/// clap has no headings for commands, so the list is a part of the template.
+const FLAG_GROUPS: [(&str, &str); 4] = [
+    (
+        "Daily work",
+        "list get create enable disable rollout target require",
+    ),
+    ("Across environments", "compare promote"),
+    ("History", "history diff undo"),
+    ("Upkeep", "edit duplicate usage cleanup archive delete"),
+];
+
 pub(super) fn grouped(command: Command) -> Command {
+    let command = command.mut_subcommand("flag", |flag| {
+        with_headings(flag, &FLAG_GROUPS, "Global options")
+    });
+    with_headings(command, &GROUPS, "Options")
+}
+
+/// clap has no headings for commands, so the list is a part of the template.
+fn with_headings(command: Command, groups: &[(&str, &str)], options_heading: &str) -> Command {
     let bold = *command.get_styles().get_header();
     let mut rest = Vec::from_iter(command.get_subcommands().filter(|one| !one.is_hide_set()));
     let mut list = String::new();
@@ -34,7 +51,7 @@ pub(super) fn grouped(command: Command) -> Command {
         let about = one.get_about().cloned().unwrap_or_default();
         format!("  {:<12} {about}\n", one.get_name())
     };
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups {
         list += &format!("\n{bold}{heading}:{bold:#}\n");
         for name in names.split(' ') {
             list.extend(rest.extract_if(.., |one| one.get_name() == name).map(line));
@@ -44,7 +61,9 @@ pub(super) fn grouped(command: Command) -> Command {
     list.extend(rest.into_iter().map(line));
     let head = "{about}\n\n{usage-heading} {usage}";
     let options = "{options}{after-help}";
-    command.help_template(format!("{head}\n{list}\n{bold}Options:{bold:#}\n{options}"))
+    command.help_template(format!(
+        "{head}\n{list}\n{bold}{options_heading}:{bold:#}\n{options}"
+    ))
 }
 
 /// Each line of the file, and for a `put` also the `delete` and `undo` of its object.

@@ -27,7 +27,7 @@ use pennon_cli::commands::{
 };
 use pennon_cli::failure::{Exit, Failure};
 use pennon_cli::remote::connection::ConnectionArgs;
-use pennon_cli::remote::{hints, options};
+use pennon_cli::remote::{hints, options, scope};
 use pennon_raft_store::level::FEATURE_LEVEL;
 
 use crate::cli::commands::{backup, completions, dev, init, recover, relay, schema, serve, tls};
@@ -226,6 +226,7 @@ pub fn main() -> ExitCode {
     };
     let terminal = cli.connection.terminal();
     warn_of_client_options_of_dev(&matches, &cli);
+    scope::of_command(&terminal, &matches);
     match catch_unwind(AssertUnwindSafe(|| run(cli, &matches))) {
         Ok(Ok(())) => {
             logging::finish(|| ());

@@ -455,7 +455,22 @@ fn restore_warns(node: &Single, lines: &[&str], warning: &str) {
 #[test]
 fn a_restore_skips_a_policy_that_would_get_an_unguarded_rule() {
     let advance = ["rollout advance f -e a"];
-    restore_warns(&rolling(), &advance, "skipped the policy f in a");
+    let node = node();
+    node.run("rollout start f -e a --steps 40,60,100 --every 1h --guard m")
+        .exits(0);
+    crate::support::eventually("the first step", || {
+        (served(&node, "-e a") > 0).then_some(())
+    });
+    restore_warns(&node, &advance, "skipped the policy f in a");
+    // Otherwise the guard would compare the second step's subjects with the first step's split.
+    let guards = node.run("experiment list -e a -o json").json();
+    assert_eq!(
+        guards["items"][0]["value"]["phases"]
+            .as_array()
+            .unwrap()
+            .len(),
+        2
+    );
 }
 
 #[test]
@@ -466,7 +481,7 @@ fn a_restore_brings_back_a_policy_without_its_cancelled_rollout() {
         "flag rollout f -e a on=100",
         "flag enable f -e a",
     ];
-    restore_warns(&node, &later, "is restored without rollout");
+    restore_warns(&node, &later, "has moved on or ended. Its status becomes: ");
     assert_eq!(served(&node, "-e a"), 0);
     node.run("experiment list -e a").prints("ended");
 }

@@ -132,3 +132,53 @@ fn an_error_names_the_option_and_the_nearest_name() {
         node.run(line).complains(text);
     }
 }
+
+#[test]
+fn a_search_says_where_it_found_the_value() {
+    let node = node();
+    node.run("flag target mail u1 --serve off -e b").exits(0);
+    node.run("flag list --mentions u1")
+        .prints("b: targeted with false")
+        .prints("a: included in segment beta");
+    node.run("flag list --mentions acme -e a")
+        .prints("rule 1 (email ends with @acme.com) serves true");
+}
+
+#[test]
+fn a_command_says_what_it_covers_beside_the_variable() {
+    let node = node();
+    let variables = [("PENNON_URL", node.url.as_str()), ("PENNON_ENV", "b")];
+    let run =
+        |line: &str| crate::support::run(&Vec::from_iter(line.split(' ')), &variables).exits(0);
+    run("flag list --mentions u1").complains("this covers only b, which PENNON_ENV names");
+    let other = "note: this changes a, although PENNON_ENV is b\n";
+    let before = node.run("policy get shop -e a -o json").json()["version"].to_string();
+    for line in [
+        "flag rollout shop on=50 -e a",
+        &format!("flag undo shop --to {before}"),
+        "flag disable shop -e a",
+    ] {
+        let said = run(line);
+        assert!(said.err.starts_with(other), "{line}: {}", said.err);
+        assert_eq!(said.err.matches(other).count(), 1);
+    }
+    for line in [
+        "flag enable mail",
+        "flag list -e a",
+        "flag enable shop -e a -o json",
+    ] {
+        assert!(!run(line).err.contains("PENNON_ENV"), "{line}");
+    }
+}
+
+#[test]
+fn a_condition_can_be_typed_as_a_review_prints_it() {
+    let node = node();
+    let add = |when| node.run_with("rule add mail -e a --serve on --when", &[when]);
+    add("plan is not pro or team").exits(0);
+    node.run("rule list mail -e a")
+        .prints(r#"plan not in "pro", "team""#);
+    add("country is DE, AT or 4 more")
+        .exits(2)
+        .complains("a review has shortened this list");
+}

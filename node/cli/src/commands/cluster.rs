@@ -347,7 +347,9 @@ fn upgrade(cluster: &Cluster) -> Option<String> {
     let under_way = (1..cluster.members.len()).contains(&behind.len());
     let behind = behind.join(", ");
     under_way.then(|| {
-        format!("feature level {level}: new features are unavailable until {behind} is upgraded\n")
+        // A member that is down cannot say whether it holds the level.
+        let until = format!("until {behind} is upgraded and does not hold the level");
+        format!("feature level {level}: new features are unavailable {until}\n")
     })
 }
 

@@ -138,11 +138,9 @@ pub(super) async fn list(
     let mut found = Vec::from_iter(found);
     found.sort_by_key(|(_, change)| planned_ms(change).unwrap_or_else(|| title::time_ms(change)));
     let rows = found.into_iter().map(|(object, change)| {
-        let author = change
-            .authors
-            .last()
-            .map(|author| author.actor.clone())
-            .unwrap_or_default();
+        let mut authors = Vec::from_iter(change.authors.iter().map(|one| one.actor.as_str()));
+        authors.dedup();
+        let author = authors.join(", ");
         let title = titles
             .remove(&object.key)
             .unwrap_or_else(|| title::pending_with_flag(None, change));
@@ -189,6 +187,7 @@ pub(super) async fn show(asking: &Asking, id: &str) -> Result<Version, Failure> 
         terminal.line(shown(&text))?;
     }
     terminal.line("")?;
+    crate::output::review::print_sentence(terminal, review.movers.as_ref())?;
     review
         .diffs
         .iter()

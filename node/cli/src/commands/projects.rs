@@ -148,10 +148,11 @@ impl ListCommand {
             env = all.items.first().map(|one| one.key.clone());
         }
         let columns: &[Column<'_>] = match (&env, &self.env, self.long) {
+            (None, ..) if self.mentions.is_some() => &[FLAG],
             (None, ..) => &[FLAG, PROJECT, OWNER, TYPE, VERSION, DESCRIPTION],
             (_, None, _) => &[FLAG, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
             (.., true) => &[FLAG, STATUS, PROJECT, OWNER, REMOVE_BY, CREATED, BY],
-            _ if self.differs_from.is_some() => &[FLAG, STATUS],
+            _ if is_search => &[FLAG, STATUS],
             (.., false) => &[FLAG, STATUS, TYPE, PROJECT, OWNER, ACTIVITY],
         };
         let mut listing = Listing::default();
@@ -165,6 +166,17 @@ impl ListCommand {
             }
             let wanted = found.iter().map(|(_, item)| *item);
             let flags = lists::describe(asking, env.as_deref(), wanted.clone()).await?;
+            let places = match self
+                .mentions
+                .as_ref()
+                .filter(|_| asking.terminal.is_table())
+            {
+                Some(value) => {
+                    let keys = Vec::from_iter(wanted.clone().map(|item| item.key.clone()));
+                    Some(describe::mentions(asking, self.env.as_deref(), &keys, value).await?)
+                }
+                None => None,
+            };
             let compared = lists::describe(asking, self.differs_from.as_deref(), wanted).await?;
             let sent = (!asking.terminal.is_table()).then(|| listing.open(&page));
             let sent = sent.transpose()?;
@@ -175,10 +187,13 @@ impl ListCommand {
                         && self.state.as_ref() != flag.map(|one| &one.state) => {}
                     (None, _) => {
                         let other = compared.get(&item.key).map(lists::status);
+                        let place = places
+                            .as_ref()
+                            .map(|all| known(all.get(&item.key).map(|own| own.join("; "))));
                         let row = lists::row(columns, item, flag)?;
-                        listing
-                            .rows
-                            .extend(row.map(|own| own.into_iter().chain(other).collect()));
+                        listing.rows.extend(
+                            row.map(|own| own.into_iter().chain(other).chain(place).collect()),
+                        );
                     }
                     (Some(_), Some(flag)) if self.long => listing.items.push(json!(flag).into()),
                     (Some(sent), None) => listing.items.push(sent[at].clone()),
@@ -201,7 +216,8 @@ impl ListCommand {
             columns
                 .iter()
                 .map(|column| column.0)
-                .chain(other.as_deref()),
+                .chain(other.as_deref())
+                .chain(self.mentions.as_ref().map(|_| "WHERE")),
         )
     }
 }

@@ -1,4 +1,4 @@
-//! A local time, such as 14:05, in an option that looks back.
+//! A local time, such as 14:05, in an option that looks back or ahead.
 
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
@@ -7,8 +7,9 @@ use jiff::{ToSpan, Zoned};
 /// A time of day, with what the user said about its day.
 #[derive(Clone, Copy)]
 pub(super) enum LocalTime {
-    Latest(Time),
-    Yesterday(Time),
+    Nearest(Time),
+    /// So many days from today.
+    InDays(i64, Time),
     On(Date, Time),
 }
 
@@ -22,25 +23,40 @@ impl LocalTime {
             .iter()
             .find_map(|format| Time::strptime(format, clock).ok())?;
         match day {
-            "" => Some(Self::Latest(clock)),
-            "yesterday" => Some(Self::Yesterday(clock)),
+            "" => Some(Self::Nearest(clock)),
+            "yesterday" => Some(Self::InDays(-1, clock)),
+            "tomorrow" => Some(Self::InDays(1, clock)),
             date => Some(Self::On(date.parse().ok()?, clock)),
         }
     }
 
-    /// When the clock last showed this time. On the day of a clock change, it can do so twice or never.
+    /// When the clock last showed this time.
     pub(super) fn latest(self, now: &Zoned) -> Option<Zoned> {
-        let (last_day, day_count, clock) = match self {
-            Self::Latest(clock) => (now.date(), 3, clock),
-            Self::Yesterday(clock) => (now.date().yesterday().ok()?, 1, clock),
+        self.around(now)?.into_iter().rfind(|time| time <= now)
+    }
+
+    /// When it will next show it.
+    pub(super) fn next(self, now: &Zoned) -> Option<Zoned> {
+        self.around(now)?.into_iter().find(|time| time > now)
+    }
+
+    /// Its occurrences, in order. On the day of a clock change, there can be two or none.
+    fn around(self, now: &Zoned) -> Option<Vec<Zoned>> {
+        let day = |count: i64| now.date().checked_add(count.days()).ok();
+        let (first_day, day_count, clock) = match self {
+            Self::Nearest(clock) => (day(-2)?, 5, clock),
+            Self::InDays(count, clock) => (day(count)?, 1, clock),
             Self::On(date, clock) => (date, 1, clock),
         };
-        let days = last_day.series((-1).days()).take(day_count);
+        let days = first_day.series(1.days()).take(day_count);
         let candidates = days.map(|day| now.time_zone().to_ambiguous_zoned(day.to_datetime(clock)));
-        let mut times = candidates
-            .flat_map(|time| [time.clone().later(), time.earlier()])
-            .flatten();
-        times.find(|time| time <= now && time.time() == clock)
+        let times = candidates.flat_map(|time| [time.clone().earlier(), time.later()]);
+        Some(
+            times
+                .flatten()
+                .filter(|time| time.time() == clock)
+                .collect(),
+        )
     }
 }
 
@@ -78,6 +94,30 @@ fn a_time_of_day_is_its_latest_occurrence() {
                 .unwrap()
                 .timestamp(),
             expected.parse().unwrap()
+        );
+    }
+}
+
+#[test]
+fn a_planned_time_of_day_is_its_next_occurrence() {
+    let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+    for (text, now, expected) in [
+        ("14:05", "2026-07-02T12:04Z", Some("2026-07-02T12:05Z")),
+        ("14:05", "2026-07-02T12:05Z", Some("2026-07-03T12:05Z")),
+        (
+            "tomorrow 9:00",
+            "2026-07-02T05:00Z",
+            Some("2026-07-03T07:00Z"),
+        ),
+        ("2:30", "2026-10-25T00:00Z", Some("2026-10-25T00:30Z")),
+        ("02:30", "2026-03-28T09:00Z", Some("2026-03-30T00:30Z")),
+        ("2026-01-02 14:05", "2026-07-02T12:06Z", None),
+    ] {
+        let now = Zoned::new(now.parse().unwrap(), berlin.clone());
+        let next = LocalTime::parse(text).unwrap().next(&now);
+        assert_eq!(
+            next.map(|time| time.timestamp()),
+            expected.map(|time| time.parse().unwrap())
         );
     }
 }

@@ -53,7 +53,7 @@ impl InputArgs {
 
 /// Reads a time as RFC 3339. A bare duration is one from now.
 pub(crate) fn future_time(text: &str) -> Result<String, String> {
-    time::parse(text, Timestamp::now(), Direction::Future).map(|time| time.to_string())
+    moment(text, Direction::Future)
 }
 
 /// Reads a time as RFC 3339. A bare duration is one before now, and a number stays as it is.
@@ -66,17 +66,27 @@ pub(crate) fn past_time(text: &str) -> Result<String, String> {
 
 /// The same where a number could be mistaken for a version.
 pub(crate) fn past_moment(text: &str) -> Result<String, String> {
+    moment(text, Direction::Past)
+}
+
+fn moment(text: &str, direction: Direction) -> Result<String, String> {
     let Some(local) = LocalTime::parse(text) else {
-        let time = time::parse(text, Timestamp::now(), Direction::Past);
+        let time = time::parse(text, Timestamp::now(), direction);
         return time
             .map(|time| time.to_string())
             .map_err(|why| format!("{why}, or a local time, such as 14:05"));
     };
     let zone = local_time::zone()
         .ok_or("cannot find the local time zone; set TZ, or give a time with its zone")?;
-    let time = local
-        .latest(&Timestamp::now().to_zoned(zone))
-        .ok_or("this local time has not occurred")?;
+    let now = Timestamp::now().to_zoned(zone);
+    let time = match direction {
+        Direction::Past => local
+            .latest(&now)
+            .ok_or("this local time has not occurred")?,
+        Direction::Future => local
+            .next(&now)
+            .ok_or("this local time has passed, or does not exist")?,
+    };
     Terminal::aside().note(format!(
         "note: {} is {}",
         text.trim(),

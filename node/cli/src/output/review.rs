@@ -10,6 +10,7 @@ use super::warnings;
 use crate::failure::Failure;
 
 pub(crate) fn print(terminal: &Terminal, preview: &Preview) -> Result<(), Failure> {
+    print_sentence(terminal, preview.movers.as_ref())?;
     if let Some(summary) = &preview.summary {
         terminal.line(shown(summary))?;
     }
@@ -32,6 +33,14 @@ pub(crate) fn print_aside(preview: &Preview) -> Result<(), Failure> {
     print(&Terminal::aside(), &preview)
 }
 
+pub(crate) fn print_sentence(terminal: &Terminal, movers: Option<&Movers>) -> Result<(), Failure> {
+    match movers.and_then(|movers| movers.sentence.as_ref()) {
+        Some(text) => terminal.line(terminal.paint(terminal.wrap(&shown(text)), Paint::Bold)),
+        None => Ok(()),
+    }
+}
+
+/// What follows [`print_sentence`] and the differences.
 pub(crate) fn print_effects(
     terminal: &Terminal,
     movers: Option<&Movers>,
@@ -40,8 +49,13 @@ pub(crate) fn print_effects(
     let print = |text: &str| terminal.line(terminal.wrap(&shown(text)));
     if let Some(movers) = movers {
         for flag in &movers.flags {
+            let mut lines = lines(flag, terminal.width());
+            lines.retain(|line| Some(line) != movers.sentence.as_ref());
+            if lines.is_empty() && movers.sentence.is_some() && movers.sentence == flag.sentence {
+                continue;
+            }
             terminal.line(terminal.paint(shown(&flag.title), Paint::Bold))?;
-            for line in lines(flag, terminal.width()) {
+            for line in lines {
                 // A command that is wrapped cannot be pasted.
                 match line.contains(": pennon ") {
                     true => terminal.line(shown(&format!("  {line}")))?,

@@ -36,6 +36,39 @@ pub(crate) async fn flags(
     Ok(all)
 }
 
+/// By flag, where its targeting has a value. Without an environment, each place begins with its own.
+pub(crate) async fn mentions(
+    asking: &Asking,
+    environment: Option<&str>,
+    keys: &[String],
+    value: &str,
+) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+    let environments = match environment {
+        Some(only) => vec![only.to_owned()],
+        None => {
+            let all = asking.list(Kind::Environment, None).await?;
+            all.items.iter().map(|one| one.key.clone()).collect()
+        }
+    };
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for name in &environments {
+        let prefix = environment.map_or(format!("{name}: "), |_| String::new());
+        for some in keys.chunks(DescribeRequest::FLAGS_MAX) {
+            let some = build!(DescribeRequest {
+                flags: some.to_vec(),
+                mentions: Some(value.into())
+            });
+            // A node of 0.6.0 refuses the field, and the list works as it did: its places are unknown.
+            for flag in request(asking, name, &some).await.unwrap_or_default() {
+                let places = flag.mentions.into_iter().flatten();
+                let places = places.map(|place| format!("{prefix}{place}"));
+                found.entry(flag.key).or_default().extend(places);
+            }
+        }
+    }
+    Ok(found)
+}
+
 /// One flag with its rules. An unknown flag has none.
 pub(crate) async fn rules(
     asking: &Asking,

@@ -7,4 +7,5 @@ pub mod documents;
 mod freshest;
 pub mod hints;
 pub mod options;
+pub mod scope;
 pub(crate) mod upgrade;

@@ -7,8 +7,9 @@ use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Machine;
 
 use super::note;
-use super::percentages::{Split, moved_percent};
+use super::percentages::Split;
 use crate::lint;
+use crate::reassignment::moved_percent;
 use crate::splits::plain_rules;
 
 /// The index of a rule, or `None` for the default.

@@ -8,11 +8,11 @@ use pennon_evaluator::{Code, EnvironmentKey, StateKey, StateKind, Subject};
 use pennon_raft_store::command::{CompiledChange, ObjectId};
 use pennon_raft_store::machine::Machine;
 
-use super::percentages::moved_percent;
 use super::review::Editor;
 use crate::movers::{self, Versions};
 use crate::present::words::{self, condition, rounded};
 use crate::present::{self, status};
+use crate::reassignment::moved_percent;
 use crate::stored::{document, flag_of};
 
 const EFFECTS_MAX: usize = 20;
@@ -98,7 +98,9 @@ impl Editor {
                 abridged += usize::from(found.is_abridged);
                 entries = found.entries;
                 warnings.extend(found.warnings);
-                entries[0].notes.extend(status_change(views, &policy));
+                if entries[0].needs_table == Some(true) {
+                    entries[0].notes.extend(status_change(views, &policy));
+                }
                 adapt(&policy, &mut entries[0]);
             }
             if at < EFFECTS_MAX {
@@ -268,6 +270,8 @@ pub(crate) fn arrange(movers: &mut Movers) {
             is_only_added,
         )
     });
+    // Before the list is cut, so that it covers all flags.
+    movers.sentence = movers::headline::of_all(movers);
     let moving = movers.flags.partition_point(has_news);
     let lists = [
         (moving + UNCHANGED_MAX, "no change found"),

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::document::{Flag, Rollout, Serve};
-use pennon_evaluator::ranges::{Ranges, gcd, moved, rebalanced, rebalanced_in_proportion};
+use pennon_evaluator::ranges::{Ranges, gcd, rebalanced, rebalanced_in_proportion};
 use pennon_evaluator::{SUBJECT_KEY, WEIGHT_SUM_MAX};
 
 use super::{EditError, invalid};
 use crate::present::words::{meant, rounded};
+use crate::reassignment::{scaled, total};
 
 /// Percentages are exact to three decimals.
 const PARTS: u64 = 100_000;
@@ -43,36 +44,6 @@ pub(super) fn rest_variant<'a>(serve: &'a Serve, flag: &'a Flag) -> &'a str {
     let fallback = serve.rollout().and_then(|one| one.if_missing.as_deref());
     let fallback = fallback.filter(|name| served.contains_key(name));
     serve.variant().or(fallback).unwrap_or(off)
-}
-
-fn total(ranges: &Ranges<'_>) -> u64 {
-    ranges.iter().map(|range| range.1).sum()
-}
-
-fn scaled<'a>(ranges: &Ranges<'a>, factor: u64) -> Ranges<'a> {
-    ranges
-        .iter()
-        .map(|(variant, length)| (*variant, length * factor))
-        .collect()
-}
-
-/// The percentage of subjects whose variant differs between two valid serves.
-pub(super) fn moved_percent(before: &Serve, after: &Serve, flag_salt: &str) -> f64 {
-    let [was, is] = [before, after].map(|serve| {
-        serve
-            .rollout()
-            .map(|one| one.bucketing.clone())
-            .unwrap_or_default()
-    });
-    let [old, new] = [before, after].map(Serve::ranges);
-    let [a, b] = [&old, &new].map(total);
-    if was.hashes_like(&is, flag_salt) && (a == b || !was.has_fixed_total()) {
-        return moved(&scaled(&old, b), &scaled(&new, a)) as f64 * 100.0 / (a * b) as f64;
-    }
-    // The two assignments are independent, so a subject keeps its variant by chance.
-    let new = after.percentages();
-    let kept = |(variant, share): (&str, f64)| share * new.get(variant).unwrap_or(&0.0) / 100.0;
-    100.0 - before.percentages().into_iter().map(kept).sum::<f64>()
 }
 
 impl Split {
@@ -266,6 +237,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
+    use crate::reassignment::moved_percent;
 
     fn roll(serve: &Serve, given: &Value) -> Result<Serve, EditError> {
         let flag =

@@ -138,6 +138,11 @@ impl Readers {
             title: format!("{} in {places}", first.key()),
             groups: vec![group(&versions, first.key(), self)]
         });
+        let which = match flags.len() {
+            1 => "It is".into(),
+            count => format!("{count} flags are"),
+        };
+        entry.sentence = Some(format!("{which} {}.", entry.groups[0].change));
         if flags.len() > 1 {
             entry.title = format!("{} flags in {places}", flags.len());
             entry.notes.push(words::some_of(&flags, FLAGS_MAX));

@@ -15,6 +15,7 @@ use crate::present::words;
 /// More are shown only if they go in another direction.
 const ROWS_MAX: usize = 8;
 const DIRECTIONS_MAX: usize = 30;
+pub(super) const TARGET: &str = "individual target";
 const SAMPLE_SIZES: [u64; 2] = [200, 4_000];
 
 /// In the order in which they are shown.
@@ -102,7 +103,7 @@ fn row<'a>(
         share: size.text,
         was: place(comparison, 0, &group[0]),
         now: place(comparison, 1, &group[1]),
-        example: example_in_words(comparison, group, example),
+        example: example_in_words(example),
         subject: example.subject.request()
     })
 }
@@ -228,7 +229,7 @@ pub(super) fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_
             let flags = Vec::from_iter(policy.prerequisites.iter().map(|one| one.flag.as_str()));
             format!("prerequisite {} not met", flags.join(" or "))
         }
-        Place::Target => "individual target".into(),
+        Place::Target => TARGET.into(),
         Place::Rule(index) => crate::present::sentence::audience(&policy.rules[index], index),
         Place::Default => "default".into(),
     };
@@ -241,16 +242,9 @@ pub(super) fn place(comparison: &Comparison<'_>, side: usize, served: &Served<'_
     }
 }
 
-pub(super) fn example_in_words(
-    comparison: &Comparison<'_>,
-    group: &Group<'_>,
-    Example { subject, lacking }: &Example<'_>,
-) -> String {
-    let is_split = |side: usize| comparison.split(side, group[side].place).is_some();
-    let needs_key = subject.attributes.contains_key(SUBJECT_KEY)
-        || comparison.has_indirect_split()
-        || is_split(0)
-        || is_split(1);
+pub(super) fn example_in_words(Example { subject, lacking }: &Example<'_>) -> String {
+    // Any other key is invented, and only puts the subject into a bucket.
+    let needs_key = subject.attributes.contains_key(SUBJECT_KEY);
     let key = needs_key.then(|| ("key", Value::from(subject.key())));
     let pairs = key
         .into_iter()

@@ -173,7 +173,7 @@ impl Examined {
                 share: size.text,
                 by: rows::place(&comparison, 0, &group[0]),
                 subject: example.subject.request(),
-                example: rows::example_in_words(&comparison, &group, &example)
+                example: rows::example_in_words(&example)
             }));
         }
         let in_environment = |command| format!("{command} --env {}", versions.environment);

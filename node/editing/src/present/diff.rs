@@ -1,5 +1,6 @@
 //! The differences between two values of an object, as lines that start with `+`, `-` or a space.
 
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use foldhash::HashSet;
@@ -31,6 +32,8 @@ pub(crate) struct Outline {
     subjects: Vec<(String, Vec<String>)>,
     /// The clauses of each rule, with the index of its line.
     rules: Vec<(usize, Vec<Clause>)>,
+    /// The salts of a policy, each with the conditions of the rules that use it. The default has none.
+    salts: BTreeMap<String, Vec<Vec<Clause>>>,
 }
 
 /// The diff of an object. Null is an absent one.
@@ -116,6 +119,16 @@ impl From<Policy> for Outline {
             let variants = names(&one.variants);
             lines.push(format!("Prerequisite: {} is {not}{variants}", one.flag));
         }
+        let mut salts = BTreeMap::<_, Vec<_>>::new();
+        let serves = policy
+            .rules
+            .iter()
+            .map(|rule| (&rule.when[..], &rule.serve));
+        for (when, serve) in serves.chain([(&[][..], &policy.default)]) {
+            if let Some(salt) = serve.rollout().and_then(|one| one.bucketing.salt.clone()) {
+                salts.entry(salt).or_default().push(when.to_vec());
+            }
+        }
         let mut rules = Vec::new();
         for rule in policy.rules {
             let id = rule.id.as_deref().map(|id| format!(" {}", name(id)));
@@ -145,6 +158,7 @@ impl From<Policy> for Outline {
             lines,
             subjects: subjects.collect(),
             rules,
+            salts,
         }
     }
 }
@@ -168,6 +182,7 @@ impl From<Segment> for Outline {
                 ("Included".into(), segment.included),
                 ("Excluded".into(), segment.excluded),
             ],
+            salts: BTreeMap::new(),
         }
     }
 }
@@ -286,6 +301,16 @@ impl Outline {
                 .map(|(at, when)| (side.lines[*at].as_str(), &when[..]))
         });
         let mut shown = lists::shorten(lines, &rules.collect());
+        // A salt means nothing to a reader until it changes.
+        shown.retain(|line| !line.starts_with("  salt: "));
+        for (salt, uses) in &self.salts {
+            if after.salts.get(salt) == Some(uses) {
+                let text = format!(" (salt {})", name(salt));
+                shown
+                    .iter_mut()
+                    .for_each(|line| *line = line.replace(&text, ""));
+            }
+        }
         shown.extend(self.subject_lines(after, '-'));
         shown.extend(after.subject_lines(self, '+'));
         shown

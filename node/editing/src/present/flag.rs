@@ -118,7 +118,7 @@ fn dependents(view: &Machine, caller: &Caller, policy: &ObjectId) -> Vec<String>
         .collect()
 }
 
-fn timestamp(ms: u64) -> jiff::Timestamp {
+pub(crate) fn timestamp(ms: u64) -> jiff::Timestamp {
     jiff::Timestamp::from_millisecond(ms as i64).unwrap_or(jiff::Timestamp::MAX)
 }
 
@@ -148,9 +148,18 @@ fn activity(
         .at_ms
         .filter(|_| change.started_rollout().is_none())
         .map(timestamp);
-    let when = at.map_or(String::new(), |time| {
-        format!(" at {}", time.strftime("%Y-%m-%d %H:%MZ"))
-    });
+    let in_words = |time: jiff::Timestamp| time.strftime("%Y-%m-%d %H:%MZ").to_string();
+    let steps_on = change.started_rollout().is_some()
+        && change.state == PendingState::Active
+        && obstacle.is_none()
+        && change.held.is_none()
+        && !change.is_at_canary()
+        && !change.is_at_last_step();
+    let when = match at {
+        Some(time) => format!(" at {}", in_words(time)),
+        None if steps_on => format!(", next step at {}", in_words(timestamp(change.due_ms))),
+        None => String::new(),
+    };
     let title = progress(flag, change, &title::short(view, change));
     build!(FlagActivity {
         text: format!("{title}{when}{overdue}"),

@@ -7,7 +7,7 @@ mod lists;
 pub mod movers;
 pub mod results;
 pub mod results_csv;
-pub(crate) mod sentence;
+pub mod sentence;
 pub(crate) mod status;
 pub mod title;
 pub mod words;

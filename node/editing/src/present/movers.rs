@@ -4,7 +4,11 @@ use pennon_client::api::FlagMovers;
 
 /// The lines below a flag's title. If a group does not fit into `width_max`, each takes several.
 pub fn lines(flag: &FlagMovers, width_max: usize) -> Vec<String> {
-    let rows = Vec::from_iter(flag.groups.iter().map(|group| {
+    let groups = flag
+        .groups
+        .iter()
+        .filter(|_| flag.needs_table != Some(false));
+    let rows = Vec::from_iter(groups.map(|group| {
         [
             group.change.clone(),
             group.share.clone(),
@@ -19,7 +23,8 @@ pub fn lines(flag: &FlagMovers, width_max: usize) -> Vec<String> {
             .max()
             .unwrap_or(0)
     });
-    let mut lines = Vec::new();
+    // Without groups, the title says the same.
+    let mut lines = Vec::from_iter(flag.sentence.clone().filter(|_| !flag.groups.is_empty()));
     for row in &rows {
         if widths.iter().sum::<usize>() <= width_max {
             let cells = row

@@ -51,6 +51,70 @@ fn clause(clause: &Clause) -> String {
     text
 }
 
+/// Reads a clause as [`of`] writes it, and returns its values separated by commas. `None` if it has no such verb.
+pub fn read(text: &str) -> Option<Result<(Clause, String), &'static str>> {
+    let text = text.trim();
+    let (attribute, rest) = match text.strip_prefix("the subject ") {
+        Some(rest) => (None, rest),
+        None => text
+            .split_once(' ')
+            .map(|(name, rest)| (Some(name), rest))?,
+    };
+    let rest = rest.trim_start();
+    let mut readings = Vec::new();
+    for (op, inclusive) in Op::ALL.into_iter().flat_map(|op| [(op, true), (op, false)]) {
+        let mut clause = Clause::new(attribute, op, Vec::new());
+        clause.inclusive = inclusive;
+        let synonyms = (op == Op::In).then_some(["is in", "is not in"]);
+        for pair in [verbs(&clause)].into_iter().chain(synonyms) {
+            for (verb, negate) in pair.into_iter().zip([false, true]) {
+                let values = rest.strip_prefix(verb);
+                let fits = |values: &&str| match op {
+                    Op::Exists => values.is_empty(),
+                    _ => values.starts_with(' '),
+                };
+                clause.negate = negate;
+                readings.extend(
+                    values
+                        .filter(fits)
+                        .map(|values| (values.trim(), clause.clone())),
+                );
+            }
+        }
+    }
+    // The longest verb is meant. Of equal ones, the last is not inclusive.
+    let (values, clause) = readings
+        .into_iter()
+        .rev()
+        .min_by_key(|(values, _)| values.len())?;
+    Some(read_values(&clause, values).map(|values| (clause, values)))
+}
+
+fn read_values(clause: &Clause, text: &str) -> Result<String, &'static str> {
+    let mut parts = Vec::from_iter(text.split('"').map(String::from));
+    let unquoted = String::from_iter(parts.iter().step_by(2).map(String::as_str));
+    let words = Vec::from_iter(unquoted.split_whitespace());
+    let counts_more = matches!(words[..], [.., count, "more"] if count.parse::<u64>().is_ok());
+    if counts_more || text.contains('…') {
+        return Err("a review has shortened this list; give all of its values");
+    }
+    if unquoted.contains('(') {
+        return Err("give an option such as --ignore-case in place of the words in parentheses");
+    }
+    for part in parts.iter_mut().step_by(2) {
+        *part = part.replace(" or ", ", ");
+        if clause.op.is_temporal() {
+            *part = part.replace(" UTC", "");
+        } else if part.split(',').any(|value| value.trim().contains(' ')) {
+            // It is more likely a second condition than a value.
+            return Err(
+                "put a value with spaces in double quotes, and give each condition by itself",
+            );
+        }
+    }
+    Ok(parts.join("\""))
+}
+
 /// The operator, and its negation.
 fn verbs(clause: &Clause) -> [&'static str; 2] {
     match clause.op {
@@ -100,6 +164,36 @@ fn values(clause: &Clause) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::edits::values::fill;
+
+    #[test]
+    fn a_sentence_is_read_as_its_condition() {
+        for op in Op::ALL {
+            for (negate, inclusive) in [(false, false), (true, false), (true, true)] {
+                let typed = match op {
+                    Op::Exists => "",
+                    Op::In => "pro, \"New York\", version",
+                    _ if op.is_temporal() => "2027-11-26 09:00",
+                    _ => "5",
+                };
+                let attribute = (op != Op::InSegment).then_some("a");
+                let mut clause = Clause::new(attribute, op, Vec::new());
+                (clause.negate, clause.inclusive) = (negate, inclusive && op.is_temporal());
+                fill(&mut clause, typed).unwrap();
+                let (mut again, values) = read(&of(&[clause.clone()])).unwrap().unwrap();
+                fill(&mut again, &values).unwrap();
+                assert_eq!(again, clause);
+            }
+        }
+        for unsafe_to_guess in [
+            "a is 1, 2, 3, 4, 5, 6 or 2 more",
+            "a is abc…",
+            "a is x (in any case)",
+            "a is x or b is y",
+            "a is x and b is y",
+        ] {
+            assert!(read(unsafe_to_guess).unwrap().is_err(), "{unsafe_to_guess}");
+        }
+    }
 
     #[test]
     fn a_condition_reads_as_a_sentence() {

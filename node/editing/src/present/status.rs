@@ -32,7 +32,27 @@ pub(crate) fn of(
     let Some(policy) = policy else {
         return status("unconfigured", "Not set up");
     };
-    let now = if !policy.enabled {
+    let now = of_policy(view, object, flag, policy);
+    if !view
+        .object(object)
+        .is_some_and(|found| is_rollback(view, object, found.version))
+    {
+        return now;
+    }
+    match now.code.as_str() {
+        "nobody" | "turned_off" => status("rolled_back", "Rolled back"),
+        _ => status("rolled_back", format!("Rolled back to {}", now.text)),
+    }
+}
+
+/// The same without regard to how the policy came about.
+pub(crate) fn of_policy(
+    view: &Machine,
+    object: &ObjectId,
+    flag: &Flag,
+    policy: &Policy,
+) -> AudienceStatus {
+    if !policy.enabled {
         status("turned_off", "Turned off")
     } else if !policy.prerequisites.is_empty() && unreached(view, object).is_some() {
         of_targeting(flag, &Policy::serving(policy.off(flag), true), &[])
@@ -48,17 +68,14 @@ pub(crate) fn of(
             "everyone" => status("targeted", format!("Limited by {limiting}")),
             _ => status("targeted", format!("{}, limited by {limiting}", own.text)),
         }
-    };
-    if !view
-        .object(object)
-        .is_some_and(|found| is_rollback(view, object, found.version))
-    {
-        return now;
     }
-    match now.code.as_str() {
-        "nobody" | "turned_off" => status("rolled_back", "Rolled back"),
-        _ => status("rolled_back", format!("Rolled back to {}", now.text)),
-    }
+}
+
+/// By variant, the percentage of the subjects that no condition selects.
+pub(crate) fn general(view: &Machine, object: &ObjectId, policy: &Policy) -> BTreeMap<String, f64> {
+    let audience = Audience::of(policy, &RuleShare::stored(view, object, policy));
+    let shares = audience.general.into_iter();
+    shares.map(|(name, share)| (name.into(), share)).collect()
 }
 
 fn holds_for_all(view: &Machine, dependent: &ObjectId, needed: &Prerequisite) -> bool {

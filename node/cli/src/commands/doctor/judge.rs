@@ -309,6 +309,15 @@ fn held_level(cluster: &Cluster) -> Option<Finding> {
     let names = |members: &[&Member]| {
         Vec::from_iter(members.iter().map(|one| one.name.as_str())).join(", ")
     };
+    let late = Vec::from_iter(others.iter().copied().filter(|one| holds_level(one)));
+    if !late.is_empty() {
+        let text = format!(
+            "PENNON_MAX_FEATURE_LEVEL on {} comes too late: the cluster is at level {level}",
+            names(&late)
+        );
+        let todo = "The upgrade cannot be taken back. Remove the setting.";
+        return Some(Finding::new(State::Warning, CHECK, text).todo(todo));
+    }
     let held = format!("feature level {level} is held by PENNON_MAX_FEATURE_LEVEL on");
     // Neither a member of an older release nor one that is down can say whether it has the setting.
     let mut lacking = others.clone();

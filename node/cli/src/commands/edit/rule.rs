@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::{ArgGroup, Args, Subcommand};
 use pennon_client::api::{ObjectName, PreviewRequest, SegmentRuleEdit, TargetingEdit};
 use pennon_editing::edits::values;
+use pennon_editing::present::sentence;
 use pennon_editing::present::words;
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Flag, Policy, Segment};
@@ -102,7 +103,7 @@ pub struct RuleArgs {
 
 #[derive(Args, Debug, Default)]
 pub struct RuleFields {
-    /// Condition: attribute, optional "not", operator, values. If repeated, all must match
+    /// Condition, such as 'plan is pro' or 'country not in DE, AT'. If repeated, all must match
     #[arg(long, value_name = "CONDITION", group = "conditions")]
     when: Vec<String>,
     /// A variant, or percentages such as a=60,b=40
@@ -307,7 +308,7 @@ pub(crate) fn read_conditions(
 ) -> Result<Vec<serde_json::Value>, Failure> {
     let read = |text: &String| {
         let (mut clause, values) = RuleFields::default().clause("--when", text)?;
-        let note = values::fill(&mut clause, values)
+        let note = values::fill(&mut clause, &values)
             .map_err(|why| Failure::usage(format!("--when {text:?}: {why}")))?;
         if let Some(note) = note {
             asking
@@ -354,8 +355,19 @@ impl RuleFields {
         Ok(written)
     }
 
-    /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`, and returns the values as text.
-    fn clause<'a>(&self, option: &str, text: &'a str) -> Result<(Clause, &'a str), Failure> {
+    /// Reads a condition with an operator, or else as a review words it, and returns the values as text.
+    fn clause(&self, option: &str, text: &str) -> Result<(Clause, String), Failure> {
+        let (mut clause, values) = Self::with_operator(option, text).or_else(|failure| {
+            let read = sentence::read(text).ok_or(failure)?;
+            read.map_err(|why| Failure::usage(format!("{option} {text:?}: {why}")))
+        })?;
+        clause.ignore_case = self.ignore_case && clause.op.is_textual();
+        clause.lenient = !self.strict && (clause.op.is_temporal() || clause.op.is_semver());
+        Ok((clause, values))
+    }
+
+    /// Reads `[not] [ATTRIBUTE] [not] OPERATOR VALUES`.
+    fn with_operator(option: &str, text: &str) -> Result<(Clause, String), Failure> {
         let invalid = || {
             Failure::usage(format!(
                 "{option} {text:?}: expected ATTRIBUTE [not] OPERATOR VALUES"
@@ -405,8 +417,6 @@ impl RuleFields {
         }
         let mut clause = Clause::new(attribute, op, Vec::new());
         clause.negate = negate;
-        clause.ignore_case = self.ignore_case && op.is_textual();
-        clause.lenient = !self.strict && (op.is_temporal() || op.is_semver());
-        Ok((clause, rest))
+        Ok((clause, rest.into()))
     }
 }

@@ -12,6 +12,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::review;
 use crate::output::terminal::{agree, ask_reason, is_interactive};
 use crate::remote::connection::Asking;
+use crate::remote::scope;
 
 /// How long a command that does not ask waits for its review.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -68,6 +69,7 @@ impl<O: WriteOperation + Clone> Proposal<'_, O> {
         asking: &Asking,
         why: &WriteArgs,
     ) -> Result<WriteArgs, Failure> {
+        scope::of_review(&asking.terminal, self.preview);
         match self.output {
             Output::Result if asking.terminal.is_table() => {
                 review::print(&asking.terminal, self.preview)?

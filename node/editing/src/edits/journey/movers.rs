@@ -2,6 +2,7 @@
 
 mod accuracy;
 mod lists;
+mod sentences;
 mod unreached;
 
 use pennon_client::api::Movers;

@@ -121,12 +121,9 @@ impl Editor {
                 notes.extend(moving.map(|object| {
                     format!("these figures ignore the pending changes of the {object}")
                 }));
-                notes.extend(
-                    change
-                        .rollout
-                        .as_ref()
-                        .map(|_| "this is only the first step of the rollout".into()),
-                );
+                if let (Some(_), Some(sentence)) = (&change.rollout, &mut entry.sentence) {
+                    sentence.insert_str(0, "The rollout's first step: ");
+                }
             };
         let [earlier, own] = self.plan_steps(review);
         for environment in BTreeSet::from_iter(own.compiled.iter().map(|one| &one.environment)) {

@@ -254,7 +254,8 @@ impl Filter {
                 }
                 (Kind::Application, _) if self.inputs.is_some() => {
                     let before = changes.replaced_by(change)?.and_then(|one| one.value);
-                    self.selects_flag(before.as_deref()) != self.selects_flag(change.value.as_deref())
+                    self.selects_flag(before.as_deref())
+                        != self.selects_flag(change.value.as_deref())
                 }
                 (Kind::Alert | Kind::Pause | Kind::Watermark, _) => self.kind.is_some(),
                 (Kind::Flag, Some(environment)) if self.inputs.is_none() => {

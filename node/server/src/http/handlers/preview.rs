@@ -359,6 +359,8 @@ pub(crate) async fn describe(call: Call) -> Result<Answer, Problem> {
             let mut item = present::flag::describe(&read.view, &caller, &object, detailed, now_ms)?;
             (item.created_at, item.created_by) = objects::creation(&read.view, key);
             item.reads = reads.remove(key);
+            item.mentions = (request.mentions.as_ref())
+                .map(|value| pennon_editing::search::places(&read.view, &object, value));
             // If the history cannot be read, saving a draft reports that.
             if detailed && placeholder::is_stored(&read.view, &history, &object).unwrap_or(false) {
                 item.placeholder_version =

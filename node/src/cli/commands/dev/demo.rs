@@ -143,14 +143,15 @@ async fn plan_ahead(asking: &Asking) -> Result<(), Failure> {
     let request = request.reason("sample: Apple Pay is now licensed in Mexico too");
     asking.call(request.approval(Approval::Request)).await?;
     let weights = ["on", "off"].map(|variant| json!({"variant": variant, "weight": 50_000}));
+    // Not the flag of the README's example, whose kill switch would suspend this schedule.
     let half = with_part(
         asking,
-        "checkout.new-ui",
+        "checkout.express-lane",
         "/default",
         json!({"rollout": {"weights": weights}}),
     )
     .await?;
-    let half = half.reason("sample: the next step of the new checkout");
+    let half = half.reason("sample: the express lane goes to half of the users");
     asking.call(half.at(in_days(2).as_str())).await?;
     let end = ops::DisableFlag::new(ENVIRONMENT, "homepage.banner");
     let end = end.reason("sample: the sale ends");

@@ -25,6 +25,9 @@ impl Plan {
         failure: Option<&Failure>,
     ) -> String {
         let mut heading = format!("## Pennon: {}", self.totals());
+        if let Some(sentence) = review.movers.as_ref().and_then(|all| all.sentence.as_ref()) {
+            heading += &format!("\n\n{}", code(sentence));
+        }
         if let Some(failure) = failure {
             heading += &format!(
                 "\n\n{}",
@@ -65,11 +68,15 @@ impl Plan {
         if let Some(movers) = &review.movers {
             let explanation =
                 "A group is the subjects who go from one rule to the other, like its example.";
-            let has_groups = movers.flags.iter().any(|flag| !flag.groups.is_empty());
+            let has_groups = movers.flags.iter().any(has_table);
             document.push(Section {
                 priority: Priority::Detail,
                 start: String::new(),
-                items: movers.flags.iter().map(table).collect(),
+                items: movers
+                    .flags
+                    .iter()
+                    .map(|flag| table(flag, movers.sentence.as_ref()))
+                    .collect(),
                 end: if has_groups {
                     explanation.into()
                 } else {
@@ -120,13 +127,23 @@ fn diff(one: &Difference) -> Option<String> {
     Some(fenced("diff", &lines.join("\n")) + "\n\n")
 }
 
-fn table(flag: &FlagMovers) -> String {
+fn has_table(flag: &FlagMovers) -> bool {
+    !flag.groups.is_empty() && flag.needs_table != Some(false)
+}
+
+/// `said` is the sentence at the top.
+fn table(flag: &FlagMovers, said: Option<&String>) -> String {
     let row = |cells: &[&String]| {
         let cells = Vec::from_iter(cells.iter().map(|cell| code(cell)));
         format!("| {} |\n", cells.join(" | "))
     };
     let mut text = format!("### {}\n\n", code(&flag.title));
-    if !flag.groups.is_empty() {
+    let sentence = flag
+        .sentence
+        .as_ref()
+        .filter(|one| !flag.groups.is_empty() && Some(*one) != said);
+    text.extend(sentence.map(|one| format!("{}\n\n", code(one))));
+    if has_table(flag) {
         text += "| Change | Share of group | Was | Now | Example |\n|---|---|---|---|---|\n";
         for one in &flag.groups {
             text += &row(&[&one.change, &one.share, &one.was, &one.now, &one.example]);

@@ -352,6 +352,11 @@ impl Tally {
 
         let mut reviewed = review(before, write, WORK_MAX).flags;
         reviewed.retain(|one| one.flag == flag && !one.if_enabled);
+        let mut sentences = reviewed.iter().filter_map(|one| one.sentence.as_ref());
+        if sentences.any(|one| one.contains("Nobody loses it")) {
+            let mut lost = directions.iter().map(|[old, _]| old);
+            assert!(lost.all(|old| *old != Some("on")), "seed {seed}");
+        }
         for group in reviewed.iter().flat_map(|one| &one.groups) {
             let actual = variants(&subject_of(&group.subject));
             assert_eq!(

@@ -1,0 +1,118 @@
+//! The sentence with which a review begins.
+
+use serde_json::{Value, json};
+
+use super::{WORK_MAX, clause, germans, in_segment, own, policy, review, segment, with, world};
+
+#[test]
+fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
+    let (de, pro) = ([germans()], [clause("plan", "in", json!(["pro"]))]);
+    let off = |policy: Value| with(policy, "enabled", json!(false));
+    let weights = json!([{"variant": "on", "weight": 1}, {"variant": "off", "weight": 1}]);
+    let half = json!({"rollout": {"weights": weights, "salt": "other"}});
+    let salted = with(policy(&[], 0.0), "default", half);
+    let acme = json!([{"variant": "off", "subjects": ["acme"]}]);
+    let wider = [clause("country", "in", json!(["DE", "CH"]))];
+    for (before, after, sentence, needs_table) in [
+        (
+            policy(&[], 10.0),
+            policy(&[], 50.0),
+            "Goes from 10% to 50% of users. Nobody loses it.",
+            false,
+        ),
+        (
+            policy(&[], 50.0),
+            policy(&[], 10.0),
+            "Goes from 50% to 10% of users. Some users lose it.",
+            false,
+        ),
+        (
+            policy(&[], 10.0),
+            salted,
+            "Goes from 10% to 50% of users. Some users lose it.",
+            true,
+        ),
+        (
+            policy(&[(&pro, 100.0)], 10.0),
+            policy(&[(&pro, 100.0)], 100.0),
+            "Goes from 10% to 100% of users, apart from targeted ones. Nobody loses it.",
+            false,
+        ),
+        (
+            policy(&[(&pro, 10.0)], 0.0),
+            policy(&[(&pro, 50.0)], 0.0),
+            "Goes from 10% to 50% of users where plan is pro. Nobody loses it.",
+            false,
+        ),
+        (
+            policy(&[(&pro, 100.0)], 10.0),
+            off(policy(&[(&pro, 100.0)], 10.0)),
+            "Turns it off: everyone gets false.",
+            false,
+        ),
+        (
+            off(policy(&[], 25.0)),
+            policy(&[], 25.0),
+            "Turns it on. Goes from 0% to 25% of users. Nobody loses it.",
+            false,
+        ),
+        (
+            off(policy(&[], 10.0)),
+            off(policy(&[], 25.0)),
+            "Only once it is enabled: Goes from 10% to 25% of users. Nobody loses it.",
+            false,
+        ),
+        (
+            policy(&[], 0.0),
+            policy(&[(&de, 100.0)], 0.0),
+            "Gives it to users where country is DE. Nobody loses it.",
+            true,
+        ),
+        (
+            policy(&[(&wider, 100.0)], 0.0),
+            policy(&[(&de, 100.0)], 0.0),
+            "Takes it from some users where country is DE or CH.",
+            true,
+        ),
+        // True, but only the test subjects say so.
+        (
+            policy(&[(&de, 100.0)], 0.0),
+            policy(&[(&wider, 100.0)], 0.0),
+            "Gives it to some users where country is DE or CH. No loss was found.",
+            true,
+        ),
+        (
+            policy(&[], 100.0),
+            with(policy(&[], 100.0), "targets", acme),
+            "Takes it from individually targeted users.",
+            true,
+        ),
+        (
+            policy(&[], 100.0),
+            policy(&[(&de, 100.0)], 100.0),
+            "No change was found.",
+            false,
+        ),
+    ] {
+        let movers = review(&world(vec![own(before)]), own(after), WORK_MAX);
+        assert_eq!(movers.sentence.as_deref(), Some(sentence));
+        assert_eq!(movers.flags[0].needs_table, Some(needs_table), "{sentence}");
+        assert!(
+            movers.flags[0]
+                .groups
+                .iter()
+                .all(|one| !one.example.contains("anyone"))
+        );
+    }
+}
+
+#[test]
+fn an_edit_of_a_segment_is_no_proof() {
+    let members = |keys: Value| segment(json!({"included": keys}));
+    let world = world(vec![
+        members(json!(["a"])),
+        own(policy(&[(&[in_segment("beta")], 100.0)], 0.0)),
+    ]);
+    let movers = review(&world, members(json!(["a", "b"])), WORK_MAX);
+    assert!(movers.sentence.unwrap().ends_with("No loss was found."));
+}

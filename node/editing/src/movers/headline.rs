@@ -1,0 +1,287 @@
+//! The sentence with which a review begins.
+//!
+//! Test subjects can miss a group. So "nobody loses it" needs a proof from the two policies, and without one the
+//! sentence says only that no loss was found.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use pennon_client::api::{FlagMovers, MovedGroup, Movers};
+use pennon_evaluator::document::{Flag, FlagType, Policy};
+use pennon_raft_store::command::{Kind, ObjectId};
+
+use super::Versions;
+use super::growth::{Growth, true_percent};
+use crate::present::{sentence, status, words};
+use crate::stored;
+
+/// A longer condition would bury the verb, and the table has it.
+const CONDITION_CHARS_MAX: usize = 90;
+const AUDIENCES_MAX: usize = 2;
+const FLAGS_MAX: usize = 3;
+
+/// One flag before and after a change.
+struct Edit<'a> {
+    entry: &'a FlagMovers,
+    flag: &'a Flag,
+    /// What is served: a policy that is off serves only its off variant.
+    policies: [Policy; 2],
+    /// By variant, the percentage of the subjects that no condition selects.
+    general: [BTreeMap<String, f64>; 2],
+    /// Whether its definition, segments and prerequisites stay as they are.
+    is_policy_only: bool,
+}
+
+/// Gives an entry its sentence. `is_new` says that the flag had no targeting.
+pub(super) fn add(entry: &mut FlagMovers, versions: &Versions<'_>, is_new: bool) {
+    let (sentence, needs_table) = of_flag(entry, versions, is_new);
+    entry.sentence = Some(sentence);
+    entry.needs_table = Some(needs_table);
+}
+
+fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String, bool) {
+    let object = ObjectId::policy(versions.environment.clone(), entry.flag.as_str());
+    let [old, new] = versions.views.map(|view| {
+        let flag = stored::flag_of(view, &object).filter(|flag| !flag.archived);
+        flag.zip(stored::document::<Policy>(view, &object))
+    });
+    let was_on = old.as_ref().is_some_and(|(_, policy)| policy.enabled);
+    let is_on = new.as_ref().is_some_and(|(_, policy)| policy.enabled);
+    if entry.groups.is_empty() {
+        let switch = match (was_on, is_on) {
+            (false, true) => "Turns it on. ",
+            (true, false) => "Turns it off. ",
+            _ => "",
+        };
+        let cause = match entry.unreached {
+            Some(_) => ", because other rules or targets decide first",
+            None => "",
+        };
+        return (format!("{switch}No change was found{cause}."), false);
+    }
+    let Some((flag, policy)) = new else {
+        return ("Everyone gets the default in the code.".into(), false);
+    };
+    let off = policy.off(&flag);
+    if was_on && !is_on && !entry.if_enabled {
+        let served = words::name(words::label(Some(&flag), off));
+        return (format!("Turns it off: everyone gets {served}."), false);
+    }
+
+    let before = match &old {
+        Some((_, policy)) if policy.enabled || entry.if_enabled && !is_new => policy.clone(),
+        Some((flag, policy)) => Policy::serving(policy.off(flag), true),
+        None => Policy::serving(off, true),
+    };
+    let after = match is_on || entry.if_enabled {
+        true => policy.clone(),
+        false => Policy::serving(off, true),
+    };
+    let policies = [before, after];
+    let edit = Edit {
+        entry,
+        flag: &flag,
+        general: [0, 1].map(|side| status::general(versions.views[side], &object, &policies[side])),
+        policies,
+        // Without a policy, callers had the default in their code, which may be true.
+        is_policy_only: old.is_some() && has_same_inputs(versions, &object),
+    };
+    let switch = if is_on && !was_on && !entry.if_enabled {
+        "Turns it on. "
+    } else {
+        ""
+    };
+    let (effect, needs_table) = edit.effect();
+    (format!("{switch}{effect}"), needs_table)
+}
+
+fn has_same_inputs(versions: &Versions<'_>, policy: &ObjectId) -> bool {
+    let own = [policy.clone(), policy.sibling(Kind::KillSwitch)];
+    let inputs = stored::inputs(versions.views[1], versions.environment, policy.key());
+    inputs.iter().filter(|one| !own.contains(one)).all(|one| {
+        let [old, new] = versions
+            .views
+            .map(|view| view.object(one).map(|found| &found.value));
+        old == new
+    })
+}
+
+impl Edit<'_> {
+    /// The sentence, and whether the groups add to it.
+    fn effect(&self) -> (String, bool) {
+        let groups = &self.entry.groups;
+        let has_loss = groups.iter().any(|group| group.direction == "loss");
+        let is_boolean = self.flag.value_type == FlagType::Boolean;
+        let assurance = match is_boolean && !has_loss {
+            true if self.only_grows() => " Nobody loses it.",
+            true => " No loss was found.",
+            false => "",
+        };
+        if let Some(shares) = self.shares() {
+            let loss = if is_boolean && has_loss {
+                " Some users lose it."
+            } else {
+                ""
+            };
+            return (format!("{shares}.{loss}{assurance}"), groups.len() > 1);
+        }
+        (format!("{}.{assurance}", self.moves(is_boolean)), true)
+    }
+
+    fn only_grows(&self) -> bool {
+        let growth = Growth {
+            key: &self.entry.flag,
+            flag: self.flag,
+        };
+        self.is_policy_only && growth.of_policy(&self.policies[0], &self.policies[1])
+    }
+
+    /// A change of the general percentages, or else of those of one rule.
+    fn shares(&self) -> Option<String> {
+        let [old, new] = &self.policies;
+        let in_words = |shares: Vec<(&str, f64)>| match true_percent(self.flag, &shares) {
+            Some(percent) => format!("{}%", words::rounded(percent)),
+            None => {
+                let parts = shares.iter().map(|(variant, percent)| {
+                    format!("{}% {}", words::rounded(*percent), words::name(variant))
+                });
+                Vec::from_iter(parts).join(" / ")
+            }
+        };
+        let of_users = match self.flag.value_type {
+            FlagType::Boolean => "of users",
+            _ => "for users",
+        };
+        let [from, to] = self.general.each_ref().map(|general| {
+            in_words(Vec::from_iter(
+                general.iter().map(|(name, share)| (name.as_str(), *share)),
+            ))
+        });
+        if from != to {
+            let is_targeted =
+                !new.targets.is_empty() || new.rules.iter().any(|rule| !rule.when.is_empty());
+            let limit = match new.prerequisites.is_empty() {
+                true => "",
+                false => " who meet its prerequisites",
+            };
+            let exception = if is_targeted {
+                ", apart from targeted ones"
+            } else {
+                ""
+            };
+            return Some(format!(
+                "Goes from {from} to {to} {of_users}{limit}{exception}"
+            ));
+        }
+        let pairs = old.rules.iter().zip(&new.rules);
+        let [(was, is)] = Vec::from_iter(pairs.filter(|(was, is)| was != is))[..] else {
+            return None;
+        };
+        let [from, to] = [was, is].map(|rule| in_words(Vec::from_iter(rule.serve.percentages())));
+        let condition = sentence::of(&is.when);
+        let is_plain = old.rules.len() == new.rules.len()
+            && was.when == is.when
+            && !is.when.is_empty()
+            && condition.len() <= CONDITION_CHARS_MAX;
+        (is_plain && from != to)
+            .then(|| format!("Goes from {from} to {to} {of_users} where {condition}"))
+    }
+
+    /// The same from the groups that were found.
+    fn moves(&self, is_boolean: bool) -> String {
+        let groups = &self.entry.groups;
+        let going = |direction: &str| {
+            let found = Vec::from_iter(groups.iter().filter(|one| one.direction == direction));
+            (is_boolean && !found.is_empty()).then(|| self.users(&found))
+        };
+        let changes = BTreeSet::from_iter(groups.iter().map(|one| (&one.before, &one.after)));
+        let users = self.users(&Vec::from_iter(groups));
+        let served = |variant: &Option<String>| match variant {
+            Some(name) => words::name(words::label(Some(self.flag), name)).into_owned(),
+            None => "the default in the code".into(),
+        };
+        match (going("loss"), going("gain"), &Vec::from_iter(changes)[..]) {
+            (Some(losers), Some(gainers), _) => {
+                format!("Takes it from {losers}, and gives it to {gainers}")
+            }
+            (Some(losers), None, _) => format!("Takes it from {losers}"),
+            (None, Some(gainers), _) => format!("Gives it to {gainers}"),
+            (.., [(old, new)]) if old == new => {
+                format!("Changes the value for everyone who gets {}", served(new))
+            }
+            (.., [(old, new)]) => format!("Moves {users} from {} to {}", served(old), served(new)),
+            _ => format!("Gives another value to {users}"),
+        }
+    }
+
+    /// Who is in some groups. An edit of a rule or a segment moves only a part of those whom the rule describes.
+    fn users(&self, groups: &[&MovedGroup]) -> String {
+        let conditions = BTreeSet::from_iter(self.policies.iter().flat_map(|policy| {
+            let rules = policy.rules.iter().filter(|rule| !rule.when.is_empty());
+            rules.map(|rule| sentence::of(&rule.when))
+        }));
+        let is_whole_rule = self.is_policy_only
+            && self.entry.unreached.is_none()
+            && self.policies[0].rules.len() != self.policies[1].rules.len();
+        let audiences = BTreeSet::from_iter(groups.iter().map(|group| {
+            let places = [&group.now, &group.was];
+            let condition = places.into_iter().find(|place| conditions.contains(*place));
+            match condition.filter(|text| text.len() <= CONDITION_CHARS_MAX) {
+                _ if places.iter().any(|place| *place == super::rows::TARGET) => {
+                    "individually targeted users".into()
+                }
+                Some(text) if is_whole_rule && group.share == "all" && groups.len() == 1 => {
+                    format!("users where {text}")
+                }
+                Some(text) => format!("some users where {text}"),
+                None => "some users".into(),
+            }
+        }));
+        match audiences.len() {
+            ..=AUDIENCES_MAX if !audiences.contains("some users") => {
+                Vec::from_iter(audiences).join(" and ")
+            }
+            _ => "some users".into(),
+        }
+    }
+}
+
+/// The sentence of a whole change.
+pub(crate) fn of_all(movers: &Movers) -> Option<String> {
+    let moving = Vec::from_iter(movers.flags.iter().filter(|one| !one.groups.is_empty()));
+    let names = |entries: &[&FlagMovers]| {
+        let keys = entries
+            .iter()
+            .flat_map(|one| [&one.flag].into_iter().chain(one.same_in.iter().flatten()));
+        Vec::from_iter(BTreeSet::from_iter(keys.cloned()))
+    };
+    let flags = names(&moving);
+    // The notes say what was hidden, cut or not examined.
+    let scope = if movers.notes.is_empty() {
+        ""
+    } else {
+        " in the flags shown"
+    };
+    Some(match (&movers.flags[..], &moving[..]) {
+        ([], _) => return None,
+        ([only], _) if scope.is_empty() && flags.len() <= 1 => only.sentence.clone()?,
+        (_, []) => format!("No change was found{scope}."),
+        (_, [only]) if flags.len() == 1 => {
+            let sentence = only.sentence.as_ref()?;
+            format!("{} in {}: {sentence}", only.flag, only.environment)
+        }
+        _ => {
+            let loses = |one: &&FlagMovers| one.groups.iter().any(|it| it.direction == "loss");
+            let lost = names(&Vec::from_iter(moving.iter().copied().filter(loses)));
+            let loss = match lost.is_empty() {
+                true => format!("No loss was found{scope}."),
+                false => format!("Some users lose {}.", words::some_of(&lost, FLAGS_MAX)),
+            };
+            let once = match moving.iter().all(|one| one.if_enabled) {
+                true => " once enabled",
+                false => "",
+            };
+            let flags = words::some_of(&flags, FLAGS_MAX);
+            format!("Changes what users get from {flags}{once}. {loss}")
+        }
+    })
+}
