@@ -10,11 +10,14 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
   await cluster.write(put('metric', 'requests', { kind: 'count' }));
   await ui.open('metrics/+');
   await ui.choose('Kind', 'count');
+  await ui.unfold('More options');
   for (const [label, text] of [['Key', 'error-rate'], ['Event', 'error'], ['Denominator', 'requests']]) await ui.fill(label, text);
   await ui.inspect('create-metric');
   await ui.save();
   await ui.open('experiments/+');
-  for (const [label, text] of [['Key', 'retry'], ['Split by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
+  await ui.unfold('Analysis options');
+  await ui.choose('Primary metric', 'error-rate');
+  for (const [label, text] of [['Key', 'retry'], ['Flag', 'checkout'], ['Split by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
   await ui.fill('Weight of true', '2');
   await ui.leaveAndReturn();
   await expect(ui.field('Weight of true')).toHaveValue('2');
@@ -61,7 +64,8 @@ test('a test starts from its flag, for an audience and until a set time', async 
   await ui.fill('Attribute', 'country');
   await ui.fill('Values', 'DE, AT');
   await ui.choose('The test ends', 'At a set time');
-  await ui.fill('End', new Date(Date.now() + 14 * 86_400_000).toISOString().slice(0, 16));
+  expect(Math.round((new Date(await ui.field('End').inputValue()) - Date.now()) / 86_400_000)).toBe(14);
+  await ui.choose('Primary metric', 'orders');
   await ui.leaveAndReturn();
   await ui.inspect('experiment-audience');
   await ui.click('Start experiment');
@@ -69,6 +73,18 @@ test('a test starts from its flag, for an audience and until a set time', async 
   await ui.sees('The final answer is due at');
   expect((await cluster.evaluate('u', { country: 'AT' })).experiment).toBe('layout');
   expect((await cluster.evaluate('u', { country: 'US' })).experiment).toBeUndefined();
+});
+
+test('the form chooses neither a flag nor one of several metrics', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await ui.open('experiments/+');
+  await ui.fill('Key', 'layout');
+  await ui.click('Start experiment');
+  await expect(ui.field('Flag')).toBeFocused();
+  await ui.fill('Flag', 'checkout');
+  await ui.click('Start experiment');
+  await expect(ui.field('Primary metric')).toBeFocused();
+  await expect(page.getByRole('dialog')).toHaveCount(0);
 });
 
 test('results show earlier phases and other metrics, and download as CSV', async ({ page, ui, cluster }) => {
@@ -117,6 +133,7 @@ test('the form offers one exposure per subject, and keeps the rest of the retent
   await furnish(cluster);
   await cluster.write({ op: 'put', kind: 'retention', key: 'staging', value: { days: 120 } });
   await ui.open('experiments/+');
+  await ui.unfold('Storage');
   await ui.click('Keep one exposure per subject');
   await ui.confirm('Save');
   await expect(page.getByText('stores every exposure')).toBeHidden();

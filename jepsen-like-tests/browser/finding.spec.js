@@ -143,7 +143,7 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await cluster.furnish();
   const when = [{ attribute: 'country', op: 'in', values: ['DE'] }];
   await cluster.write(put('flag', 'pay', BOOLEAN), put('policy', 'pay', {
-    enabled: true, rules: [{ id: 'germany', when, serve: { variant: 'on' } }], default: { variant: 'off' },
+    enabled: true, rules: [{ id: 'blocked', when: [{ ...when[0], values: ['XX'] }], serve: { variant: 'off' } }, { when, serve: { variant: 'on' } }], default: { variant: 'off' },
   }));
   const limits = { type: 'object', variants: { all: { regions: Array.from({ length: 12 }, (_, n) => `region_${n}`) } }, off_variant: 'all' };
   await cluster.write(put('flag', 'quota', limits), put('policy', 'quota', { enabled: true, default: { variant: 'all' } }), put('flag', 'new', BOOLEAN));
@@ -151,11 +151,18 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'country=DE');
   await ui.click('Evaluate');
-  await expect(page.locator('[data-label=Serves]')).toHaveText(['false', 'The default in the code', 'true', /region_11/]);
-  await expect(page.getByRole('row', { name: 'new' })).toContainText((await cluster.evaluate('ada', {}, 'new')).reason);
+  await expect(page.locator('[data-label=Gets]')).toHaveText(['false', 'The default in the code', 'true', /region_11/]);
+  await expect(page.locator('[data-label=Why]')).toHaveText([
+    'Same for everyone', 'Not served hereThe flag has no targeting in staging.', 'Matches a ruleIf country is DE, serve true', 'Same for everyone',
+  ]);
   await ui.inspect('subject');
-  await ui.choose('Reason', 'RULE_MATCH');
-  await expect(page.locator('tbody tr')).toHaveText([/pay.*Rule germany/]);
+  await ui.choose('Gets', 'false');
+  await expect(keysOf(page)).toHaveText(['checkout']);
+  await ui.choose('Gets', 'Any value');
+  await ui.choose('Why', 'Matches a rule');
+  await expect(page).toHaveURL(/subject\?key=ada&attributes=country%3DDE&reason=rule_match$/);
+  await page.reload();
+  await expect(keysOf(page)).toHaveText(['pay']);
   expect((await cluster.call('cleanup')).unknown_because.join()).not.toContain('bulk');
   await cluster.write(put('flag', 'later', BOOLEAN));
   await ui.sees('The configuration has changed');

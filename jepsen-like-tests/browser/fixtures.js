@@ -45,6 +45,12 @@ export function user(page, cluster) {
       await page.locator(':popover-open').getByRole('button', { name, exact: true }).click();
     },
     unfold: (text) => page.locator('summary', { hasText: text }).last().click(),
+    /** Shows the fields of the saved rules. */
+    async openRules() {
+      await page.locator('.savebar').waitFor();
+      const closed = page.locator('.rule > details:not([open]) > summary');
+      while (await closed.count() > 0) await closed.first().click();
+    },
     sees: (text) => expect(page.getByText(text).first()).toBeVisible(),
     async open(place) {
       await page.evaluate(() => document.querySelector('main')?.replaceChildren());

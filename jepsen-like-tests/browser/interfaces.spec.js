@@ -56,6 +56,7 @@ const edit = (cli, typed, fillForm) => ({
   cli,
   http: post('edit', { edits: [typed] }),
   async console({ page, ui }) {
+    await ui.openRules();
     await fillForm(page, ui);
     await ui.save();
   },
@@ -212,6 +213,7 @@ const JOBS = {
   ],
   'targets and prerequisites': [
     ['second customer', [stored(ACME)], [target('zeta', 'on', 'acme')], policy([], 'off', targets({ on: ['acme', 'zeta'] }))],
+    ['move a customer', [stored(ACME)], [target('acme', 'off')], policy([], 'off', targets({ off: ['acme'] }))],
     ['remove a customer', [stored(ACME)], [removeAcme], policy([])],
     ['add a prerequisite', [stored(policy([], 'on'))], [requireIndex], DEPENDENT],
     ['remove a prerequisite', [stored(DEPENDENT)], [removeIndex], policy([], 'on')],

@@ -112,7 +112,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
 
   await ui.open('flags/checkout/test');
   await ui.click('Evaluate');
-  await ui.sees('RULE_MATCH');
+  await ui.sees('Matches a rule');
   await expect(page.locator('.trace > .yes')).toContainText('rule 1: serves true');
   await expect(page.locator('.trace > .yes li')).toContainText('ada@example.com');
   await ui.inspect('test');
@@ -169,7 +169,8 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   await ui.fill('Key', 'purchase');
   await ui.save();
   await ui.open('experiments/+');
-  for (const [label, text] of [['Key', 'one-page'], ['Traffic %', '60'], ['Layer', 'shop']]) await ui.fill(label, text);
+  await ui.unfold('Layer and holdout');
+  for (const [label, text] of [['Key', 'one-page'], ['Flag', 'checkout'], ['Traffic %', '60'], ['Layer', 'shop']]) await ui.fill(label, text);
   await ui.fill('Holdout', 'holdout');
   await ui.inspect('create-experiment');
   await ui.click('Start experiment');
@@ -189,11 +190,14 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   }
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
   await expect(page.getByRole('row', { name: /^false control/ })).toContainText('10.00%');
+  const verdict = 'Variant true is better than false on purchase (+100%).';
+  await expect(page.locator('main h2').first()).toHaveText(verdict);
   await ui.inspect('experiment');
   await ui.open('flags/checkout/targeting');
   await ui.sees('in experiment one-page, except holdout holdout');
   await expect(page.getByRole('group', { name: 'Rule 1' }).locator('a, input, select')).toHaveText(['experiment one-page']);
   await ui.open('experiments');
+  await expect(page.locator('[data-label=Verdict]')).toHaveText(verdict);
   await ui.inspect('experiments');
   await ui.open('experiments/one-page');
   await ui.click('Ship');
@@ -275,7 +279,7 @@ test('roll out and turn off with the keyboard alone', async ({ page, ui, cluster
     for (const key of keys) await page.keyboard.press(key);
   };
   await press(page.getByRole('link', { name: 'checkout' }), 'Enter');
-  await press(page.getByRole('link', { name: /^Target / }), 'Enter');
+  await press(page.getByRole('link', { name: 'Edit targeting' }), 'Enter');
   await press(ui.field('Serve'), 'End');
   await press(ui.field('true %'), '9', '9', 'Enter');
   await press(ui.field('Reason'), 'Enter');

@@ -23,7 +23,8 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await ui.fill('Reason', '<b>INC-7</b>');
   await ui.fill('Your name', 'ana');
   await dialog.getByLabel('Hold').check();
-  await expect(dialog.getByRole('row', { name: 'lose it all default flag off' })).toBeVisible();
+  await expect(dialog.locator('.outcome')).toBeEmpty();
+  await expect(dialog.locator('.reviewed')).toHaveText('KILLSENTENCE');
   await ui.inspect('turn-off');
   await ui.confirm('Turn off');
   await ui.click('Evaluate');
@@ -66,6 +67,7 @@ test('turning on waits for its review, and turning off does not', async ({ page,
   await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
   await ui.sees('Loading the review');
+  await expect(page.locator('dialog .lead')).toHaveText('All subjects will get false.');
   await ui.confirm('Turn off');
   await page.getByRole('switch', { checked: false }).click();
   await expect(page.getByRole('button', { name: 'Turn on' })).toBeDisabled();
@@ -187,6 +189,7 @@ test('a note is a hint, not a warning', async ({ page, ui, cluster }) => {
   await cluster.write(put('metric', 'orders', { kind: 'conversion' }), put('policy', 'checkout', { enabled: true, default: { rollout: { weights } } }));
   await ui.open('experiments/+');
   await ui.fill('Key', 'layout');
+  await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');
   await expect(page.locator('dialog .note')).toContainText(['ahead of that']);
   await expect(page.locator('dialog .notice', { hasText: 'ahead of that' })).toHaveCount(0);

@@ -30,6 +30,15 @@ test('whole keys and all headers stay in view on a laptop', async ({ page }) => 
   for (const header of await page.locator('th button').all()) await expect(header).toBeInViewport({ ratio: 1 });
 });
 
+test('a row has three tab stops', async ({ page, ui }) => {
+  await expect(page.locator('tbody tr').first().locator('.status')).toHaveCount(6);
+  await ui.field(`Select ${KEYS[0]}`).focus();
+  for (const stop of [keysOf(page).first(), page.getByRole('switch').first(), ui.field(`Select ${KEYS[1]}`)]) {
+    await page.keyboard.press('Tab');
+    await expect(stop).toBeFocused();
+  }
+});
+
 test('a header sorts all pages, and then reverses them', async ({ page, ui }) => {
   for (const [header, first] of [['qa', 250], ['Flag', 0], ['Flag', 299]]) {
     await ui.click(header);

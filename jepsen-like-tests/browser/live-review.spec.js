@@ -61,6 +61,14 @@ const readUntil = (page, cluster, service, flag, text) => expect(async () => {
   await expect(panel(page)).toContainText(text, { timeout: 300 });
 }).toPass({ timeout: 30_000 });
 
+demo('the demo\'s first screen has no id and no command', async ({ page, ui, cluster }) => {
+  await page.goto(`${cluster.url}/console/#/production`);
+  await expect(page.locator('.attention')).toContainText(/payments.apple-pay.*ops.read_only/);
+  await ui.sees('checkout.saved-cards: roll out true: 10%');
+  expect(await page.locator('main').innerText()).not.toMatch(/production-\d|rollout-\d|token\/|pennon (?!dev)|Version \d/);
+  await ui.inspect('demo');
+});
+
 demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) => {
   await ui.open('releases');
   await expectNoPolling(page);
@@ -117,6 +125,7 @@ test('the start of an experiment has a live review', async ({ page, ui, cluster 
   await cluster.write(put('metric', 'orders', { kind: 'count' }), put('policy', 'checkout', { enabled: true, default: { variant: 'off' } }));
   await ui.open('experiments/+');
   await ui.fill('Key', 'one-page');
+  await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');
   await readUntil(page, cluster, 'shop', 'checkout', 'evaluated remotely');
 });
@@ -138,7 +147,7 @@ test('saving does not wait, and a kill switch starts no live review', async ({ p
   await ui.sees('Asking clients');
   await ui.confirm('Turn on');
   await Promise.all([expectNoPolling(page), page.getByRole('switch').click()]);
-  await ui.sees('Effect on 1 flag');
+  await expect(page.locator('dialog p.lead')).toBeVisible();
   await expect(panel(page)).toHaveCount(0);
 });
 

@@ -95,6 +95,7 @@ test('a flag stays server-only through other edits, and showing it is announced'
   const option = 'Server-only: hide from browser tokens';
   await cluster.furnish();
   await ui.open('flags/checkout/variants');
+  await ui.unfold('More options');
   await ui.field(option).check();
   await ui.save();
   await ui.fill('Description', 'Internal');
@@ -162,7 +163,10 @@ test('two editors save different rules and customers', async ({ browser, page, u
   await cluster.write(put('policy', 'checkout', policy([rule('os', ['ios']), rule('plan', ['pro']), rule('country', ['DE'])], customers('acme', 'trial'))));
   const otherPage = await newPage(browser);
   const other = user(otherPage, cluster);
-  for (const editor of [ui, other]) await editor.open('flags/checkout/targeting');
+  for (const editor of [ui, other]) {
+    await editor.open('flags/checkout/targeting');
+    await editor.openRules();
+  }
   await ruleBox(page, 2).getByLabel('Values').fill('pro, team');
   await ui.pick('Remove rule', 'Rule actions', ruleBox(page, 1));
   await addRule(page, ui, 'role', 'staff', 'on');
@@ -213,6 +217,7 @@ test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) =>
   await cluster.furnish();
   await cluster.write(put('policy', 'checkout', policy([rule('country', ['DE'], 'off')])));
   await ui.open('flags/checkout/targeting');
+  await ui.openRules();
   await ui.fill('Values', 'AT');
   await cluster.write(put('policy', 'checkout', policy([rule('country', ['CH'], 'off')])));
   await startRollout(cluster, [5, 100]);
@@ -243,7 +248,7 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   expect(await cluster.variant('ada', { role: 'staff' }, 'search')).toBe('on');
 });
 
-test('the Compare tab highlights every difference', async ({ page, ui, cluster }) => {
+test('the Compare tab names what differs, and the review of a promotion shows it', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   const countries = ['AT', 'BE', 'CH', 'DK', 'ES', 'FI', 'FR', 'GR'];
   const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 1 }];
@@ -257,11 +262,25 @@ test('the Compare tab highlights every difference', async ({ page, ui, cluster }
     put('segment', 'beta', { included: ['bob'] }, 'production'), put('policy', 'checkout', there, 'production'),
   );
   await ui.open('flags/checkout/compare');
+  await ui.sees('Differs from staging in its targeting and the segment beta.');
+  await ui.inspect('compare-differences');
+  await ui.click('Promote to production');
   await expect(page.locator('ins')).toHaveText([/plan.*was rule 3/, /os.*was rule 2/, /IT/, /<b>qa<\/b>/, /split by org/, /Included.*ada/]);
   await expect(page.locator('del')).toHaveText([/PL/, /Default/, /Included.*bob/]);
-  await ui.inspect('compare-differences');
+  await ui.click('Cancel');
   await write(put('segment', 'beta', { included: ['ada'] }, 'production'), put('policy', 'checkout', here, 'production'));
-  await ui.sees('No differences.');
+  await ui.sees('Same as staging.');
+});
+
+test('the Compare tab shows each environment\'s own state', async ({ page, ui, cluster }) => {
+  await cluster.furnish();
+  await cluster.write(put('environment', 'dev', {}), put('policy', 'checkout', policy([rule('plan', ['pro'])])), put('policy', 'checkout', policy([], { default: { variant: 'on' } }), 'production'));
+  await ui.open('flags/checkout/compare');
+  const column = (name) => page.getByRole('region', { name });
+  await expect(page.locator('.card .status')).toHaveText(['Targeted', 'Not set up', 'Everyone']);
+  await expect(column('production').locator('.sentences li')).toHaveText(['Serve true']);
+  await expect(column('dev')).toContainText('All subjects get the default in the code.');
+  await expect(column('dev')).not.toContainText(/plan|Turned on/);
 });
 
 for (const [title, defer] of [
@@ -307,6 +326,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await cluster.write(put('metric', 'errors', { kind: 'conversion' }), put('policy', 'checkout', policy([], { enabled: false })));
   await ui.open('experiments/+');
   await ui.fill('Key', 'layout');
+  await ui.fill('Flag', 'checkout');
   await ui.click('Start experiment');
   await expect(page.getByRole('dialog')).toContainText('flag checkout is disabled');
   await ui.click('Cancel');

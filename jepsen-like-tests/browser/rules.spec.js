@@ -13,6 +13,7 @@ const savedRules = async (cluster, env = 'staging') => (await cluster.call(`envi
 async function edit(ui, cluster, ...rules) {
   await cluster.write(policy(rules));
   await ui.open('flags/checkout/targeting');
+  await ui.openRules();
 }
 
 test.use({ timezoneId: 'Europe/Berlin', viewport: { width: 1366, height: 768 } });
@@ -34,6 +35,55 @@ test('a rule reads the same in the editor, the review, the overview and the hist
   await expect(page.locator('.sentences li').first()).toHaveText(sentence);
   await page.locator('.story summary').first().click();
   await expect(page.locator('ins')).toHaveText(`Rule 1 ${sentence}`);
+});
+
+test('a saved rule is a sentence until it is opened, and again once it is saved', async ({ page, ui, cluster }) => {
+  await cluster.write(policy([{ when: GERMANS, serve: ON }]));
+  await ui.open('flags/checkout/targeting');
+  await expect(page.locator('.sentence')).toHaveText('If country is DE, serve true');
+  await expect(ui.field('Values')).toBeHidden();
+  await ui.inspect('closed-rule');
+  await ui.unfold('Edit');
+  await ui.fill('Values', 'AT');
+  await ui.leaveAndReturn();
+  await expect(ui.field('Values')).toBeVisible();
+  await ui.save();
+  await expect(page.locator('.sentence')).toHaveText('If country is AT, serve true');
+  await expect(ui.field('Values')).toBeHidden();
+});
+
+test('a closed rule opens to show its invalid field', async ({ ui, cluster }) => {
+  await edit(ui, cluster, { when: GERMANS, serve: ON });
+  await ui.fill('Attribute', '');
+  await ui.unfold('Edit');
+  await ui.click('Review and save');
+  await expect(ui.field('Attribute')).toBeFocused();
+});
+
+test('a refusal recommends an operator by its name in the menu', async ({ page, ui, cluster }) => {
+  await edit(ui, cluster, { when: [{ attribute: 'app_version', op: 'gte', values: [2] }], serve: ON });
+  await ui.fill('Values', '2.10.1');
+  await ui.click('Review and save');
+  await expect(page.locator('.problem')).toContainText('for versions use "is a version ≥"');
+});
+
+test('a subject that is added to an earlier list moves there', async ({ page, ui, cluster }) => {
+  const targets = [{ variant: 'on', subjects: ['ada'] }, { variant: 'off', subjects: ['acme', 'bob'] }];
+  await cluster.write(put('policy', 'checkout', { enabled: true, targets, default: { variant: 'off' } }));
+  await ui.open('flags/checkout/targeting');
+  await page.getByLabel('Subject keys').first().fill('ada\nacme');
+  await ui.save();
+  expect((await cluster.call('environments/staging/policies/checkout')).value.targets).toEqual([{ variant: 'on', subjects: ['ada', 'acme'] }, { variant: 'off', subjects: ['bob'] }]);
+});
+
+test('a growing share is reviewed in one sentence, without a table', async ({ page, ui, cluster }) => {
+  await cluster.write(put('policy', 'checkout', { enabled: true, default: split(10, { bucket_by: undefined }) }));
+  await ui.open('flags/checkout/targeting');
+  await ui.fill('true %', '50');
+  await ui.click('Review and save');
+  await expect(page.locator('dialog .lead')).toHaveText('Goes from 10% to 50% of users. Nobody loses it.');
+  await expect(page.locator('dialog table')).toHaveCount(0);
+  await ui.inspect('one-sentence');
 });
 
 test('a scheduled rule reads as a sentence', async ({ page, ui, cluster }) => {
@@ -62,7 +112,7 @@ test('a review leads with who gains, and fits a laptop', async ({ page, ui, clus
   await edit(ui, cluster, { when: GERMANS, serve: split(25) });
   await ui.fill('Values', 'AT');
   await ui.click('Review and save');
-  await expect(page.locator('dialog h3').first()).toHaveText('Effect on 1 flag');
+  await expect(page.locator('dialog .reviewed p').first()).toHaveClass('lead');
   for (const part of ['.gain', '.loss', 'ins', '[name=reason]', '.primary']) await expect(page.locator(`dialog ${part}`)).toBeInViewport({ ratio: 1 });
 });
 
@@ -73,6 +123,7 @@ test('a slider and its number follow each other', async ({ ui, cluster }) => {
   await expect(ui.field('Slider for false %')).toHaveValue('74');
   await ui.fill('true %', '0.5');
   await ui.save();
+  await ui.openRules();
   await expect(ui.field('false %')).toHaveValue('99.5');
 });
 
@@ -109,6 +160,7 @@ test('a blocking rule that comes too late is moved up from its review', async ({
   const paid = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: ON };
   await cluster.write(policy([paid, { when: GERMANS, serve: ON }]));
   await ui.open('flags/checkout/targeting');
+  await ui.openRules();
   await page.getByLabel('Serve').nth(1).selectOption('false');
   await ui.click('Review and save');
   await expect(page.locator('dialog .movers')).toContainText('keep it');

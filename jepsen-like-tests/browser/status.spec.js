@@ -56,7 +56,7 @@ test('a disable needs attention for a day, unless it is held or a client lacks i
   const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
   await cluster.call('environments/staging/receipts', { client: 'shop-1', version });
   await ui.open('');
-  const listed = page.locator('.attention a[href*="/flags/"]');
+  const listed = page.locator('.attention h3 a');
   await expect(listed).toHaveText(['search', 'pilot', 'checkout']);
   await page.clock.setFixedTime(Date.now() + 25 * 3_600_000);
   await expect(listed).toHaveText(['search', 'checkout']);
@@ -68,6 +68,8 @@ test('a disable needs attention for a day, unless it is held or a client lacks i
 test('an empty cluster shows each next step', async ({ page, ui, cluster }) => {
   await page.goto(`${cluster.url}/console/`);
   await ui.sees('First create an environment');
+  await expect(page.locator('main .card input:visible')).toHaveCount(2);
+  await expect(ui.field('Staleness bound (ms)')).toBeHidden();
   await ui.inspect('welcome');
   await ui.fill('Key', 'staging');
   await ui.save();
@@ -85,6 +87,8 @@ test('flags are found by a value in their rules, and by a difference between env
   await ui.click('More filters');
   await ui.fill('Targeting mentions', 'acme');
   await expect(keysOf(page)).toHaveText(['pilot']);
+  await expect(page.locator('.mentions li')).toHaveText(['MENTION']);
+  await ui.inspect('mentions');
   await ui.fill('Targeting mentions', '');
   await ui.choose('Differs from', 'production');
   await expect(keysOf(page)).toHaveText(['checkout', 'pilot']);
@@ -92,6 +96,25 @@ test('flags are found by a value in their rules, and by a difference between env
   await expect(keysOf(page)).toHaveText(['checkout']);
   await ui.open('flags?differs_from=nowhere');
   await expect(page.locator('.problem')).toContainText('nowhere');
+});
+
+test('a search without a match offers to search the targeting', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await ui.open('flags?search=acme');
+  await page.getByRole('link', { name: 'Search the targeting for "acme"' }).click();
+  await expect(keysOf(page)).toHaveText(['pilot']);
+});
+
+test('a flag begins with its state, and only one without targeting asks what to do', async ({ page, ui, cluster }) => {
+  await furnish(cluster);
+  await cluster.call('environments/staging/flags/checkout:rollout', { steps: [25, 100], every_seconds: 3600 });
+  await page.setViewportSize({ width: 375, height: 812 });
+  await ui.open('flags/checkout');
+  await expect(page.locator('main h2')).toHaveText(['Who gets what in staging', 'Current rollout', 'Traffic', 'History']);
+  await expect(page.getByText('next step')).toBeInViewport();
+  await expect(page.getByRole('switch')).toHaveCSS('background-color', 'rgb(21, 128, 61)');
+  await page.goto(`${cluster.url}/console/#/production/flags/checkout`);
+  await expect(page.locator('main h2').first()).toHaveText('What do you want to do?');
 });
 
 test('a duplicate has the targeting and is turned off', async ({ page, ui, cluster }) => {

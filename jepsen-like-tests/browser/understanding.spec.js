@@ -1,5 +1,6 @@
 // Reading before editing: the overview, a flag's sentences and timeline, the incident view, and the list.
 
+import { createHash } from 'node:crypto';
 import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test as base } from './fixtures.js';
@@ -30,7 +31,7 @@ test('the overview lists what needs a person, and empties when that is done', as
   await report(cluster, [{ flag: 'chekout', result: 'not_found', count: 3 }]);
   const items = page.locator('.attention li');
   await expect(items).toHaveText([
-    /^Approval.*serve 30% true \/ 70% false by defaultRequested by ada/, /^Turned offsearch.*<b>INC-7<\/b>/, /^Mistakeshop reads chekout.*Did it mean checkout/,
+    /^checkoutApprovalServe 30% true \/ 70% false by default.Requested by ada, just nowReview$/, /^searchTurned off.*<b>INC-7<\/b>Turn on$/, /Mistake.*shop reads chekout.*Did it mean checkout/,
   ], { timeout: 20_000 });
   await expect(page.getByText('Nothing needs attention')).toBeHidden();
   await expect(page.locator('.upcoming')).toHaveText([/^4 Jan 2099, 18:00Change flag later: create/]);
@@ -41,8 +42,43 @@ test('the overview lists what needs a person, and empties when that is done', as
   await ui.sees('1 of 1 connected client has this');
   await ui.inspect('overview');
   await stream.body.cancel();
-  await cluster.call('environments/staging/flags/search:enable', {});
+  await ui.click('Turn on search');
+  await ui.confirm('Turn on');
   await expect(items).toHaveCount(2);
+});
+
+test('the overview joins the items of a flag, and keeps ids, commands and automatic reasons one click away', async ({ page, ui, cluster }) => {
+  const secret = `pn_admin_0123456789ab_${'a'.repeat(64)}`;
+  await cluster.write(put('token', '0123456789ab', { kind: 'admin', name: 'ada', sha256: createHash('sha256').update(secret).digest('hex') }));
+  cluster.token = secret;
+  await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
+  const { pending } = await cluster.call('changes?at=2099-01-04T09:00:00Z&reason=set percentages', [put('policy', 'checkout', serving(split(30)))]);
+  await cluster.call('changes?reason=set percentages', [put('policy', 'checkout', serving(split(10)))]);
+  await cluster.call('environments/staging/flags/checkout:disable?reason=INC-7', {});
+  await ui.open('');
+  const item = page.locator('.attention li');
+  await expect(item.locator('.tag')).toHaveText(['Turned off', 'Release']);
+  await expect(item.locator('h3')).toHaveText(['checkout']);
+  await expect(item).toContainText('By ada, just nowINC-7');
+  expect(await page.locator('main').innerText()).not.toMatch(/staging-\d|token\/|pennon |set percentages/);
+  await ui.inspect('overview-joined');
+  await ui.unfold('Details');
+  await expect(item.getByText(`pennon pending`).first()).toBeVisible();
+  await page.locator('.changes summary').nth(1).click();
+  await ui.sees(/by token\/0123456789ab \(ada\)set percentages/);
+  await item.getByRole('link', { name: 'Resolve' }).click();
+  await expect(page).toHaveURL(new RegExp(`releases/${pending}$`));
+});
+
+test('a moved request names all of its authors', async ({ page, ui, cluster }) => {
+  const { pending } = await cluster.call('changes?approval=request&at=2099-01-04T09:00:00Z', [put('policy', 'checkout', serving(split(30)))], { 'pennon-actor': 'ada' });
+  await cluster.call(`pending-changes/${pending}:move?at=2099-01-05T09:00:00Z`, {}, { 'pennon-actor': 'bob' });
+  for (const place of ['', 'flags/checkout', `releases/${pending}`]) {
+    await ui.open(place);
+    await ui.sees('Requested by ada and bob');
+  }
+  await ui.open('releases');
+  await expect(page.locator('[data-label=Authors]')).toHaveText('ada and bob');
 });
 
 test('the overview counts only the listed clients of a fleet that is too large to list', async ({ page, ui, cluster }) => {
@@ -54,7 +90,7 @@ test('the overview counts only the listed clients of a fleet that is too large t
   await expect(page.locator('.attention')).toContainText('0 of 1 listed client has this. Others may lack it.', { timeout: 10_000 });
 });
 
-test('a flag reads as sentences, with one timeline in local time that includes what it depends on', async ({ page, ui, cluster }) => {
+test('a flag reads as sentences, with its future and past in local time, including what it depends on', async ({ page, ui, cluster }) => {
   const when = [{ attribute: 'country', op: 'in', values: ['DE', 'FR'] }, { attribute: 'email', op: 'matches', values: ['@x$'], negate: true }];
   const rules = [{ when, serve: { variant: 'on' } }, { when: [{ op: 'in_segment', values: ['beta'] }], serve: { variant: 'on' } }];
   const policy = (on) => put('policy', 'checkout', serving(split(on), { rules, prerequisites: [{ flag: 'base', variants: ['on'] }] }));
@@ -68,7 +104,7 @@ test('a flag reads as sentences, with one timeline in local time that includes w
     'Only if base serves true; other subjects get false', 'If country is DE or FR and email does not match @x$, serve true',
     'If the subject is in the segment beta, serve true', 'Otherwise, serve 10% true and 90% false',
   ]);
-  await expect(page.locator('.story .upcoming')).toHaveText([/^9 Jan 2099, 0?5:00base: turn off/, /^6 Jan.*Serve 50% true/, /^4 Jan 2099, 18:00.*Serve 25% true/]);
+  await expect(page.locator('.next .upcoming')).toHaveText([/^4 Jan 2099, 18:00.*Serve 25% true/, /^6 Jan.*Serve 50% true/, /^9 Jan 2099, 0?5:00base: turn off/]);
   await expect(page.locator('.story summary').first()).toContainText('Changed segment beta: Included (1): bob');
   await ui.inspect('flag');
   await ui.open('flags/checkout/targeting');
@@ -125,6 +161,9 @@ test('a schedule is moved', async ({ ui, cluster }) => {
   const { pending } = await cluster.call('environments/staging/flags/checkout:disable?at=2099-01-08T20:00:00Z', {});
   await ui.open(`releases/${pending}`);
   await ui.click('Move');
+  await expect(ui.field('Apply later')).toHaveValue('2099-01-09T05:00');
+  await ui.sees('It is now set for 9 Jan 2099');
+  await ui.inspect('move');
   await ui.fill('Apply later', '2099-02-07T18:00');
   await ui.click('Schedule change');
   await ui.sees('The change is not applied yet');
@@ -157,6 +196,16 @@ test('a JSON value is edited indented, and its schema errors show before the rev
   await ui.inspect('json-value');
   await ui.fill('Value', '{"timeout_ms": 4000}');
   await expect(page.locator('.schema-errors')).toBeEmpty();
+});
+
+test('a copy of a variant starts with its value', async ({ ui, cluster }) => {
+  await cluster.write(put('flag', 'pay', { type: 'object', variants: { usual: { retries: 2 } }, off_variant: 'usual' }));
+  await ui.open('flags/pay/variants');
+  await ui.click('Copy variant');
+  await expect(ui.field('Value')).toHaveValue('{\n  "retries": 2\n}');
+  await ui.fill('Value', '{"retries": 5}');
+  await ui.save();
+  expect((await cluster.call('flags/pay')).value).toMatchObject({ variants: { usual: { retries: 2 }, 'usual-2': { retries: 5 } }, off_variant: 'usual' });
 });
 
 test('the snippet has the getter of the flag and the attributes of its segments', async ({ page, ui, cluster }) => {

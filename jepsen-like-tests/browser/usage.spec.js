@@ -43,6 +43,8 @@ test('a flag\'s usage shows variants, services, changes and gaps', async ({ page
   await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([/^false60060.0%/, /^true30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
   await expect(rowOf(page, MARKUP)).toContainText('just now');
   await expect(page.locator('.marks line')).toHaveCount(1);
+  await expect(page.locator('.events li')).toHaveText([/^1.*Turn on; serve false by default$/]);
+  await expect(page.locator('.readout .series-off')).toHaveText('false: 600');
   await ui.sees('up to 7 evaluations');
   await ui.inspect('usage');
   for (const [label, buckets] of [['1 day', 24], ['30 days', 720]]) {
@@ -70,9 +72,12 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   const chart = page.getByRole('slider');
   const { width } = await chart.boundingBox();
   await chart.hover({ position: { x: (width * 60.5) / 180, y: 50 } });
-  await expect(chart).toHaveAttribute('aria-valuetext', /true: 72; Targeting changed in version 8$/);
+  await expect(chart).toHaveAttribute('aria-valuetext', /true: 72; false: 646; Targeting changed$/);
   await chart.press('ArrowLeft');
-  await expect(chart).toHaveAttribute('aria-valuetext', /true: 0$/);
+  await expect(chart).toHaveAttribute('aria-valuetext', /true: 0; false: \d+$/);
+  await expect(page.locator('.axes .count')).toHaveText(['0', '200', '400', '600', '800', '1K']);
+  await expect(page.locator('.axes .time')).toHaveCount(6);
+  await expect(page.locator('.marks text')).toHaveText(['1', '2']);
   await ui.inspect('usage-history');
 });
 
@@ -192,6 +197,11 @@ test('the clean-up page names the services to change', async ({ page, ui, cluste
   for (const service of ['shop', MARKUP]) await report(cluster, service, [read('variant', 'off', 1)]);
   await ui.open('cleanup');
   await expect(rowOf(page, 'checkout')).toContainText(`Change the code of: ${MARKUP}, shop`);
+});
+
+test('the clean-up page states a doubt once for all environments', async ({ page, ui }) => {
+  await ui.open('cleanup');
+  await expect(page.locator('main .notice')).toHaveText(/unused: usage is recorded only since [^;]* \(production, staging\)\.$/);
 });
 
 const RETIREMENTS = {

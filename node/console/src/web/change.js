@@ -5,8 +5,10 @@
 // key, one that certainly changed nothing says nothing about those before it. (I9)
 
 import * as api from './api.js';
-import { capitalized, fill, h, keeper, zonedTime } from './dom.js';
+import { OPERATORS } from './builder/rules.js';
+import { capitalized, fill, h, keeper, localTime, zonedTime } from './dom.js';
 import { mayOverride, personalMap } from './session.js';
+import { actorName } from './ui/authors.js';
 import { showSaved } from './ui/saved.js';
 
 /** Between two questions whether a write happened. */
@@ -18,11 +20,12 @@ const cancelled = personalMap();
 export const forgetCancelled = () => cancelled.clear();
 
 /**
- * Asks a person, writes, and leaves a notice of who has it. `plan`: title, about (what it means), label (of the button), after (shown
+ * Asks a person, writes, and leaves a notice of who has it. `plan`: title, lead (the first sentence, until the
+ * review has one), about (what it means), at (the time that "Apply later" starts with), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
  * needsTime (can only be scheduled), request (see `api.write`), first (requests that precede it; they need no approval),
  * environments (whose clients are waited for), objects (where the address of the request
- * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `view`, `allowed`,
+ * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
  * `needs_approval` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
  * `review` also gets a signal, which aborts when its view is replaced or the dialog closes.
  */
@@ -47,7 +50,7 @@ export function change(plan) {
     const reason = h('input', { name: 'reason', value: earlier?.reason, maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
     reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
     const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
-    const later = h('input', { type: 'datetime-local', value: earlier?.later, required: plan.needsTime, 'aria-label': 'Apply later' });
+    const later = h('input', { type: 'datetime-local', value: earlier?.later || (plan.at && localTime(plan.at)), required: plan.needsTime, 'aria-label': 'Apply later' });
     const canWait = plan.needsTime || (!plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where));
     const dismiss = plan.label.startsWith('Cancel') ? 'Back' : 'Cancel';
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, dismiss);
@@ -75,6 +78,7 @@ export function change(plan) {
       allowSaving(!isBusy);
       fill(cancel, isBusy ? 'Stop waiting' : dismiss);
     };
+    const lead = h('div', null, plan.lead);
     const reviewed = h('div');
     /** Counts reviews and saves, each of which outdates a review that is still loading. */
     let started = 0;
@@ -91,9 +95,10 @@ export function change(plan) {
       replaced.abort();
       replaced = new AbortController();
       const signal = AbortSignal.any([ended.signal, replaced.signal]);
-      const { view, allowed, needs_approval: isGated, request: reviewedRequest, error } = await plan.review(dueAt(), signal).catch(failed);
+      const { lead: sentence, view, allowed, needs_approval: isGated, request: reviewedRequest, error } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
       request = reviewedRequest ?? plan.request;
+      fill(lead, sentence || plan.lead);
       fill(reviewed, view);
       fill(outcome, error && (plan.urgent && error.slug !== 'unauthenticated' ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
       offerApproval(isGated === true);
@@ -103,7 +108,7 @@ export function change(plan) {
     offerApproval(plan.needsApproval === true);
     showReview();
     const title = h('h2', null, plan.title);
-    const about = h('div', { class: 'reviewed', tabindex: 0 }, later.value && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
+    const about = h('div', { class: 'reviewed', tabindex: 0 }, lead, earlier?.later && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
     const fields = h(
       'fieldset', null,
       approvalNotice,
@@ -217,14 +222,17 @@ function placeOf(pointer) {
   return capitalized(names.join(', '));
 }
 
-const faultText = ({ pointer, message }) => (pointer ? `${placeOf(pointer)}: ${message}` : message);
+/** The node recommends an operator by its name in files. The menu has its verb. @param {string} message */
+const withVerbs = (message) => message.replace(/(?<=for versions use )semver_[a-z]+/, (op) => `"${OPERATORS[op]?.[0] ?? op}"`);
+
+const faultText = ({ pointer, message }) => withVerbs(pointer ? `${placeOf(pointer)}: ${message}` : message);
 
 /** A problem's own message is in the terms of the HTTP API, so its fields take precedence. */
 function messageOf(why) {
   const { code, faults = [], users = [], object, current } = why.fields ?? {};
-  if (code === 'version-conflict') return `${current?.updated_by ?? 'Someone'} saved a conflicting change. Nothing was saved; cancel and review again.`;
+  if (code === 'version-conflict') return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved; cancel and review again.`;
   if (object && users.length > 0) return `The ${object.kind} ${object.key} is still used by ${users.join('; ')}. Change those first.`;
-  return faults[0]?.pointer || faults.length > 1 ? faultText(faults[0]) : why.message;
+  return faults[0]?.pointer || faults.length > 1 ? faultText(faults[0]) : withVerbs(why.message);
 }
 
 /** Whether a warning only informs, and names no risk. */

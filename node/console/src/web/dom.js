@@ -53,6 +53,12 @@ export const shortTime = (when) => {
 /** The same as an element, whose tooltip has the seconds and the zone. @param {number | string} when */
 export const clock = (when) => h('time', { class: 'clock', datetime: new Date(when).toISOString(), title: zonedTime(when) }, shortTime(when));
 
+/** As a `datetime-local` input takes it. @param {number | string} when */
+export function localTime(when) {
+  const time = new Date(when);
+  return new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
+}
+
 /** Only for text that never starts with an identifier. @param {string} text */
 export const capitalized = (text) => text.charAt(0).toUpperCase() + text.slice(1);
 

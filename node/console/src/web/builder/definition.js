@@ -5,11 +5,11 @@ import { evaluate, requestKey } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
-import { button, checkbox, explained, field, input, option, select, setFault, tagsField } from '../ui/controls.js';
+import { button, checkbox, explained, field, iconButton, input, option, select, setFault, tagsField } from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
 import { recordRenames, variantRenames } from '../ui/followers.js';
-import { card, hint, row } from '../ui/layout.js';
+import { card, folded, hint, row, setsAny } from '../ui/layout.js';
 import { suggesting } from '../ui/picker.js';
 import { firstProject, projectField } from '../ui/rights.js';
 import { removeButton } from './rules.js';
@@ -116,11 +116,25 @@ function variantFields(flag, redraw) {
     storeRows(flag);
     redraw();
   };
+  /** @param {string} stem @param {number} first */
+  const freeName = (stem, first) => {
+    const taken = new Set(rows.flatMap(({ name, typedName }) => [name, typedName]));
+    let number = first;
+    while (taken.has(`${stem}-${number}`)) number += 1;
+    return `${stem}-${number}`;
+  };
+  /** @param {Row} one */
+  const copy = (one) => {
+    const name = freeName(one.typedName, 2);
+    // Without a first name, the copy does not count as a rename of its original.
+    rows.push({ ...one, name, typedName: name, firstName: undefined });
+    restructure();
+  };
   const lines = rows.map((one, at) => row(
     input('Name', one.typedName, (name) => { one.typedName = name; }, { required: true }),
     input('Value', one.text, (text) => setText(one, flag.type, text), { rows: 1, ...isStructured(flag.type) && { class: 'json', spellcheck: 'false' } }),
     checkbox('Serve when off', flag.off_variant === one.name, () => { flag.off_variant = one.name; }, { type: 'radio', name: 'off', required: true }),
-    removeButton('Remove variant', rows, at, restructure),
+    iconButton('copy', 'Copy variant', () => copy(one)), removeButton('Remove variant', rows, at, restructure),
   ));
   const faults = rows.map(() => h('p', { class: 'no' }));
   const mark = () => rows.forEach((one, at) => {
@@ -136,10 +150,7 @@ function variantFields(flag, redraw) {
   };
   mark();
   return [h('div', { oninput }, lines.map((line, at) => [line, faults[at]])), button('Add variant', () => {
-    const taken = new Set(rows.flatMap(({ name, typedName }) => [name, typedName]));
-    let number = rows.length + 1;
-    while (taken.has(`variant-${number}`)) number += 1;
-    rows.push(newRow(flag.type, `variant-${number}`, Object.values(STARTS[flag.type])[0]));
+    rows.push(newRow(flag.type, freeName('variant', rows.length + 1), Object.values(STARTS[flag.type])[0]));
     restructure();
   })];
 }
@@ -155,7 +166,7 @@ const ownershipFields = (flag, flags) => {
 };
 
 /** @param {Json} flag */
-const schemaField = (flag) => h('details', { open: flag.schema !== undefined }, h('summary', null, 'Schema'), row(
+const schemaField = (flag) => folded('Schema', flag.schema !== undefined, row(
   input('JSON Schema', flag.schema === undefined ? '' : pretty(flag.schema), (text) => {
     flag.schema = text.trim() ? valueOf('object', text) : undefined;
   }, { rows: 6, class: 'json', spellcheck: 'false', owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
@@ -192,10 +203,10 @@ export const definition = async (page, key) => {
       'Flag definition', hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
-      row(
+      folded('More options', setsAny(flag, ['track', 'server_only']), row(
         explained(option('Record exposures outside experiments', flag, 'track'), 'An exposure records which subject got which variant.'),
         explained(option('Server-only: hide from browser tokens', flag, 'server_only'), 'For flags whose key or value web pages must not see.'),
-      ),
+      )),
     );
     const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
       setType(flag, type);

@@ -6,7 +6,7 @@ import { isSame } from '../json.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
 import { button, choices, explained, field, input, numberInput, option, select, withSlider } from '../ui/controls.js';
-import { isGuard, variantLabel, variantOptions } from '../ui/description.js';
+import { isGuard, variantLabel, variantOptions, variantTone } from '../ui/description.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, live, notice, row } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
@@ -37,14 +37,16 @@ export const percentage = ({ percentages, rollout }, variant) => (percentages
   ? new Map(Object.entries(percentages)).get(variant) ?? 0
   : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) / (weightOf(rollout.weights) || 1));
 
-/** @param {Json} serve @param {string[][]} variants Their names and labels. */
-function splitFields(serve, variants) {
+/** @param {Json} serve @param {Json} flag */
+function splitFields(serve, flag) {
+  const variants = variantOptions(flag);
+  const tones = variants.map(([name]) => variantTone(flag, name));
   const shares = variants.map(([name]) => rounded(percentage(serve, name)));
   const total = () => rounded(shares.reduce((sum, share) => sum + share, 0));
   if (!serve.percentages) shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
   const picture = h('div');
   let isMirroring = false;
-  const draw = () => fill(picture, splitBar(shares), total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`));
+  const draw = () => fill(picture, splitBar(shares, tones), total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`));
   const controls = variants.map(([, label], at) => numberInput(`${label} %`, shares[at], (share) => {
     const other = variants.length === 2 && controls[1 - at].querySelector('input');
     shares[at] = share;
@@ -56,7 +58,7 @@ function splitFields(serve, variants) {
     }
     serve.percentages = Object.fromEntries(variants.map(([variant], n) => [variant, shares[n]]));
     draw();
-  }, { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share series-${at % 6}` }));
+  }, { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share ${tones[at]}` }));
   const by = input('Split by', [serve.rollout?.bucket_by ?? []].flat().join(', '), (text) => {
     const names = text.split(',').map((name) => name.trim()).filter(Boolean);
     (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
@@ -68,18 +70,18 @@ function splitFields(serve, variants) {
   ];
 }
 
-/** `bucketBy` is what the node says that a new split needs. @type {(parent: Json, name: string, variants: string[][], redraw: () => void, bucketBy?: string[]) => unknown} */
-const serveFields = (parent, name, variants, redraw, bucketBy) => {
+/** `bucketBy` is what the node says that a new split needs. @type {(parent: Json, name: string, flag: Json, redraw: () => void, bucketBy?: string[]) => unknown} */
+const serveFields = (parent, name, flag, redraw, bucketBy) => {
   const serve = parent[name];
   const isSplit = serve.rollout || serve.percentages;
   return [row(
-    select('Serve', isSplit ? '' : serve.variant, [...variants, ['', 'A percentage split']], (variant) => {
+    select('Serve', isSplit ? '' : serve.variant, [...variantOptions(flag), ['', 'A percentage split']], (variant) => {
       const inherited = bucketBy && { rollout: { bucket_by: bucketBy.length > 1 ? bucketBy : bucketBy[0] } };
       parent[name] = variant ? { variant } : { ...serve, ...inherited, percentages: { [serve.variant]: 100 } };
       redraw();
     }),
     name === 'serve' && field('Rule name', parent, 'id', { placeholder: 'Optional' }),
-  ), isSplit && splitFields(serve, variants)];
+  ), isSplit && splitFields(serve, flag)];
 };
 
 /** @type {(needed: Json, flags: Map<string, Item>, remove: HTMLElement) => HTMLElement} */
@@ -101,6 +103,25 @@ const targetFields = (target, variants, remove) => {
     target.subjects = [...new Set(keys.filter(Boolean))];
   }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
 };
+
+/**
+ * A subject can be in only one list. One that the user has added to a second list moves there, as in the CLI.
+ * @param {Json} policy @param {Json} [base]
+ */
+function withMovedTargets(policy, base) {
+  /** @type {Json[][]} */
+  const [targets, saved] = [policy.targets ?? [], base?.targets ?? []];
+  const savedVariants = new Map(saved.flatMap(({ subjects, variant }) => [...subjects].map((key) => [key, variant])));
+  const homes = new Map();
+  for (const target of targets) {
+    for (const key of target.subjects) if (!homes.has(key) || target.variant !== savedVariants.get(key)) homes.set(key, target);
+  }
+  const moved = targets.flatMap((target) => {
+    const subjects = [...target.subjects].filter((key) => homes.get(key) === target);
+    return subjects.length === 0 && target.subjects.length > 0 ? [] : [{ ...target, subjects }];
+  });
+  return targets.length > 1 ? { ...policy, targets: moved } : policy;
+}
 
 /** The form cannot ask for a default that it shows already. @param {Watched} page @param {Item} flag */
 async function returnButton(page, { key, value: { project } }) {
@@ -126,6 +147,7 @@ export async function targeting(page, flag) {
   const returning = await returnButton(page, flag);
   const hooks = {
     dependsOn: () => ownersIn(page.result),
+    completed: withMovedTargets,
     isPlaceholder: (/** @type {Item} */ { version }) => version === page.result?.placeholder_version,
   };
   return editor(page, { kind: 'policy', environment: page.env, key: flag.key }, { enabled: false, default: { variant: off } }, (policy, redraw, base) => {
@@ -136,7 +158,7 @@ export async function targeting(page, flag) {
       prerequisites.length > 0 && card('Prerequisites', hint(`A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(flag.value, off)}.`), prerequisites.map(
         (one, at) => prerequisiteFields(one, flags, removeButton('Remove prerequisite', prerequisites, at, redraw)),
       )),
-      targets.length > 0 && card('Individual targets', hint('These subjects get their variant whatever the rules say.'), targets.map(
+      targets.length > 0 && card('Individual targets', hint('These subjects get their variant whatever the rules say. A subject that you add to a second list moves there.'), targets.map(
         (one, at) => targetFields(one, variants, removeButton('Remove target', targets, at, redraw)),
       )),
       row(
@@ -144,7 +166,7 @@ export async function targeting(page, flag) {
         addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
       ),
       rulesCard(policy, [...segments.keys()], redraw, {
-        outcome: (rule) => serveFields(rule, 'serve', variants, redraw, page.result?.bucket_by),
+        outcome: (rule) => serveFields(rule, 'serve', flag.value, redraw, page.result?.bucket_by),
         wording: { env: page.env, flag: flag.value },
         actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
         suggestions,
@@ -152,7 +174,7 @@ export async function targeting(page, flag) {
         managed: (rule) => managed.rule(rule, base),
         added: managed.added(policy, base),
       }),
-      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', variants, redraw, page.result?.bucket_by)), returning),
+      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', flag.value, redraw, page.result?.bucket_by)), returning),
     ];
   }, hooks);
 }

@@ -3,7 +3,7 @@
 
 import { h } from '../dom.js';
 import { button, explained, field, iconButton, input, option, select } from '../ui/controls.js';
-import { badge, card, hint, refill, row } from '../ui/layout.js';
+import { badge, card, folded, hint, refill, row } from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
 import { picker, suggesting } from '../ui/picker.js';
 import { ruleSentence } from '../ui/sentences.js';
@@ -14,6 +14,9 @@ import { isTemporal, localOffset, withZone } from './times.js';
 /** @import { Suggestions } from './suggestions.js' */
 
 const SUGGESTED_VALUES_MAX = 8;
+
+/** The rules of drafts whose fields are shown. Saving makes a new draft, so its rules are sentences again. @type {WeakSet<Json>} */
+const openRules = new WeakSet();
 
 /** Each operator's verb, and its negation. @type {Record<string, [string, string]>} */
 export const OPERATORS = {
@@ -206,7 +209,9 @@ export const rulesCard = (value, segments, redraw, { outcome, wording, actions, 
     redraw();
   };
   const add = () => {
-    value.rules = [...rules, { when: [{ op: 'in', values: '' }], ...template }];
+    const rule = { when: [{ op: 'in', values: '' }], ...template };
+    openRules.add(rule);
+    value.rules = [...rules, rule];
     redraw();
   };
   /** @type {(rule: Json, at: number) => HTMLElement} */
@@ -216,6 +221,13 @@ export const rulesCard = (value, segments, redraw, { outcome, wording, actions, 
       rules.splice(at, 1);
       redraw();
     };
+    const fields = folded(
+      [h('span', { class: 'for-editors' }, 'Edit'), h('span', { class: 'for-readers' }, 'Show')], openRules.has(rule),
+      conditionFields(rule, segments, redraw, suggestions),
+      outcome(rule),
+      rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
+    );
+    fields.addEventListener('toggle', () => (fields.open ? openRules.add(rule) : openRules.delete(rule)));
     const box = ruleBox(
       at, [
         sentence,
@@ -223,9 +235,7 @@ export const rulesCard = (value, segments, redraw, { outcome, wording, actions, 
         at < rules.length - 1 && iconButton('arrow-down', 'Move down', () => move(at, 1)),
         menu('Rule actions', () => [...actions?.(rule) ?? [], { icon: 'trash', label: 'Remove rule', run: remove, danger: true }]),
       ],
-      conditionFields(rule, segments, redraw, suggestions),
-      outcome(rule),
-      rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
+      fields,
     );
     for (const type of ['input', 'change']) box.addEventListener(type, () => refill(sentence, ruleSentence(rule, wording)));
     return box;

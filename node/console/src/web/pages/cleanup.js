@@ -4,6 +4,7 @@
 import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { counted, h, moment } from '../dom.js';
+import { actorName } from '../ui/authors.js';
 import { bulkSelection } from '../ui/bulk.js';
 import { button } from '../ui/controls.js';
 import { variantLabel } from '../ui/description.js';
@@ -33,6 +34,15 @@ function advice({ can_archive: canArchive, needed_by: users, usage, variant }, f
   if (usage === 'unknown') return 'It may still be in use.';
   if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
   return variant ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.` : 'Remove it from the code first.';
+}
+
+/** Each doubt once, with the environments that have it. @param {string[]} doubts Each is `environment: text`. */
+function joinedDoubts(doubts) {
+  const parts = doubts.map((doubt) => doubt.match(/^(\S+): (.*)$/s)?.slice(1) ?? ['', doubt]);
+  return [...Map.groupBy(parts, ([, text]) => text)].map(([text, own]) => {
+    const names = own.map(([env]) => env).filter(Boolean);
+    return names.length > 0 ? `${text} (${names.join(', ')})` : text;
+  });
 }
 
 /** @param {Page} page */
@@ -76,7 +86,7 @@ export async function cleanupPage(page) {
   /** @param {{item: CleanupItem, flag: Item}} entry */
   const cells = ({ item, flag }) => [
     [selection.box(flag), linkTo(page, 'flags', flag.key),
-      item.created_at && hint('Created ', moment(item.created_at), ` by ${item.created_by}`)],
+      item.created_at && hint('Created ', moment(item.created_at), ` by ${actorName(item.created_by ?? 'an unknown actor')}`)],
     ownership(flag.value),
     REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [badge(label, 'warn'), ' ']),
     [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
@@ -93,7 +103,7 @@ export async function cleanupPage(page) {
       const isWanted = flag && filters.matchesLabels(flag.value) && (!reason || item.reasons.includes(reason));
       return isWanted && !flag.value.archived ? [{ item, flag }] : [];
     });
-    const doubts = survey.unknown_because;
+    const doubts = joinedDoubts(survey.unknown_because);
     return [
       doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
       h(

@@ -5,17 +5,17 @@ import { list, path, read } from '../api.js';
 import { conditionFields } from '../builder/rules.js';
 import { ruleSuggestions } from '../builder/suggestions.js';
 import { problem } from '../change.js';
-import { download, fill, h } from '../dom.js';
+import { download, fill, h, localTime } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { sorted, withPlainNumbers } from '../store.js';
 import { KEY, button, choices, explained, field, form, numberField, option, select, submit, withSlider } from '../ui/controls.js';
 import { isGuard, variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { badge, card, createLink, environmentBadge, heading, hint, linkTo, live, notice, objectTable, pagedTable, refill, row, watch } from '../ui/layout.js';
+import { badge, card, createLink, environmentBadge, folded, heading, hint, linkTo, live, notice, objectTable, pagedTable, refill, row, setsAny, watch } from '../ui/layout.js';
 import { picker } from '../ui/picker.js';
 import { act, proceed } from '../ui/review.js';
 import { lackNotice, lackedCreator, lackedEditor, lackedRole } from '../ui/rights.js';
-import { figures, outlook, recency } from './results.js';
+import { figures, outlook, recency, verdictText, verdictTone } from './results.js';
 /** @import { Suggestions } from '../builder/suggestions.js' */
 /** @import { ExperimentConfig, ExperimentResults, FlagConfig, PauseRecord } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
@@ -24,6 +24,9 @@ import { figures, outlook, recency } from './results.js';
 const POLL_MS = 1000;
 /** Opening the page does not compute results again that are this recent. */
 const RECENT_MS = 10_000;
+/** Nor does opening the list, which would otherwise compute every experiment each time. */
+const LISTED_MAX_AGE = '10m';
+const USUAL_LENGTH_MS = 14 * 86_400_000;
 const ENDED = 'Ended, still serving';
 
 /** @param {ExperimentConfig} value @param {FlagConfig} [flag] @param {PauseRecord} [record] */
@@ -35,6 +38,27 @@ const stateOf = ({ shipped, phases = [] }, flag, record) => {
   return record?.pauses.some((pause) => !pause.until_ms) ? 'paused' : 'running';
 };
 
+/** Makes cells that fill themselves with an experiment's verdict. Each version is requested once. @param {Page} page */
+function verdictCells(page) {
+  const cells = new Map();
+  /** @param {string} key @param {HTMLElement} cell */
+  async function load(key, cell) {
+    const results = await read(path('environments', page.env, 'experiments', key, 'results'), { max_age: LISTED_MAX_AGE }, page.signal);
+    if (!results.computing || results.age_seconds !== undefined) fill(cell, h('span', { class: verdictTone(results) }, verdictText(results.verdict)));
+    if (!results.computing) return;
+    await new Promise((resolve) => { setTimeout(resolve, 2 * POLL_MS); });
+    await load(key, cell);
+  }
+  return (/** @type {Item} */ { key, version }) => {
+    const id = `${key} ${version}`;
+    if (!cells.has(id)) {
+      cells.set(id, h('div', null, hint('Computing …')));
+      load(key, cells.get(id)).catch((why) => fill(cells.get(id), hint(why.message)));
+    }
+    return cells.get(id);
+  };
+}
+
 /** @param {Page} page */
 export async function experimentsPage(page) {
   // The store follows the audit log, which leaves out pauses.
@@ -42,13 +66,14 @@ export async function experimentsPage(page) {
     page.store.list('experiment', page.env), page.store.list('flag'), watch(page, () => list(path('environments', page.env, 'pauses'), page.signal)),
   ]);
   const pausesOf = (/** @type {string} */ key) => pauses.result?.items.find((one) => one.key === key)?.value;
+  const verdictCell = verdictCells(page);
   const guards = () => sorted(experiments).filter(({ key }) => isGuard(key));
   return [
     heading('Experiments', createLink(page, 'experiment')), hint(`Compare the variants of a flag in ${page.env} by their metrics.`),
     lackNotice(lackedCreator(page.env)),
-    objectTable(pauses, experiments, ['Experiment', 'State', 'Flag', 'Metrics'], ({ key, value }) => [
-      [linkTo(page, 'experiments', key), hint(value.description)], badge(stateOf(value, flags.get(value.flag)?.value, pausesOf(key))),
-      linkTo(page, 'flags', value.flag), value.metrics.join(', '),
+    objectTable(pauses, experiments, ['Experiment', 'State', 'Verdict', 'Flag'], (item) => [
+      [linkTo(page, 'experiments', item.key), hint(item.value.description)], badge(stateOf(item.value, flags.get(item.value.flag)?.value, pausesOf(item.key))),
+      verdictCell(item), linkTo(page, 'flags', item.value.flag),
     ], ({ key }) => !isGuard(key)),
     live(page, () => guards().length > 0 && h('details', null, h('summary', null, 'Measurements of rollout guards'), pagedTable(
       ['Guard', 'Flag', 'Metrics'], guards(), ({ key, value }) => [linkTo(page, 'experiments', key), linkTo(page, 'flags', value.flag), value.metrics.join(', ')],
@@ -74,10 +99,10 @@ function variantsCard(page, values, flags, keys) {
     // The variants may have changed since the weights were entered.
     if (flag !== values.flag || String(namesOf(fresh)) !== String(namesOf(values))) Object.assign(values, fresh);
     const config = flags.get(flag)?.value;
-    return fill(arms, row(
+    return fill(arms, config && [row(
       select('Control', values.control, variantOptions(config), (name) => { values.control = name; }),
       [...values.weights].map((one) => numberField(`Weight of ${variantLabel(config, one.variant)}`, one, 'weight', { min: 0, step: 1, required: true })),
-    ), hint('The other variants are compared with the control. Equal weights split the subjects evenly, and 0 leaves a variant out.'));
+    ), hint('The other variants are compared with the control. Equal weights split the subjects evenly, and 0 leaves a variant out.')]);
   };
   const whyNot = (/** @type {string} */ key) => {
     const flag = flags.get(key)?.value;
@@ -98,6 +123,7 @@ function lengthCard(values) {
   const details = h('div');
   const choose = (/** @type {string} */ length) => {
     values.length = length;
+    if (length === LENGTHS[1]) values.ends ??= localTime(Date.now() + USUAL_LENGTH_MS);
     return fill(details, hint(LENGTH_HINTS[LENGTHS.indexOf(length)]), row(
       length === LENGTHS[1] && field('End', values, 'ends', { type: 'datetime-local', required: true }),
       numberField('Target effect %', values, 'target', { min: 0, max: 100, required: length === LENGTHS[0] }),
@@ -114,9 +140,10 @@ function audienceCard(values, segments, suggestions) {
   const holdout = picker('Holdout', values.holdout ?? '', segments, (key) => { values.holdout = key || undefined; }, { required: false, owner: values });
   return card('Audience', hint('Only subjects that match all conditions take part.'), redraw(), row(
     explained(withSlider(numberField('Traffic %', values, 'traffic', { min: 0, max: 100, placeholder: 100 })), 'The share of those subjects that takes part.'),
+  ), folded('Layer and holdout', setsAny(values, ['layer', 'holdout']), row(
     explained(field('Layer', values, 'layer', { placeholder: 'Optional' }), 'Experiments in one layer share no subjects.'),
     explained(holdout, 'A segment that stays out of the experiment.'),
-  ));
+  )));
 }
 
 /** Offers to drop repeated exposures, while the environment stores them. @param {Page} page */
@@ -128,8 +155,8 @@ async function storageCard(page) {
     const body = [{ op: 'put', kind: 'retention', key: page.env, value: { ...stored?.value, repeats: false }, expected_version: stored?.version ?? 0 }];
     return act(page, page.env, path('changes'), { title: `${label} in ${page.env}?`, label: 'Save', body });
   };
-  return live(page, () => retentions.get(page.env)?.value.repeats !== false && card(
-    'Storage',
+  return live(page, () => retentions.get(page.env)?.value.repeats !== false && folded(
+    'Storage', false,
     hint(`${page.env} stores every exposure. Without repeats, experiments have the same results and fit about ten times the users, but counts and exports have fewer exposures.`),
     lackNotice(lackedEditor('*') ?? lackedEditor(page.env), 'Changing that') || row(button(label, save)),
   ));
@@ -145,7 +172,8 @@ async function creation(page, wanted = '') {
   }
   if (wanted && !keys.includes(wanted)) return notice(`The flag ${wanted} does not exist, is archived, or is not yours to edit.`);
   const [suggestions, storage] = await Promise.all([ruleSuggestions(page), storageCard(page)]);
-  const initial = { primary: sorted(metrics)[0].key, metrics: [], when: [], length: LENGTHS[0], target: 5, ...armsOf(wanted || keys[0], flags) };
+  // A flag or metric that merely sorts first would be easy to start by mistake.
+  const initial = { primary: metrics.size === 1 ? sorted(metrics)[0].key : '', metrics: [], when: [], length: LENGTHS[0], target: 5, ...armsOf(wanted, flags) };
   return keptForm(page.link('experiments', '+', wanted), initial, (kept) => creationForm(
     page, kept, variantsCard(page, kept.values, flags, keys), audienceCard(kept.values, [...segments.keys()], suggestions), [...metrics.keys()], storage,
   ));
@@ -169,15 +197,17 @@ function creationForm(page, { values, reset }, variants, audience, metrics, stor
     if (written) reset();
     proceed(page, written, page.link('experiments', key));
   };
+  const primary = select('Primary metric', values.primary, [['', 'Choose a metric'], ...metrics], (key) => { values.primary = key; });
+  primary.querySelector('select')?.setAttribute('required', '');
   return form(
     start, row(field('Key', values, 'key', KEY), field('Hypothesis', values, 'description')),
     variants, audience,
     card(
-      'Metrics', row(explained(select('Primary metric', values.primary, metrics, (key) => { values.primary = key; }), 'It decides which variant wins.')),
-      choices('Also measure', metrics, values.metrics),
+      'Metrics', row(explained(primary, 'It decides which variant wins.')),
+      metrics.length > 1 && folded('More metrics', values.metrics.length > 0, choices('Also measure', metrics, values.metrics)),
     ),
     lengthCard(values),
-    card('Analysis', row(
+    folded('Analysis options', setsAny(values, ['bucket_by', 'attributes', 'cupedDays', 'per_unit', 'one_time']), row(
       explained(field('Split by', values, 'bucket_by', { placeholder: 'The subject key' }), 'Subjects that share this attribute get the same variant.'),
       explained(field('Breakdowns', values, 'attributes', { placeholder: 'country, platform' }), 'Shows results by up to three attributes.'),
       explained(numberField('CUPED look-back (days)', values, 'cupedDays', { min: 0, placeholder: 'None' }), 'Uses what subjects did before the test to get an answer sooner.'),
@@ -225,15 +255,15 @@ export async function experimentPage(page, key, flag) {
     const hasData = !results.computing || results.age_seconds !== undefined;
     const others = [...metrics.keys()].filter((metric) => !shown?.value.metrics.includes(metric));
     const running = (results.fixed_interval && ENDED) || (results.paused ? 'paused' : 'running');
-    const isAlarming = results.srm.mismatch || results.comparisons.some((one) => one.worse_so_far);
     return [
       hint(badge(results.state === 'running' ? running : results.state), `Phase ${results.phase} on `, linkTo(page, 'flags', results.flag), '. ', results.description),
-      results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
-      hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)),
-      card(
-        'Verdict', h('p', { class: isAlarming && 'no' }, results.verdict.screen_text ?? results.verdict.text), outlook(results),
+      h(
+        'section', { class: `card verdict ${hasData ? verdictTone(results) : ''}`, 'aria-label': 'Verdict' }, h('h2', null, verdictText(results.verdict)),
+        // What makes the verdict doubtful stays above the button that ships it.
+        results.srm.mismatch && notice(h('b', null, 'Sample ratio mismatch. '), 'The subject counts do not fit the split, so do not trust these results.'),
+        hasData && [...results.warnings].map((text) => h('p', { class: 'notice warning' }, text)), outlook(results),
         shown?.value.shipped && h('p', null, 'The variant ', h('b', null, variantLabel(config, shown.value.shipped)), ' was shipped.'),
-        results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdict.screen_text ?? verdict.text)),
+        results.earlier_phases?.map(({ phase, verdict }) => h('p', null, h('b', null, `Phase ${phase}${verdict.provisional ? ' (provisional)' : ''}: `), verdictText(verdict))),
         isGuard(key) ? hint('This is the guard of a rollout, which you control on the flag\'s page.')
           : lackNotice(lacked, 'Shipping or stopping') || decision(page, where, results, config),
       ),
@@ -270,5 +300,5 @@ export async function experimentPage(page, key, flag) {
   };
   load(RECENT_MS);
   page.onChange(() => shown !== experiments.get(key) && load());
-  return [heading(key, environmentBadge(page, page.env), button('Refresh', () => load())), status, element];
+  return [heading(key, environmentBadge(page, page.env), button('Refresh', () => load())), element, status];
 }

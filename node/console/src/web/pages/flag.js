@@ -9,14 +9,14 @@ import { counted, fill, h, moment } from '../dom.js';
 import { receipts } from '../receipts.js';
 import { mayDisable, mayEdit } from '../session.js';
 import { isOpen, upcomingRow } from '../ui/agenda.js';
+import { actorName } from '../ui/authors.js';
 import { orderedEnvironments } from '../ui/columns.js';
 import { KEY, button, explained, field, form, option, select, submit } from '../ui/controls.js';
 import { activityList, describe, killSwitch, statusBadge, variantLabel } from '../ui/description.js';
-import { diffView } from '../ui/difference.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { policyDeletions } from '../ui/followers.js';
 import { icon } from '../ui/icons.js';
-import { badge, card, environmentBadge, heading, hint, linkTo, live, notice, row, tabs, watch } from '../ui/layout.js';
+import { badge, card, environmentBadge, folded, heading, hint, linkTo, live, notice, row, tabs, watch } from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
 import { proceed, review, reviewButton, reviewItem } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
@@ -25,16 +25,17 @@ import { flagSnippet } from '../ui/snippet.js';
 import { tester } from '../ui/subject.js';
 import { STAYS_HIDDEN, archiveItem, flagSwitch } from '../ui/switch.js';
 import { changeList } from './history.js';
-import { flagAgenda, flagReleases, rolloutCard } from './releases.js';
+import { flagAgenda, flagReleases, latestRollout, rolloutCard } from './releases.js';
 import { flagUsage } from './usage.js';
 /** @import { FlagConfig, FlagDescription, PromoteEdit } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
+/** @import { Agenda } from '../ui/agenda.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
 /** The addresses of former tabs still work. */
 const FORMER_TABS = new Map([['history', 'overview'], ['usage', 'overview'], ['test', 'explain']]);
 
-/** @param {Page} page @param {string} key */
+/** The first steps for a flag without targeting. @param {Page} page @param {string} key */
 function tasks(page, key) {
   /** @type {(symbol: string, name: string, href: string, text: string) => HTMLElement} */
   const task = (symbol, name, href, text) => h('a', { href }, h('b', null, icon(symbol), name), h('span', { class: 'about' }, text));
@@ -73,59 +74,85 @@ const withLinks = (text = '') => text.split(/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)
   (part, at) => (at % 2 === 1 ? h('a', { href: part, target: '_blank', rel: 'noreferrer' }, part) : part),
 );
 
+/** @type {(symbol: string, label: string, href: string) => HTMLElement} */
+const taskLink = (symbol, label, href) => h('a', { class: 'button', href }, icon(symbol), label);
+
+/** What is scheduled or requested, the soonest first. @param {Watched<FlagDescription>} page @param {string} key @param {Agenda} agenda @param {boolean} isEditable */
+function nextCard(page, key, agenda, isEditable) {
+  // The open rollout has a card of its own.
+  const rollout = latestRollout(agenda, key);
+  const isRolling = rollout !== undefined && isOpen(rollout);
+  const entries = agenda.entries().filter((entry) => isOpen(entry) && entry.key !== rollout?.key);
+  const experiments = page.result?.activity.filter(({ experiment }) => experiment) ?? [];
+  const isIdle = entries.length + experiments.length === 0;
+  return !(isIdle && isRolling) && card(
+    'What happens next', isIdle && hint('Nothing is scheduled.'), activityList(page.env, { activity: experiments }), entries.map((entry) => upcomingRow(page, entry)),
+    isEditable && !isRolling && experiments.length === 0
+      && row(taskLink('rocket', 'Roll out', page.link('flags', key, 'releases')), taskLink('flask-conical', 'Run a test', page.link('experiments', '+', key))),
+  );
+}
+
 /** @param {Watched<FlagDescription>} page @param {string} key @param {() => FlagConfig} flag */
 async function overview(page, key, flag) {
   const [flags, policies, agenda, past] = await Promise.all([
     page.store.list('flag'), page.store.list('policy', page.env),
     flagAgenda(page, key, page.result?.created_at), changeList(page, { environment: page.env, flag: key, limit: 20 }),
   ]);
+  const isEditable = () => mayEdit(page.env, flag().project) && !flag().archived;
+  const isBlank = () => !policies.has(key) || page.result?.placeholder_version !== undefined;
   const targetingCard = () => {
     const policy = policies.get(key)?.value;
-    return card('Targeting', unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('None yet.'), dependents(page, page.result?.dependents));
+    return card(
+      `Who gets what in ${page.env}`, unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('No targeting yet.'),
+      dependents(page, page.result?.dependents), isEditable() && !isBlank() && row(taskLink('target', 'Edit targeting', page.link('flags', key, 'targeting'))),
+    );
   };
-  const future = agenda.live((entries) => {
-    const open = entries.filter(isOpen);
-    return h('div', { class: 'changes future' }, open.toReversed().map((entry) => upcomingRow(page, entry)), open.length > 0 && h('p', { class: 'now' }, 'Now'));
-  });
+  const drawNext = () => (agenda.page.error ? problem(agenda.page.error) : nextCard(page, key, agenda, isEditable() && !isBlank()));
   return [
-    live(page, () => mayEdit(page.env, flag().project) && !flag().archived && tasks(page, key)),
-    h('div', { class: 'columns' }, live(page, targetingCard), await rolloutCard(page, agenda, key)), flagUsage(page, key, flag, page.result?.created_at),
-    h('h2', null, 'Timeline'), hint('With the segments and prerequisites that it uses. Open a past change to see or undo it.'), h('div', { class: 'story' }, future, past),
+    live(page, () => isEditable() && isBlank() && tasks(page, key)),
+    h('div', { class: 'columns' }, live(page, targetingCard), h('div', { class: 'next' }, live(agenda.page, drawNext), await rolloutCard(page, agenda, key))),
+    live(page, () => facts(page, flag(), page.result)), flagUsage(page, key, flag, page.result?.created_at),
+    h('h2', null, 'History'), hint('With the segments and prerequisites that it uses. Open a change to see or undo it.'), h('div', { class: 'story' }, past),
   ];
+}
+
+/** Whether another environment differs, and in which objects. @param {string} env @param {FlagDescription['differences']} differences */
+function differenceNote(env, differences) {
+  const names = differences.filter(({ lines }) => lines.some((line) => line[0] !== ' '))
+    .map(({ object }) => (object.kind === 'policy' ? 'its targeting' : `the ${object.kind} ${object.key}`));
+  return names.length > 0 ? h('p', { class: 'warn' }, `Differs from ${env} in ${new Intl.ListFormat('en').format(names)}.`) : hint(`Same as ${env}.`);
 }
 
 /** @param {Page} page @param {string} key @param {string} [project] */
 async function comparison(page, key, project) {
-  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
-  /** @type {(object: {kind: string, key: string}, env: string) => Promise<unknown>} */
-  const valueIn = async (object, env) => (await page.store.list(object.kind, env)).get(object.key)?.value ?? null;
-  const compared = await watch(page, () => Promise.all([...new Set([page.env, ...orderedEnvironments(page)])].map(async (to) => {
-    const [description] = await describe(page, page.env, [key], { compare_with: to });
-    const differences = await Promise.all((description?.differences ?? []).map(
-      async (diff) => ({ ...diff, before: await valueIn(diff.object, to), after: await valueIn(diff.object, page.env) }),
-    ));
-    return { to, ...description, differences };
-  })));
+  const flags = await page.store.list('flag');
+  /** @param {string} to */
+  async function load(to) {
+    const [[own], [compared], policies] = await Promise.all([
+      describe(page, to, [key], { detailed: true }), to === page.env ? [] : describe(page, page.env, [key], { compare_with: to }), page.store.list('policy', to),
+    ]);
+    return { to, own, compared, policy: policies.get(key)?.value };
+  }
+  const states = await watch(page, () => Promise.all([...new Set([page.env, ...orderedEnvironments(page)])].map(load)));
   /** @type {Omit<PromoteEdit, 'to'>} */
   const edit = { flag: key, from: page.env };
-  /** @param {FlagDescription & {to: string}} description */
-  const column = ({ to, enabled, differences = [] }) => {
-    const lines = differences.flatMap((diff) => diff.lines);
+  /** @param {Awaited<ReturnType<typeof load>>} state */
+  const column = ({ to, own, compared, policy }) => {
     const flag = flags.get(key)?.value;
-    const policy = policies.get(key)?.value;
-    if (to === page.env) return card(to, flag && policy ? sentences(page, flag, policy, flags) : hint('No targeting.'));
-    const differs = lines.some((line) => line[0] !== ' ');
-    return card(
-      to, differs ? [hint(`- only in ${to}, + only in ${page.env}`), differences.map((diff) => diffView(diff, flags))] : hint('No differences.'),
-      enabled !== null && (lackNotice(lackedEditor(to, project), 'Promoting') || reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } }))),
+    return flag && own && h(
+      'section', { class: 'card', 'aria-label': to }, h('div', { class: 'heading' }, h('h2', null, to), statusBadge(own)),
+      compared && differenceNote(page.env, compared.differences),
+      policy ? sentences({ ...page, env: to }, flag, policy, flags, own) : hint('All subjects get the default in the code.'), activityList(to, own),
+      compared && compared.enabled !== null
+        && row(lackNotice(lackedEditor(to, project), 'Promoting') || reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } }))),
     );
   };
   const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
   return [
     unsavedNotice(page.env, key),
-    hint(`Differences from ${page.env} are highlighted. Promotion copies its targeting and the segments that it needs. To copy one rule, use its menu under Targeting.`),
-    live(compared, () => (compared.error ? problem(compared.error) : h('div', { class: 'columns' }, compared.result?.map(column)))),
-    [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && card('Promotion options', row(
+    hint(`Promotion copies the targeting of ${page.env} and the segments that it needs, and its review shows each difference. To copy one rule, use its menu under Targeting.`),
+    live(states, () => (states.error ? problem(states.error) : h('div', { class: 'columns' }, states.result?.map(column)))),
+    [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && folded('Promotion options', false, row(
       select('Segments that differ', '', segments, (word) => { edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined); }),
       explained(option('Leave the flag on or off as it is', edit, 'keep_state'), 'Copies the rules, but not the position of the switch.'),
     )),
@@ -164,11 +191,11 @@ const facts = (page, { project, owner, tags = [], remove_by: removeBy }, descrip
     Owner: filterLink('owner', owner),
     ...tags.length > 0 && { Tags: tags.map((tag, at) => [at > 0 && ', ', filterLink('tag', tag)]) },
     ...description?.directories && { 'Files in': description.directories.join(', ') },
-    Created: at ? [moment(at), by && h('span', { title: by }, ` by ${by.match(/^token\/\S+ \((.+)\)$/s)?.[1] ?? by}`)] : 'Unknown',
+    Created: at ? [moment(at), by && h('span', { title: by }, ` by ${actorName(by)}`)] : 'Unknown',
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };
   const pairs = Object.entries(rows).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value)));
-  return h('div', { class: 'facts' }, h('dl', null, pairs));
+  return h('div', { class: 'card facts' }, h('dl', null, pairs));
 };
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
@@ -202,8 +229,8 @@ export async function flagPage(page, key, tab) {
     if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
     return !hasOwnNotice && lackNotice(lackedEditor(page.env, project));
   };
-  // The overview has a timeline and the rollout.
-  const isNews = (/** @type {{obstacle?: string, experiment?: string}} */ one) => (tab && tab !== 'overview') || one.obstacle || one.experiment;
+  // The overview says what happens next.
+  const isNews = (/** @type {{obstacle?: string}} */ one) => (tab && tab !== 'overview') || one.obstacle;
   const status = live(described, () => {
     const { result, error } = described;
     const idle = result && idleText(page.env, variantLabel(now().value, policies.get(key)?.value.off_variant ?? now().value.off_variant), result);
@@ -214,7 +241,7 @@ export async function flagPage(page, key, tab) {
       result && activityList(page.env, { activity: result.activity.filter(isNews) }),
     );
   });
-  return [header, live(described, () => [facts(page, now().value, described.result), rights()]), status, await tabs(page, ['flags', key], {
+  return [header, live(described, rights), status, await tabs(page, ['flags', key], {
     Overview: () => overview(described, key, () => now().value),
     Targeting: () => targeting(described, flag),
     Variants: async () => {

@@ -74,14 +74,27 @@ async function describedRanks(page, keys, column) {
   return ranks;
 }
 
-/** @param {Page} page @param {Item} flag @param {unknown} checkbox */
-function nameCell(page, { key, value }, checkbox) {
+/** @param {Page} page @param {Item} flag @param {unknown} checkbox @param {unknown} mentions */
+function nameCell(page, { key, value }, checkbox, mentions) {
   const isOverdue = value.remove_by < new Date().toISOString().slice(0, 10);
   const link = h('a', { href: page.link('flags', key) }, key.split(/(?<=[._/:])/).map((part) => [part, h('wbr')]));
   return h('div', { class: 'flag-name' }, checkbox, h('div', null, link, h(
     'div', { class: 'about', title: value.description }, value.server_only && badge('server-only', 'warn'), isOverdue && badge('overdue', 'warn'),
     value.description, ' ', [...value.tags ?? []].map((tag) => badge(tag)),
-  )));
+  ), mentions));
+}
+
+/** Makes cells that say which rule, target or segment has the text of "Targeting mentions". @param {Page} page @param {Filters} filters */
+function mentionCells(page, filters) {
+  const cellsFor = (/** @type {string} */ mentions) => describedCells(
+    page, (keys) => describe(page, page.env, keys, { mentions }), (found) => h('ul', { class: 'mentions' }, found.mentions?.map((phrase) => h('li', null, phrase))),
+  );
+  let current = { text: '', cells: cellsFor('') };
+  return (/** @type {string} */ key, /** @type {string[]} */ shown) => {
+    const text = filters.get('mentions').trim();
+    if (text !== current.text) current = { text, cells: cellsFor(text) };
+    return text !== '' && current.cells(key, shown);
+  };
 }
 
 /** @param {string} env @param {FlagDescription} description */
@@ -90,7 +103,8 @@ function statusLink(env, description) {
   const title = activity.map(activityText).join('\n');
   const tone = activity.some(({ obstacle }) => obstacle) ? 'warn' : 'about';
   const marker = activity.length > 0 && h('span', { class: `in-progress ${tone}`, role: 'img', title }, icon('clock'));
-  return h('a', { href: address(env, 'flags', key) }, statusBadge(description), marker);
+  // A tab stop for each environment would make the list too long for a keyboard. The sidebar leads to the same pages.
+  return h('a', { href: address(env, 'flags', key), tabindex: -1 }, statusBadge(description), marker);
 }
 
 /** @param {{reads?: number[]}} description */
@@ -171,9 +185,9 @@ function filterBar(page, filters, definitions, redraw, sorter) {
 
 /**
  * All columns, by their name in the address.
- * @param {Page} page @param {Map<string, Item>} policies @param {(flag: Item) => unknown} checkbox @param {HTMLElement} footnote
+ * @param {Page} page @param {Map<string, Item>} policies @param {(flag: Item, shown: string[]) => unknown} keyCell @param {HTMLElement} footnote
  */
-function flagColumns(page, policies, checkbox, footnote) {
+function flagColumns(page, policies, keyCell, footnote) {
   const reads = describedCells(page, async (keys) => {
     const found = await descriptions(page, page.env, keys, { with_reads: true });
     fill(footnote, `Reads are those of the last 30 minutes in ${page.env}.`, found.gaps && ` The reads may be too low: ${found.gaps.join('; ')}.`);
@@ -182,7 +196,7 @@ function flagColumns(page, policies, checkbox, footnote) {
   const latest = (/** @type {Item} */ flag) => [flag, policies.get(flag.key) ?? flag].sort((a, b) => b.version - a.version)[0];
   /** @type {Record<string, FlagColumn>} */
   const columns = {
-    key: { title: 'Flag', cell: (flag) => nameCell(page, flag, checkbox(flag)) },
+    key: { title: 'Flag', cell: keyCell },
     changed: { title: DETAILS.changed, class: 'detail', cell: (flag) => moment(latest(flag).updated_at), rank: (flag) => latest(flag).version },
     reads: { title: DETAILS.reads, class: 'detail', cell: ({ key }, shown) => reads(key, shown) },
   };
@@ -203,11 +217,12 @@ export async function flagsPage(page) {
   const [flags, here] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
   const selection = await bulkSelection(page, flags, redraw);
   const [list, sorter, footnote] = [h('div', { class: 'flag-list' }), h('div'), hint()];
-  const columns = flagColumns(page, here, selection.box, footnote);
+  const columns = flagColumns(page, here, (flag, shown) => nameCell(page, flag, selection.box(flag), mentions(flag.key, shown)), footnote);
   const ascending = (/** @type {string} */ name) => (name === 'key' ? '' : name);
   const orders = Object.entries(columns).flatMap(([name, { title }]) => [[ascending(name), title], [`-${name}`, `${title}, descending`]]);
   const allowed = { search: null, mentions: null, differs_from: null, project: null, owner: null, tag: null, no: null, state: STATES, sort: orders, page: null };
   const filters = new Filters(page, 'flags', allowed);
+  const mentions = mentionCells(page, filters);
   const narrow = nodeFilter(page, filters, redraw);
   const definitions = () => [...flags.values()].map(({ value }) => value);
   /** The order that is drawn. It follows the address once its ranks have arrived. */
@@ -252,6 +267,9 @@ export async function flagsPage(page) {
     return [
       h('div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()), selectAll),
       archived > 0 && hint(`The search also matches ${counted(archived, 'archived flag')}. For those, set Show to Archived.`),
+      found.length === 0 && filters.get('search') && hint(h(
+        'a', { href: `${page.link('flags')}?${new URLSearchParams({ mentions: filters.get('search') })}` }, `Search the targeting for "${filters.get('search')}"`,
+      )),
       found.length > 0 && pagedTable(chosen, found, (flag, _, shown) => chosen.map(({ cell }) => cell(flag, shown.map(({ key }) => key))), filters),
     ];
   }

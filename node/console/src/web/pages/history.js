@@ -6,6 +6,7 @@ import { problem } from '../change.js';
 import { capitalized, clock, counted, fill, h } from '../dom.js';
 import { mayEdit } from '../session.js';
 import { pendingTitle } from '../ui/agenda.js';
+import { actorName, quotedReason } from '../ui/authors.js';
 import { button, field, form, select, submit, timeField } from '../ui/controls.js';
 import { kindLabel } from '../ui/description.js';
 import { differenceBody, objectTitle } from '../ui/difference.js';
@@ -78,7 +79,7 @@ const takesVariants = ({ kind, op, before, after }) => kind === 'flag'
 
 /** The opened entry. @param {Page} page @param {Json[]} lines Those that are shown. @param {Json[]} all */
 async function entryBody(page, lines, all) {
-  const [{ version }] = lines;
+  const [{ version, updated_by: by, reason }] = lines;
   const isUndoable = (/** @type {Json} */ { kind }) => !['token', 'experiment', 'pending', 'kill-switch'].includes(kind);
   // If the rights cannot be read, the node still checks them.
   const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
@@ -96,6 +97,7 @@ async function entryBody(page, lines, all) {
     ];
   };
   return [
+    hint(`Version ${version} by ${by}`, reason && h('q', null, reason)),
     all.length > lines.length && hint(`This change also wrote ${counted(all.length - lines.length, 'other object')}.`),
     reducedFlags.size > 0 && all.some(({ kind }) => kind === 'policy') && hint(
       'A policy needs the variants that it names, so its Undo also reverts its flag and that flag\'s other policies. If another flag requires this one, use Undo all.',
@@ -107,13 +109,13 @@ async function entryBody(page, lines, all) {
 
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. @param {Json} scope */
 function entry(page, lines, isWhole, scope) {
-  const [{ version, updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
+  const [{ updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
   // A hold has a line beside that of its policy, and so has the rollout that takes a step.
   const more = new Set(lines.filter((line) => line === headline(lines) || affectsFlags(line)).map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
   const details = h('details', null, h('summary', null, clock(at), h(
     'span', null, sentence(headline(lines), scope), more > 0 && ` (and ${counted(more, 'other object')})`,
-    h('span', { class: 'about' }, `Version ${version} by ${by} `,
-      approver && badge(`${isOverride ? 'override' : 'approved'} by ${approver}`, isOverride ? 'warn' : 'yes'), reason && h('q', null, reason)),
+    h('span', { class: 'about' }, `By ${actorName(by)} `,
+      approver && badge(`${isOverride ? 'override' : 'approved'} by ${actorName(approver)}`, isOverride ? 'warn' : 'yes'), quotedReason(reason)),
   )));
   details.addEventListener('toggle', async () => {
     const body = details.appendChild(h('div'));

@@ -5,7 +5,7 @@ import { h, zonedTime } from '../dom.js';
 import { mayCreate, mayEdit, ownProjects } from '../session.js';
 import { button, explained, form, option, select, submit, timeField } from '../ui/controls.js';
 import { Filters, labelsIn } from '../ui/filters.js';
-import { findingList } from '../ui/findings.js';
+import { concernList, followFindings } from '../ui/findings.js';
 import { card, environmentBadge, heading, hint, row } from '../ui/layout.js';
 import { reviewButton } from '../ui/review.js';
 import { lackNotice, lackedCreator } from '../ui/rights.js';
@@ -37,6 +37,8 @@ export async function incidentPage(page) {
   };
   const projects = labelsIn([...flags.values(), ...segments.values()].map(({ value }) => value), 'project');
   const isInProject = (/** @type {Json} */ { kind, key }) => !project || (kind === 'segment' ? segments : flags).get(key)?.value.project === project;
+  const restarts = concernList(page, flags);
+  followFindings(page, restarts.show, 'restarts');
   const options = {};
   const undo = reviewButton(page, 'Undo these changes', () => {
     if (typed.since !== since || typed.project !== project) throw new Error('You changed the time or the project. Choose Show changes first.');
@@ -45,7 +47,7 @@ export async function incidentPage(page) {
   return [
     heading('Incident', environmentBadge(page, page.env)),
     hint('Pick the time before the problem began. The fastest way to stop one flag is its switch, under ', h('a', { href: page.link('flags') }, 'Flags'), '.'),
-    h('div', { class: 'attention' }, findingList(page, 'restarts')),
+    restarts.element,
     form(show, h('div', { class: 'filters' }, row(
       timeField('Since', typed, 'since'),
       projects.length > 0 && select('Project', project, [['', 'All projects'], ...projects], (name) => { typed.project = name; }),

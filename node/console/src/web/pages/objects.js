@@ -5,14 +5,22 @@ import { moment } from '../dom.js';
 import { orderedEnvironments } from '../ui/columns.js';
 import { KEY, checkbox, explained, field, form, numberField, option, select, submit, tagsField } from '../ui/controls.js';
 import { deleteMenu, editor } from '../ui/draft.js';
-import { badge, card, createLink, heading, hint, linkTo, objectTable, row } from '../ui/layout.js';
+import { badge, card, createLink, folded, heading, hint, linkTo, objectTable, row, setsAny } from '../ui/layout.js';
 import { proceed, review } from '../ui/review.js';
 import { lackNotice, lackedEditor } from '../ui/rights.js';
 import { nextStep } from './overview.js';
 /** @import { ValueOf } from '../routes.js' */
 /** @import { Json, Page } from '../store.js' */
 
-/** @template V @typedef {{about: string, initial: V, cell: (value: V) => unknown, fields: (value: V) => unknown}} Kind */
+/**
+ * @template V @typedef {object} Kind
+ * @property {string} about
+ * @property {V} initial
+ * @property {(value: V) => unknown} cell
+ * @property {(value: V) => unknown} fields
+ * @property {(value: V) => unknown} [rareFields] They are folded while a new object sets none of `rareNames`.
+ * @property {string[]} [rareNames]
+ */
 
 /** @type {{[K in 'environment' | 'application' | 'metric']: Kind<ValueOf<K>>}} */
 const KINDS = {
@@ -24,15 +32,16 @@ const KINDS = {
       value.hold_disables && badge('holds disables', 'warn'), value.protect_read_flags && badge('protects flags in use', 'warn'),
       value.live_review === false && badge('no live review'), value.preview && badge('preview'),
     ],
-    fields: (value) => [
-      explained(field('Name', value, 'name'), 'Shown in the sidebar instead of the key.'),
-      explained(numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }), 'A client that is out of contact for longer reports STALE.'),
+    fields: (value) => explained(field('Name', value, 'name', { placeholder: 'Optional' }), 'Shown in the sidebar instead of the key.'),
+    rareNames: ['protected', 'always_confirm', 'require_approval', 'hold_disables', 'protect_read_flags', 'live_review', 'staleness_bound_ms'],
+    rareFields: (value) => [
       explained(option('Protected', value, 'protected'), 'Changes ask for a reason.'),
       explained(option('Always confirm', value, 'always_confirm'), 'If it is protected, the CLI also asks before an enable or a delete.'),
       explained(option('Require approval', value, 'require_approval'), 'Another person approves changes, except turning a flag off.'),
       explained(option('Hold every disable', value, 'hold_disables'), 'A flag that is turned off stays off until someone turns it on.'),
       explained(option('Protect flags in use', value, 'protect_read_flags'), 'Refuses to archive or delete a flag that clients still read.'),
       explained(checkbox('Live review', value.live_review !== false, (on) => { value.live_review = on ? undefined : false; }), 'Clients try a change while you review it.'),
+      explained(numberField('Staleness bound (ms)', value, 'staleness_bound_ms', { placeholder: 10_000 }), 'A client that is out of contact for longer reports STALE.'),
     ],
   },
   application: {
@@ -49,6 +58,9 @@ const KINDS = {
       explained(select('Kind', value.kind, ['conversion', 'count', 'sum'], (kind) => { Object.assign(value, { kind }); }), 'Whether a subject had the event, how often, or its total value.'),
       explained(select('Goal', value.direction ?? 'increase', ['increase', 'decrease'], (direction) => { Object.assign(value, { direction }); }), 'The direction that is better.'),
       explained(field('Event', value, 'event', { placeholder: 'The key' }), 'The name that your code reports.'),
+    ],
+    rareNames: ['denominator', 'delay_seconds', 'window_seconds', 'floor', 'cap', 'above', 'any_event', 'browser_events'],
+    rareFields: (value) => [
       explained(field('Denominator', value, 'denominator', { placeholder: 'Another metric' }), 'Makes a ratio, such as errors per request.'),
       explained(numberField('Delay (seconds)', value, 'delay_seconds'), 'Counting starts this long after a subject first gets a variant.'),
       explained(numberField('Window (seconds)', value, 'window_seconds'), 'How long the events of a subject count.'),
@@ -73,13 +85,16 @@ function copyCard(page) {
 
 /** @type {(kind: keyof typeof KINDS) => (page: Page, key?: string) => Promise<unknown>} */
 export const objectPage = (kind) => async (page, key) => {
-  const { about, initial, cell, fields } = /** @type {Kind<Json>} */ (KINDS[kind]);
+  const { about, initial, cell, fields, rareFields, rareNames = [] } = /** @type {Kind<Json>} */ (KINDS[kind]);
   if (key && key !== '+' && !(await page.store.list(kind)).has(key)) return [heading(key), hint(`This ${kind} does not exist.`)];
   const guidance = kind === 'environment' && await nextStep(page);
   if (key) {
     return [
       heading(key === '+' ? `Create ${kind}` : key, await deleteMenu(page, { kind, key })), hint(about), guidance,
-      await editor(page, { kind, key }, initial, (value) => card('Settings', row(fields(value)), field('Description', value, 'description'))),
+      await editor(page, { kind, key }, initial, (value) => card(
+        'Settings', row(fields(value)), field('Description', value, 'description'),
+        rareFields && folded('More options', key !== '+' || setsAny(value, rareNames), row(rareFields(value))),
+      )),
       kind === 'environment' && key === '+' && copyCard(page),
     ];
   }

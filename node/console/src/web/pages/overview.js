@@ -2,48 +2,60 @@
 // The home page: what needs attention, what comes next, and what changed.
 
 import { ask, list, path } from '../api.js';
-import { counted, h, moment } from '../dom.js';
+import { capitalized, counted, h } from '../dom.js';
 import { ABSENT_STATES } from '../receipts.js';
+import { mayEdit } from '../session.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
-import { findingList, item, restartsElsewhere, setItems, unknownItem } from '../ui/findings.js';
-import { card, createLink, environmentBadge, heading, hint, linkTo, live, poll, watch } from '../ui/layout.js';
+import { actorName, authorNames, quotedReason } from '../ui/authors.js';
+import { button } from '../ui/controls.js';
+import { actionLink, concernList, followFindings, followRestartsElsewhere, unknownConcern } from '../ui/findings.js';
+import { card, createLink, environmentBadge, heading, hint, live, poll, watch } from '../ui/layout.js';
 import { rolloutView } from '../ui/ramp.js';
+import { turnOn } from '../ui/switch.js';
 import { affectsFlags, changeList } from './history.js';
 /** @import { ClientList, KillSwitch } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
-/** @import { Entry } from '../ui/agenda.js' */
+/** @import { Agenda, Entry } from '../ui/agenda.js' */
+/** @import { Concern } from '../ui/findings.js' */
 /** @import { Watched } from '../ui/layout.js' */
 
-/** Of each kind of item. */
+/** Of the changes that come next. */
 const SHOWN_MAX = 5;
 const CHANGES_MAX = 12;
 const CLIENTS_EVERY_MS = 5000;
 /** How long a rollback or a disable needs attention. */
 const RECENT_MS = 86_400_000;
 
-/** The first items, and a link to the rest. @type {<T>(all: T[], draw: (one: T) => unknown, href: string) => unknown[]} */
-const some = (all, draw, href) => [
-  ...all.slice(0, SHOWN_MAX).map(draw), ...all.length > SHOWN_MAX ? [h('li', null, h('a', { href }, `… and ${all.length - SHOWN_MAX} more`))] : [],
+/** The flag of a pending change, if it changes only one. @param {Entry} entry */
+function flagOf({ value: { writes } }) {
+  const [{ key, environment }] = writes;
+  const isOneFlag = writes.every((one) => ['flag', 'policy'].includes(one.kind) && one.key === key && one.environment === environment);
+  return isOneFlag ? { flag: key, environment: environment ?? undefined } : undefined;
+}
+
+/** @param {Page} page @param {Entry} entry @returns {Concern} */
+function approvalConcern(page, entry) {
+  const { key, title, shortTitle, value: { authors, reason, timeline } } = entry;
+  const own = flagOf(entry);
+  const requested = [...timeline].findLast(({ event }) => event === 'requested') ?? timeline[0];
+  return {
+    ...own, label: 'Approval', tone: 'warn', sentence: own && shortTitle ? `${capitalized(shortTitle)}.` : `${title}.`,
+    by: `Requested by ${authorNames(authors)}`, at: new Date(Number(requested.at_ms)).toISOString(), reason: quotedReason(reason),
+    action: actionLink('Review', page.link('releases', key)),
+  };
+}
+
+/** @param {Page} page @param {Entry} entry @returns {Concern} */
+const rollbackConcern = (page, entry) => ({
+  ...flagOf(entry), label: 'Rolled back', tone: 'no', sentence: `A guard stopped the rollout that ${authorNames(entry.value.authors)} started.`, note: hint(entry.value.evidence?.summary),
+  at: entry.at, action: actionLink('See why', page.link('releases', entry.key)),
+});
+
+/** Open requests, then recent rollbacks. What is stuck is among the findings. @param {Page} page @param {Entry[]} entries */
+const pendingConcerns = (page, entries) => [
+  ...entries.filter(({ value }) => value.state === 'awaiting_approval').map((entry) => approvalConcern(page, entry)),
+  ...entries.filter(({ value, at }) => value.state === 'rolled_back' && Date.parse(at) > Date.now() - RECENT_MS).map((entry) => rollbackConcern(page, entry)),
 ];
-
-/** The label, tone and cause of an open request or a recent rollback. What is stuck is among the findings. @param {Entry} entry @returns {[string, string, unknown] | undefined} */
-function obstacle({ value: { state, evidence, authors, reason }, at }) {
-  if (state === 'awaiting_approval') return ['Approval', 'warn', [`Requested by ${authors.at(-1)?.actor}`, reason && h('q', null, reason)]];
-  if (state !== 'rolled_back' || Date.parse(at) < Date.now() - RECENT_MS) return undefined;
-  return ['Rolled back', 'no', [moment(at), `: ${evidence?.summary}`]];
-}
-
-/** @param {Page} page @param {Entry[]} entries */
-function pendingItems(page, entries) {
-  const found = entries.flatMap((entry) => {
-    const own = obstacle(entry);
-    return own ? [{ entry, own }] : [];
-  });
-  const rank = (/** @type {Entry} */ { value }) => (value.state === 'awaiting_approval' ? 0 : 1);
-  found.sort((a, b) => rank(a.entry) - rank(b.entry));
-  const groups = Map.groupBy(found, ({ own: [label] }) => label);
-  return [...groups.values()].flatMap((group) => some(group, ({ entry, own: [label, tone, cause] }) => item(label, tone, entryLink(page, entry), cause), page.link('releases')));
-}
 
 /** Whether the list may lack clients that are gone. @param {ClientList} clients */
 const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete: isIncomplete, missing_members: missing }) => isIncomplete || Boolean(missing) || others.length < total;
@@ -51,9 +63,12 @@ const mayOmitAbsent = ({ others = [], others_total: total = 0, others_incomplete
 /** The connected clients, and the absent ones that may still serve flags. @param {ClientList} clients */
 const servingClients = ({ items, others = [] }) => [...items, ...others.filter(({ state, excused }) => ABSENT_STATES.has(state) && !excused)];
 
+/** @param {number} version @param {ClientList} [clients] */
+const isUndelivered = (version, clients) => clients !== undefined && servingClients(clients).some((one) => one.version < version);
+
 /** @param {Item<KillSwitch>} record @param {Map<string, Item>} flags @param {ClientList} [clients] */
 function needsAttention({ key, value }, flags, clients) {
-  if (clients && servingClients(clients).some(({ version }) => version < value.version)) return true;
+  if (isUndelivered(value.version, clients)) return true;
   if (flags.get(key)?.value.archived) return false;
   return value.hold || Number(value.at_ms) > Date.now() - RECENT_MS;
 }
@@ -69,36 +84,56 @@ function receiptText(clients, version) {
   return listed.length > 0 && h('p', { class: have < listed.length || isPartial ? 'warn' : 'yes' }, text, gone > 0 && ` ${gone} absent may lack it.`, isPartial && ' Others may lack it.');
 }
 
-/** @param {Page} page @param {Item<KillSwitch>[]} records @param {ClientList} [clients] */
-const killSwitchItems = (page, records, clients) => some(
-  records.toSorted((a, b) => b.value.version - a.value.version),
-  ({ key, value: { by, at_ms: at, reason, hold, version } }) => item(
-    hold ? 'Held off' : 'Turned off', 'no', [linkTo(page, 'flags', key), clients && receiptText(clients, version)],
-    moment(new Date(Number(at)).toISOString()), ` by ${by}`, reason ? h('q', null, reason) : ', without a reason',
-  ),
-  `${page.link('flags')}?state=off`,
-);
+/** @param {Page} page @param {Item<KillSwitch>} record @param {Map<string, Item>} flags @param {ClientList} [clients] @returns {Concern} */
+function killSwitchConcern(page, { key, value: { by, at_ms: at, reason, hold, version } }, flags, clients) {
+  const turnOnButton = mayEdit(page.env, flags.get(key)?.value.project) && button('Turn on', () => turnOn(page, page.env, key), { 'aria-label': `Turn on ${key}` });
+  return {
+    flag: key, label: hold ? 'Held off' : 'Turned off', tone: 'no', sentence: hold ? 'It stays off until someone turns it on.' : 'Its kill switch was used.',
+    note: clients && receiptText(clients, version), by: `By ${actorName(by)}`, at: new Date(Number(at)).toISOString(), reason: quotedReason(reason),
+    // While a client still serves the feature, that comes first.
+    action: isUndelivered(version, clients) ? actionLink('See clients', page.link('flags', key, 'delivery')) : turnOnButton,
+  };
+}
 
-/** The kill switches with their receipts. @param {Watched<{items: Item<KillSwitch>[]}>} page @param {Map<string, Item>} flags */
-function deliveryItems(page, flags) {
-  const switches = h('ul');
+/** Reports the kill switches with their receipts. @param {Watched<{items: Item<KillSwitch>[]}>} page @param {Map<string, Item>} flags @param {(concerns: Concern[]) => void} report */
+function followKillSwitches(page, flags, report) {
   /** @type {ClientList | undefined} */
   let clients;
-  const records = () => (page.result?.items ?? []).filter((one) => needsAttention(one, flags, clients));
-  const draw = () => setItems(switches, page.error ? unknownItem('kill switches', page.error) : killSwitchItems(page, records(), clients));
+  const records = () => (page.result?.items ?? []).filter((one) => needsAttention(one, flags, clients)).sort((a, b) => b.value.version - a.value.version);
+  const update = () => report(page.error ? [unknownConcern('kill switches', page.error)] : records().map((one) => killSwitchConcern(page, one, flags, clients)));
   poll(page.signal, CLIENTS_EVERY_MS, () => ask(path('environments', page.env, 'clients'), {}, page.signal), (found) => {
     // Receipts must not outlast a failed request.
     clients = found instanceof Error ? undefined : found;
-    draw();
+    update();
   });
-  page.onChange(draw);
-  draw();
-  return switches;
+  page.onChange(update);
+  update();
+}
+
+/** One list from all sources, so that the items of a flag can be joined. @param {Page} page @param {Agenda} agenda @param {Watched<{items: Item<KillSwitch>[]}>} switches @param {Map<string, Item>} flags */
+function attention(page, agenda, switches, flags) {
+  const { element, show } = concernList(page, flags);
+  /** In the order of the list. The findings are undefined until they arrive. @type {Record<string, Concern[] | undefined>} */
+  const sources = { pending: [], switches: [], findings: undefined, elsewhere: [] };
+  const reportAs = (/** @type {string} */ source) => (/** @type {Concern[]} */ concerns) => {
+    sources[source] = concerns;
+    const all = Object.values(sources).flatMap((own) => own ?? []);
+    show(all, sources.findings ? all.length === 0 && h('p', { class: 'yes' }, 'Nothing needs attention.') : hint('Checking …'));
+  };
+  const reportPending = () => reportAs('pending')(agenda.page.error ? [unknownConcern('pending changes', agenda.page.error)] : pendingConcerns(page, agenda.entries()));
+  agenda.page.onChange(reportPending);
+  reportPending();
+  followKillSwitches(switches, flags, reportAs('switches'));
+  followFindings(page, reportAs('findings'));
+  if (page.environments.size > 1) followRestartsElsewhere(page, reportAs('elsewhere'));
+  return element;
 }
 
 /** @param {Page} page @param {Entry[]} entries */
 function upcoming(page, entries) {
-  const waiting = entries.filter((entry) => isOpen(entry) && entry.value.state !== 'awaiting_approval');
+  // What needs a person first is in the other list, which has the suspended changes of only this environment.
+  const isListed = (/** @type {Entry} */ { value }) => value.state === 'awaiting_approval' || (value.state === 'suspended' && value.environments.includes(page.env));
+  const waiting = entries.filter((entry) => isOpen(entry) && !isListed(entry));
   const isRunning = (/** @type {Entry} */ { value }) => Boolean(value.rollout) && value.step > 0;
   const more = waiting.length - SHOWN_MAX;
   return [
@@ -125,19 +160,12 @@ export async function overviewPage(page) {
   const { env, signal } = page;
   const [flags, agenda, switches, changes] = await Promise.all([
     page.store.list('flag'),
-    watchAgenda(page), watch(page, () => list(path('environments', env, 'kill-switches'), signal)), changeList(page, { environment: env, limit: CHANGES_MAX }, affectsFlags),
+    watchAgenda(page, {}, { environment: env }),
+    watch(page, () => list(path('environments', env, 'kill-switches'), signal)), changeList(page, { environment: env, limit: CHANGES_MAX }, affectsFlags),
   ]);
-  const attention = h(
-    'div', { class: 'attention' },
-    agenda.live((entries) => h('ul', null, pendingItems(page, entries))),
-    deliveryItems(switches, flags),
-    findingList(page),
-    page.environments.size > 1 && restartsElsewhere(page),
-    h('p', { class: 'all-well yes' }, 'Nothing needs attention.'),
-  );
   return [
     heading('Overview', environmentBadge(page, env)), hint(page.environments.get(env)?.value.description), await nextStep(page),
-    h('div', { class: 'columns' }, card('Needs attention', attention), card('Coming next', agenda.live((entries) => upcoming(page, entries)))),
+    h('div', { class: 'columns home-columns' }, card('Needs attention', attention(page, agenda, switches, flags)), card('Coming next', agenda.live((entries) => upcoming(page, entries)))),
     h('div', { class: 'heading' }, h('h2', null, `Recent changes in ${env}`), h('a', { href: page.link('incident') }, 'Undo a period')), changes,
   ];
 }

@@ -3,16 +3,17 @@
 
 import * as api from '../api.js';
 import { change, problem, warningList } from '../change.js';
-import { address, clock, h, moment } from '../dom.js';
+import { address, clock, h, moment, zonedTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
 import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
+import { actorName, authorNames, quotedReason } from '../ui/authors.js';
 import { button } from '../ui/controls.js';
 import { diffLines, diffView, objectTitle } from '../ui/difference.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
 import { followLiveReview, pendingLiveReview } from '../ui/live-review.js';
 import { openGuards, rolloutView } from '../ui/ramp.js';
-import { moversView } from '../ui/movers.js';
+import { leadView, moversView } from '../ui/movers.js';
 import { act, presented } from '../ui/review.js';
 import { lackNotice, lackedForPending } from '../ui/rights.js';
 import { rolloutForm } from './rollout.js';
@@ -20,9 +21,11 @@ import { rolloutForm } from './rollout.js';
 /** @import { Item, Page } from '../store.js' */
 /** @import { Agenda, Entry } from '../ui/agenda.js' */
 
+const HOUR_MS = 3_600_000;
+
 /** @param {Page} page @param {Entry[]} entries */
-const list = (page, entries) => (entries.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Author', 'Updated'], entries, (entry) => [
-  [entryLink(page, entry), hint(entry.value.reason)], status(entry), entry.value.authors.at(-1)?.actor, moment(entry.updated_at),
+const list = (page, entries) => (entries.length === 0 ? hint('None.') : pagedTable(['Change', 'State', 'Authors', 'Updated'], entries, (entry) => [
+  [entryLink(page, entry), hint(quotedReason(entry.value.reason))], status(entry), authorNames(entry.value.authors), moment(entry.updated_at),
 ]));
 
 /** What is still to come with the next first, then what has ended with the latest first. @param {Entry[]} entries */
@@ -57,7 +60,7 @@ async function reviewOf(page, key, liveReview) {
   const changed = differences.length > 0 && [
     h('section', { class: 'rule', 'aria-label': 'Differences' }, notice('This differs from what the change last showed. Resuming accepts these differences.'), differences.map((one) => diffView(one, flags))),
   ];
-  return [changed, effects.length > 0 && moversView(movers), warningList(warnings), views, effects.length > 0 && liveReview?.(effects.length)];
+  return [leadView(movers?.sentence), changed, warningList(warnings), effects.length > 0 && moversView(movers), views, effects.length > 0 && liveReview?.(effects.length)];
 }
 
 /** Without authentication, the name is only known once the user has typed it. @param {PendingChange} value */
@@ -98,7 +101,12 @@ function actions(page, entry, lacked) {
   }));
   const move = () => act(page, env, `${api.path('pending-changes', key)}:move`, {
     title: `Move "${title}"?`, label: 'Schedule change', needsTime: true,
-    about: value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
+    // The node refuses a time that has passed, so an overdue change starts with the next full hour.
+    at: Number(value.at_ms) > Date.now() ? Number(value.at_ms) : Math.ceil(Date.now() / HOUR_MS) * HOUR_MS,
+    about: [
+      hint(`It is now set for ${zonedTime(Number(value.at_ms))}.`),
+      value.needs_approval && notice('If you move this, you become an author. It then needs a new approval from another person.'),
+    ],
   });
   const isRunning = value.rollout && value.step > 0 && ['active', 'paused'].includes(value.state);
   const isWaiting = value.state === 'awaiting_approval';
@@ -120,7 +128,7 @@ function actions(page, entry, lacked) {
 
 /** @param {Entry} entry */
 const timeline = ({ value, outcome }) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [
-  clock(Number(one.at_ms)), (one.event === 'cancelled' && outcome) || words(one.event), one.by, one.detail,
+  clock(Number(one.at_ms)), (one.event === 'cancelled' && outcome) || words(one.event), h('span', { title: one.by }, actorName(one.by)), one.detail,
 ]));
 
 /** @param {Page} page @param {string} key */
@@ -134,7 +142,10 @@ export async function releasePage(page, key) {
   const [{ kind, key: flag }] = first.value.writes;
   const flagLink = ['flag', 'policy'].includes(kind) && h('p', null, h('a', { href: address(first.value.writes[0].environment ?? page.env, 'flags', flag) }, `Open the flag ${flag}`));
   return [
-    live(agenda.page, () => [heading(now().title, actions(page, now(), lacked)), hint(status(now())), flagLink, limits(now().value, lacked)]),
+    live(agenda.page, () => [
+      heading(now().title, actions(page, now(), lacked)), hint(status(now())),
+      hint(`Requested by ${authorNames(now().value.authors)}`, quotedReason(now().value.reason)), flagLink, limits(now().value, lacked),
+    ]),
     first.value.rollout && card('Rollout', live(agenda.page, () => rolloutView(now().value)), openGuards(agenda.page, now)),
     card('Change', live(review, () => review.result), h('details', null, h('summary', null, 'JSON'), h('pre', null, pretty(first.value.writes)))),
     followLiveReview(agenda.page, now),
@@ -156,7 +167,7 @@ export async function flagAgenda(page, key, createdAt) {
 }
 
 /** The open rollout of a flag, or else its last. @param {Agenda} agenda @param {string} key */
-const latestRollout = (agenda, key) => nearestFirst(agenda.entries()).find(({ value }) => value.rollout && value.writes[0].key === key);
+export const latestRollout = (agenda, key) => nearestFirst(agenda.entries()).find(({ value }) => value.rollout && value.writes[0].key === key);
 
 /** @type {(page: Page, key: string) => Promise<Lacked>} */
 const lackedForFlag = (page, key) => lackedForPending(page, { writes: [{ kind: 'policy', environment: page.env, key }], environments: [page.env] });
@@ -167,7 +178,7 @@ export async function rolloutCard(page, agenda, key, more) {
   const readings = openGuards(agenda.page, () => latestRollout(agenda, key));
   return live(agenda.page, () => {
     const latest = latestRollout(agenda, key);
-    return latest && card('Latest rollout', hint(status(latest)), rolloutView(latest.value), readings, row(actions(page, latest, lacked)), more?.(latest));
+    return latest && card(isOpen(latest) ? 'Current rollout' : 'Latest rollout', hint(status(latest)), rolloutView(latest.value), readings, row(actions(page, latest, lacked)), more?.(latest));
   });
 }
 

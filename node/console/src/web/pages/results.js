@@ -5,7 +5,7 @@ import { h, shortTime } from '../dom.js';
 import { variantLabel } from '../ui/description.js';
 import { badge, card, hint, table } from '../ui/layout.js';
 import { intervalPlot, signed, timePlot } from '../ui/plots.js';
-/** @import { Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts } from '../openapi.js' */
+/** @import { Breakdown, Comparison, ExperimentResults, FlagConfig, MetricResult, OutcomeCounts, Verdict } from '../openapi.js' */
 
 /** @param {number} count */
 const grouped = (count) => count.toLocaleString();
@@ -37,6 +37,15 @@ function schedule({ plan, state, decides_at: end, decides_by: latest, fixed_inte
   if (end) return hint(`The final answer is due at ${shortTime(end)}.`, effect);
   const expected = plan?.due_at && plan.due_at !== latest ? `expected at ${shortTime(plan.due_at)}, and ` : '';
   return latest && hint(`The final answer is ${expected}due by ${shortTime(latest)}.`, effect);
+}
+
+/** @param {Verdict} verdict */
+export const verdictText = (verdict) => verdict.screen_text ?? verdict.text;
+
+/** The class that colors a verdict. A winner that harms another metric is not good news. @param {ExperimentResults} results */
+export function verdictTone({ verdict, srm, comparisons, control }) {
+  if (verdict.outcome === 'invalid' || srm.mismatch || comparisons.some((one) => one.worse_so_far || one.outcome === 'worse')) return 'no';
+  return verdict.outcome === 'winner' && verdict.winner !== control ? 'yes' : '';
 }
 
 /** How old the results are, and the progress of newer ones. @param {ExperimentResults} results */

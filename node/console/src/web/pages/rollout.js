@@ -7,7 +7,7 @@ import { h } from '../dom.js';
 import { button, explained, field, form, iconButton, numberField, select, submit } from '../ui/controls.js';
 import { variantLabel, variantOptions } from '../ui/description.js';
 import { keptForm, unsavedNotice } from '../ui/draft.js';
-import { card, hint, refill, row } from '../ui/layout.js';
+import { card, folded, hint, refill, row, setsAny } from '../ui/layout.js';
 import { act } from '../ui/review.js';
 /** @import { FlagConfig, Metric, RolloutGuard } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
@@ -79,7 +79,6 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     typed.hosts = choice || undefined;
     hostCount.hidden = choice !== 'number';
   };
-  const hasMore = ['bucket_by', 'rule', 'failures', 'hours'].some((name) => typed[name] !== undefined);
   return form(
     start,
     row(
@@ -92,7 +91,7 @@ function startForm(page, { key, value }, metrics, { values: typed, reset }) {
     hint('Each step is the percentage of subjects who get the variant. A flag that already has a split continues from there.'),
     hint('A guard watches a metric or a query. It must allow each step, and rolls back on a regression.'),
     guardList(guards, metrics),
-    h('details', { open: hasMore }, h('summary', null, 'More options'), row(
+    folded('More options', setsAny(typed, ['bucket_by', 'rule', 'failures', 'hours']), row(
       explained(field('Split by', typed, 'bucket_by'), 'Subjects that share this attribute get the same variant.'),
       explained(field('Continue rule', typed, 'rule'), 'The name or position of a rule whose split to continue.'),
       explained(numberField('Query failures in a row', typed, 'failures', { min: 1, step: 1 }), 'How many checks must fail to roll back. Several can see the same scrape.'),

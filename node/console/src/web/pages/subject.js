@@ -2,13 +2,20 @@
 // What every flag serves to one subject. These evaluations are trials: they count neither as use nor as exposures.
 
 import { evaluate, path } from '../api.js';
+import { problem } from '../change.js';
 import { counted, fill, h } from '../dom.js';
-import { form, input, select, submit } from '../ui/controls.js';
-import { isGuard } from '../ui/description.js';
-import { badge, heading, hint, notice, pagedTable, refill, row } from '../ui/layout.js';
-import { numberNotices, subjectFields, testSubject, variantView } from '../ui/subject.js';
+import { form, input, submit } from '../ui/controls.js';
+import { isGuard, valueLabel } from '../ui/description.js';
+import { Filters } from '../ui/filters.js';
+import { heading, hint, linkTo, notice, pagedTable, refill, row } from '../ui/layout.js';
+import { ruleSentence } from '../ui/sentences.js';
+import { REASONS, numberNotices, reasonView, subjectFields, testSubject, typed, variantView } from '../ui/subject.js';
 /** @import { Evaluation, EvaluationList, FlagConfig } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
+
+const CODE_DEFAULT = 'The default in the code';
+
+const REASON_OPTIONS = [['', 'All reasons'], ...Object.entries(REASONS).map(([code, label]) => [code.toLowerCase(), label])];
 
 /** @type {(env: string, subject: Json) => Promise<EvaluationList[]>} */
 const evaluateAll = async (env, subject) => {
@@ -30,37 +37,56 @@ const evaluateAll = async (env, subject) => {
 const withUnserved = (env, items, flags) => {
   const served = new Set(items.map(({ flag }) => flag));
   const others = [...flags.values()].filter(({ key }) => !served.has(key)).map(({ key, value }) => /** @type {Evaluation} */ ({
-    flag: key, variant: null, reason: 'FLAG_NOT_FOUND', detail: value.archived ? 'Archived' : `No targeting in ${env}`,
+    flag: key, variant: null, reason: 'FLAG_NOT_FOUND', detail: value.archived ? 'ARCHIVED' : `The flag has no targeting in ${env}.`,
   }));
   return [...items, ...others].sort((a, b) => (a.flag < b.flag ? -1 : 1));
 };
 
-/** @param {Page} page @param {Evaluation[]} items */
-function results(page, items) {
-  const state = { at: 0, text: '', reason: '' };
+/** @param {Evaluation} item */
+const servedLabel = ({ variant, value }) => (variant === null ? CODE_DEFAULT : valueLabel(variant, value));
+
+/** The rule or experiment that decided. @param {Page} page @param {Evaluation} item @param {Json} [flag] @param {Json} [policy] */
+function causeView(page, { rule_id: id, experiment }, flag, policy) {
+  if (experiment) return hint(isGuard(experiment) ? 'In a guarded rollout' : ['In the experiment ', linkTo(page, 'experiments', experiment)]);
+  // The node names a rule without a name by its position.
+  const rule = [...policy?.rules ?? []].find((one, at) => id === (one.id ?? `rule-${at + 1}`));
+  return rule && h('p', { class: 'sentence' }, ruleSentence(rule, { env: page.env, flag }));
+}
+
+/** @param {Page} page @param {Filters} filters @param {Evaluation[]} items @param {Map<string, Item>} flags @param {Map<string, Item>} policies */
+function results(page, filters, items, flags, policies) {
   const list = h('div');
   /** @param {Evaluation} item */
-  const cells = ({ flag, variant, value, reason, rule_id: rule, experiment, detail }) => [
-    h('a', { href: page.link('flags', flag, 'explain') }, flag),
-    variant === null ? 'The default in the code' : variantView(variant, value),
-    [badge(reason), rule && hint(`Rule ${rule}`), experiment && hint(isGuard(experiment) ? 'In a guarded rollout' : `Experiment ${experiment}`), hint(detail)],
+  const cells = (item) => [
+    [h('a', { href: page.link('flags', item.flag, 'explain') }, item.flag), hint(flags.get(item.flag)?.value.description)],
+    item.variant === null ? CODE_DEFAULT : variantView(item.variant, item.value),
+    [reasonView(item), causeView(page, item, flags.get(item.flag)?.value, policies.get(item.flag)?.value)],
   ];
-  const show = (/** @type {Json} */ changes) => {
-    const { text, reason } = Object.assign(state, changes, { at: 0 });
-    const found = items.filter((item) => item.flag.toLowerCase().includes(text) && (!reason || item.reason === reason));
-    const table = found.length > 0 && pagedTable(['Flag', 'Serves', 'Reason'], found, cells, state);
-    return refill(list, [hint(counted(found.length, 'flag')), table]);
+  const show = () => {
+    const [serves, reason] = [filters.get('serves'), filters.get('reason')];
+    const text = filters.get('search').trim().toLowerCase();
+    const found = items.filter((item) => `${item.flag} ${flags.get(item.flag)?.value.description ?? ''}`.toLowerCase().includes(text)
+      && (!serves || servedLabel(item) === serves) && (!reason || item.reason.toLowerCase() === reason));
+    return refill(list, [hint(counted(found.length, 'flag')), found.length > 0 && pagedTable(['Flag', 'Gets', 'Why'], found, cells, filters)]);
   };
-  const reasons = [...new Set(items.map(({ reason }) => reason))].sort();
-  const search = (/** @type {string} */ text) => show({ text: text.trim().toLowerCase() });
+  const search = (/** @type {string} */ text) => {
+    filters.type('search', text);
+    show();
+  };
+  const labels = [...new Set(items.map(servedLabel))].sort().map((label) => [label, label]);
   return [row(
-    input('Search', '', search, { type: 'search', placeholder: 'Flag key' }),
-    select('Reason', '', [['', 'All reasons'], ...reasons], (reason) => show({ reason })),
-  ), show({})];
+    input('Search', filters.get('search'), search, { type: 'search', placeholder: 'Key or description' }),
+    filters.select('Gets', 'serves', show, [['', 'Any value'], ...labels]), filters.select('Why', 'reason', show),
+  ), show()];
 }
 
 /** @param {Page} page */
 export function subjectPage(page) {
+  const filters = new Filters(page, 'subject', { key: null, attributes: null, search: null, serves: null, reason: REASON_OPTIONS, page: null });
+  const fault = filters.fault();
+  if (fault) return [heading('Subject'), fault];
+  const isLinked = Boolean(filters.get('key') || filters.get('attributes'));
+  if (isLinked) Object.assign(typed(), { key: filters.get('key'), attributes: filters.get('attributes') });
   const output = h('div');
   const changed = h('div', { role: 'status' });
   let shownVersion = Infinity;
@@ -72,21 +98,27 @@ export function subjectPage(page) {
     await page.refresh();
     // A flag that is created during the evaluation must not count as one without targeting.
     const flags = new Map(await page.store.list('flag'));
+    const policies = new Map(await page.store.list('policy', page.env));
     const pages = await evaluateAll(page.env, subject);
     const [{ version, ignored }] = pages;
     shownVersion = version;
     fill(
-      output, h('h2', null, `${subject.subject_key || 'No subject key'} in ${page.env}, at version ${version}`),
+      output, h('h2', null, `${subject.subject_key || 'No subject key'} in ${page.env}`),
       pages.some(({ freshness }) => freshness !== 'FRESH') && notice('This node may be behind. The results are stale.'),
       ignored && notice(`Unusable values were ignored: ${ignored.join(', ')}.`), numberNotices(),
-      results(page, withUnserved(page.env, pages.flatMap(({ items }) => items), flags)),
+      results(page, filters, withUnserved(page.env, pages.flatMap(({ items }) => items), flags), flags, policies),
     );
   }
+  const evaluateTyped = () => {
+    filters.set({ key: typed().key ?? '', attributes: typed().attributes ?? '' });
+    return run();
+  };
+  if (isLinked) run().catch((why) => fill(output, problem(why)));
   page.onChange(() => {
     if (page.store.version > shownVersion) fill(changed, notice('The configuration has changed. Evaluate again.'));
   });
   return [
-    heading('Subject'), hint(`What one subject gets from every flag in ${page.env}. Open a flag to see why.`),
-    form(run, row(subjectFields(), submit('Evaluate'))), changed, output,
+    heading('Subject'), hint(`What one subject gets from every flag in ${page.env}. Open a flag to see each step.`),
+    form(evaluateTyped, row(subjectFields(), submit('Evaluate'))), changed, output,
   ];
 }

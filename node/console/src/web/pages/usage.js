@@ -1,18 +1,20 @@
 // @ts-check
 // What clients read: the traffic of one flag, and their mistakes.
 
-import { ask, path } from '../api.js';
-import { counted, fill, h, moment, shortTime } from '../dom.js';
+import { ask, path, read } from '../api.js';
+import { capitalized, counted, fill, h, moment, shortTime } from '../dom.js';
 import { TimeChart, legendEntry } from '../ui/chart.js';
 import { select } from '../ui/controls.js';
-import { variantLabel } from '../ui/description.js';
+import { variantLabel, variantTone } from '../ui/description.js';
 import { hint, linkTo, notice, pagedTable, poll, polled, refill, table } from '../ui/layout.js';
-/** @import { FlagConfig, FlagTraffic, LastChange, Mistake, ResultSeries, ServiceReads, UsageList } from '../openapi.js' */
+/** @import { FlagConfig, FlagTraffic, Mistake, ResultSeries, ServiceReads, UsageList } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
+/** @import { Mark } from '../ui/chart.js' */
 
 /** Each request makes the node ask every member, and clients report only once a minute. */
 const TRAFFIC_EVERY_MS = 5000;
 const MISTAKES_EVERY_MS = 15_000;
+const TITLES_MAX = 100;
 
 /** By their length in minutes. */
 const PERIODS = [['15', '15 minutes'], ['180', '3 hours'], ['1440', '1 day'], ['43200', '30 days']];
@@ -31,18 +33,35 @@ const resultText = ({ result, name = '' }, flag) => ({
   bulk: 'Reads all flags at once',
 })[result] ?? result;
 
-/** @param {LastChange} change */
-const changeText = ({ kind, version }) => `${kind === 'flag' ? 'Definition' : 'Targeting'} changed in version ${version}`;
+/**
+ * Makes a function that labels a flag's changes with their titles in the history. It asks again only for a change that it has not seen.
+ * @param {Page} page @param {string} key
+ */
+function changeLabels(page, key) {
+  const titles = new Map();
+  const idOf = (/** @type {{kind: string, version: number}} */ { kind, version }) => `${kind} ${version}`;
+  return async (/** @type {FlagTraffic} */ { changes, start }) => {
+    if (changes.some((one) => !titles.has(idOf(one)))) {
+      const query = { environment: page.env, flag: key, from: start, limit: TITLES_MAX, values: 'small', diff: 'lines' };
+      // Without the history, the chart still says which object changed.
+      const { items } = await read(path('audit'), query, page.signal).catch(() => ({ items: [] }));
+      for (const one of changes) titles.set(idOf(one), items.find((line) => line.key === key && idOf(line) === idOf(one))?.title);
+    }
+    return changes.map((one) => {
+      const title = titles.get(idOf(one));
+      const label = one.kind === 'flag' ? `Definition${title ? `: ${title}` : ' changed'}` : capitalized(title ?? 'targeting changed');
+      return { at: Date.parse(one.updated_at), label };
+    });
+  };
+}
 
 /**
  * The results that add up to all reads. A variant has the colour that it has in the targeting form.
  * @param {ResultSeries[]} series @param {FlagConfig} flag
  */
 function servedSeries(series, flag) {
-  const removed = series.filter(({ result }) => result === 'variant').map(({ name }) => name);
-  const variants = [...new Set([...Object.keys(flag.variants), ...removed])];
   return series.filter(({ result, total }) => total > 0 && !ATTRIBUTE_RESULTS.includes(result)).map((one) => ({
-    ...one, label: resultText(one, flag), tone: `series-${one.result === 'variant' ? variants.indexOf(one.name) % 6 : one.result}`,
+    ...one, label: resultText(one, flag), tone: one.result === 'variant' ? variantTone(flag, one.name ?? '') : `series-${one.result}`,
   }));
 }
 
@@ -89,12 +108,13 @@ export function flagUsage(page, key, flag, createdAt) {
   const chart = new TimeChart(`Reads of ${key} over time`, 'reads');
   const [gaps, totals, readers] = [part(), part(), part()];
   const position = { at: 0 };
+  const marksOf = changeLabels(page, key);
   let polling = new AbortController();
   let periodMs = 0;
   const failure = h('div', { role: 'status' }, hint('Loading …'));
   const content = h('div', { hidden: true }, gaps.element, chart.element, h('div', { class: 'columns' }, totals.element, readers.element));
 
-  /** @param {FlagTraffic | Error} found */
+  /** @param {FlagTraffic & {marks: Mark[]} | Error} found */
   function show(found) {
     if (found instanceof Error) {
       fill(failure, notice(`Cannot update the usage: ${found.message}. Retrying …`));
@@ -105,8 +125,9 @@ export function flagUsage(page, key, flag, createdAt) {
     const start = Date.parse(found.start);
     const stepMs = found.step_seconds * 1000;
     const series = servedSeries(found.series, flag());
-    const marks = found.changes.map((one) => ({ at: Date.parse(one.updated_at), label: changeText(one) }));
-    chart.update({ start, stepMs, buckets: periodMs / stepMs, series, marks });
+    // The off variant is on top, so that the share that has the feature can be read from the axis.
+    const stacked = series.toSorted((a, b) => Number(a.tone === 'series-off') - Number(b.tone === 'series-off'));
+    chart.update({ start, stepMs, buckets: periodMs / stepMs, series: stacked, marks: found.marks });
     gaps.show(found.gaps, () => found.gaps.length > 0 && h(
       'div', { class: 'notice' }, 'These counts may be too low:', h('ul', null, found.gaps.map((gap) => h('li', null, gap))),
     ));
@@ -120,7 +141,10 @@ export function flagUsage(page, key, flag, createdAt) {
     polling = new AbortController();
     periodMs = Number(minutes) * 60_000;
     const signal = AbortSignal.any([page.signal, polling.signal]);
-    const request = () => ask(path('environments', page.env, 'flags', key, 'usage'), { period: `${minutes}m` }, signal);
+    const request = async () => {
+      const found = await ask(path('environments', page.env, 'flags', key, 'usage'), { period: `${minutes}m` }, signal);
+      return { ...found, marks: await marksOf(found) };
+    };
     return poll(signal, TRAFFIC_EVERY_MS, request, show);
   }
   const [[shortest], [usual]] = PERIODS;

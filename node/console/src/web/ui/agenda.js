@@ -5,15 +5,17 @@ import { path, read } from '../api.js';
 import { problem } from '../change.js';
 import { capitalized, clock, h, shortTime } from '../dom.js';
 import { withPlainNumbers } from '../store.js';
+import { authorNames, quotedReason } from './authors.js';
 import { badge, hint, live, watch } from './layout.js';
 /** @import { Query } from '../api.js' */
 /** @import { PendingChange } from '../openapi.js' */
 /** @import { Item, Page } from '../store.js' */
+/** @import { Watched } from './layout.js' */
 
 /**
- * @typedef {Item<PendingChange> & {title: string, label: string, outcome?: string, at: string, approver_environments?: string[]}} Entry Its label omits what the page already names.
+ * @typedef {Item<PendingChange> & {title: string, label: string, shortTitle?: string, outcome?: string, at: string, approver_environments?: string[]}} Entry Its label omits what the page already names.
  * @typedef {object} Agenda
- * @property {Page} page Its `onChange` waits for the node's response.
+ * @property {Watched} page Its `onChange` waits for the node's response.
  * @property {() => Entry[]} entries The earliest first.
  * @property {(draw: (entries: Entry[]) => unknown) => HTMLElement} live
  */
@@ -63,12 +65,12 @@ export function status({ value, outcome }) {
   return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
 }
 
-/** @param {Page} page @param {Query} [query] @returns {Promise<Agenda>} */
-export async function watchAgenda(page, query) {
+/** @param {Page} page @param {Query} [query] @param {Query} [scope] What the page already names. @returns {Promise<Agenda>} */
+export async function watchAgenda(page, query, scope = query) {
   const [all, watched] = await Promise.all([page.store.list('pending'), watch(page, () => read(path('agenda'), query, page.signal))]);
   const entries = () => (watched.result?.items ?? []).flatMap(({ pending, outcome, at, approver_environments, ...titles }) => {
     const item = all.get(pending);
-    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, query), outcome, at, approver_environments }] : [];
+    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, scope), shortTitle: titles.short_title, outcome, at, approver_environments }] : [];
   });
   return { page: watched, entries, live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))) };
 }
@@ -82,6 +84,6 @@ export const upcomingRow = (page, entry) => {
   const isPlain = state === 'active' && !step && !held && !blind && at;
   return h('div', { class: 'upcoming' }, at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'), h(
     'div', null, entryLink(page, entry), !isPlain && hint(status(entry)),
-    hint(isPlain ? [badge('scheduled'), ' by '] : 'Requested by ', authors.at(-1)?.actor, reason && h('q', null, reason)),
+    hint(isPlain ? [badge('scheduled'), ' by '] : 'Requested by ', authorNames(authors), quotedReason(reason)),
   ));
 };

@@ -2,7 +2,7 @@
 // Labelled form controls.
 
 import { problem } from '../change.js';
-import { fill, h } from '../dom.js';
+import { fill, h, localTime } from '../dom.js';
 import { icon } from './icons.js';
 /** @import { Json } from '../store.js' */
 
@@ -94,8 +94,7 @@ export function withSlider(label) {
 
 /** An input for local time. The object has it in UTC. @type {(label: string, object: Json, name: string) => HTMLElement} */
 export const timeField = (label, object, name) => {
-  const time = new Date(/^\d+$/.test(object[name]) ? Number(object[name]) : object[name]);
-  const local = new Date(time.getTime() - time.getTimezoneOffset() * 60_000).toJSON()?.slice(0, 16);
+  const local = localTime(/^\d+$/.test(object[name]) ? Number(object[name]) : object[name]);
   return input(label, local, (text) => {
     object[name] = text && new Date(text).toISOString();
   }, { type: 'datetime-local', max: '9999-12-31T23:59' });

@@ -3,6 +3,7 @@
 
 import { path, read } from '../api.js';
 import { address, capitalized, h, shortTime } from '../dom.js';
+import { actorName } from './authors.js';
 import { hint, refill } from './layout.js';
 /** @import { DescribeRequest, FlagDescription, FlagDescriptions } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
@@ -22,6 +23,14 @@ export const valueLabel = (name, value) => (typeof value === 'boolean' && ['on',
 /** @type {(flag: Json | undefined, name: string) => string} */
 export const variantLabel = (flag, name) => valueLabel(name, flag?.variants[name]);
 
+/** The class that colors a variant. The off variant is gray, so that the others stand out. @type {(flag: Json | undefined, name: string) => string} */
+export const variantTone = (flag, name) => {
+  if (name === flag?.off_variant) return 'series-off';
+  const others = Object.keys(flag?.variants ?? {}).filter((one) => one !== flag?.off_variant);
+  // A variant that was removed, or is only proposed, gets the next free color.
+  return `series-${(others.includes(name) ? others.indexOf(name) : others.length) % 5}`;
+};
+
 /** A rollout stores its rule, and the measurements of its guards, under such a name. @param {string} name */
 export const isGuard = (name) => /^rollout-\d+$/.test(name);
 
@@ -32,7 +41,7 @@ export const kindLabel = ({ kind, key }) => (kind === 'experiment' && isGuard(ke
 export const variantOptions = (flag) => Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
 
 /** Who turned a flag off, when and why. @param {NonNullable<FlagDescription['turned_off']>} record */
-const turnedOffText = ({ by, at, reason, held }) => `Turned off${held ? ' and held' : ''} by ${by} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
+const turnedOffText = ({ by, at, reason, held }) => `Turned off${held ? ' and held' : ''} by ${actorName(by)} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
 
 /** @type {(described: Pick<FlagDescription, 'turned_off'>) => unknown} */
 export const killSwitch = ({ turned_off: record }) => record && h('p', { class: 'kill-switch' }, turnedOffText(record));

@@ -34,6 +34,7 @@ import { lackNotice, lackedRole } from './rights.js';
  * @typedef {object} Hooks
  * @property {(stored: Item) => boolean} [isPlaceholder] Whether a draft treats the object as missing.
  * @property {() => unknown} [dependsOn] The fields are drawn again when its result changes.
+ * @property {(value: Json, base?: Json) => Json} [completed] What the form's value stands for. JSON is saved as it is.
  * @property {(base: any, value: any) => Promise<Followers>} [followers]
  */
 
@@ -129,7 +130,7 @@ const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.val
  * With the key `+`, it creates an object. A user who may not write the object can only read the form.
  * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: Hooks) => Promise<HTMLElement>}
  */
-export const editor = async (page, name, initial, fields, { isPlaceholder, dependsOn, followers } = {}) => {
+export const editor = async (page, name, initial, fields, { isPlaceholder, dependsOn, completed, followers } = {}) => {
   const [objects, lacked] = await Promise.all([page.store.list(name.kind, name.environment), lackedRole(page, name)]);
   const [id, isNew] = [idOf(name), name.key === '+'];
   if (isNew && lacked) return h('div', null, lackNotice(lacked, `Creating this ${name.kind}`));
@@ -182,7 +183,8 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
     overwrites = false;
   }
   async function save() {
-    const { key, base, value } = draft;
+    const { key, base } = draft;
+    const value = completed && !draft.asJson ? completed(draft.value, base) : draft.value;
     fill(conflict);
     try {
       const own = { object: { ...name, key }, base, value, overwrite: overwrites || undefined };

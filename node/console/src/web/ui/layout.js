@@ -29,6 +29,17 @@ export const hint = (...text) => h('p', { class: 'about' }, text);
 /** @param {...unknown} text */
 export const notice = (...text) => h('p', { class: 'notice' }, text);
 
+/** Fields that are one click away. @type {(title: unknown, isOpen: boolean, ...children: unknown[]) => HTMLDetailsElement} */
+export const folded = (title, isOpen, ...children) => {
+  const element = h('details', { class: 'folded', open: isOpen }, h('summary', null, title), children);
+  // A browser cannot point at a hidden field, so the form would refuse without saying why.
+  element.addEventListener('invalid', () => { element.open = true; }, { capture: true });
+  return element;
+};
+
+/** Whether an object sets one of these optional fields. @type {(object: Record<string, unknown>, names: string[]) => boolean} */
+export const setsAny = (object, names) => names.some((name) => object[name] !== undefined);
+
 /** @type {(text: string, tone?: string) => HTMLElement} */
 export const badge = (text, tone = '') => h('span', { class: `tag ${tone}` }, text);
 

@@ -5,7 +5,7 @@ import * as api from '../api.js';
 import { counted, fill, h } from '../dom.js';
 import { withPlainNumbers } from '../store.js';
 import { isOpen } from './agenda.js';
-import { variantLabel } from './description.js';
+import { variantLabel, variantTone } from './description.js';
 import { hint, notice, poll } from './layout.js';
 import { svg } from './plots.js';
 /** @import { FlagConfig, LiveEnvironment, LiveFlag, LiveResult, LiveReview, LiveService, PendingChange } from '../openapi.js' */
@@ -53,9 +53,8 @@ function serviceView(service, colorOf) {
 /** A variant has the color that it has in the flag's charts. @param {LiveFlag} flag @param {string} environment @param {FlagConfig} [config] */
 function flagView({ flag, services, summary }, environment, config) {
   const seen = [...new Set(services.flatMap(({ results }) => results.flatMap(({ before, after }) => [before, after])))].sort();
-  const variants = [...new Set([...Object.keys(config?.variants ?? {}), ...seen])];
   /** @type {ColorOf} */
-  const colorOf = (variant) => `series-${variant ? variants.indexOf(variant) % 6 : 'default'}`;
+  const colorOf = (variant) => (variant ? variantTone(config, variant) : 'series-default');
   const legend = seen.map((variant) => h('span', { class: `legend ${colorOf(variant)}`, 'aria-hidden': 'true' }, variant ? variantLabel(config, variant) : 'default in code'));
   /** @param {LiveService[]} lines */
   const list = (lines) => lines.length > 0 && h('ul', null, withFirst(lines, needsAttention).map((one) => serviceView(one, colorOf)));

@@ -10,26 +10,36 @@ import { hint, table } from './layout.js';
 /** Further flags are one click away. */
 const OPEN_MAX = 5;
 
+/** The sentence with which a review begins. @param {string} [sentence] */
+export const leadView = (sentence) => sentence !== undefined && h('p', { class: 'lead' }, sentence);
+
+/** The last column has the examples, if any group has one. @type {<G extends {example: string}>(titles: string[], groups: G[], cells: (group: G) => unknown[]) => HTMLElement} */
+const groupTable = (titles, groups, cells) => (groups.some(({ example }) => example)
+  ? table([...titles, 'Example'], groups.map((group) => [...cells(group), group.example && h('code', null, group.example)]))
+  : table(titles, groups.map(cells)));
+
 /** @param {MovedGroup} group */
-const cells = ({ direction, change, share, was, now, example }) => [h('b', { class: direction }, change), share, was, now, h('code', null, example)];
+const movedCells = ({ direction, change, share, was, now }) => [h('b', { class: direction }, change), share, was, now];
 
 /** @param {FlagMovers} flag @param {UnreachedSubjects} subjects @param {MoveButton} [moveButton] */
 const unreachedView = (flag, subjects, moveButton) => [
   h('p', null, `${capitalized(subjects.title)}:`),
-  table(['Result', 'Share of group', 'Decided by', 'Example'], subjects.groups.map(({ result, share, by, example }) => [h('b', null, result), share, by, h('code', null, example)])),
+  groupTable(['Result', 'Share of group', 'Decided by'], subjects.groups, ({ result, share, by }) => [h('b', null, result), share, by]),
   subjects.move_to && (moveButton?.(flag, subjects) || hint(`To reach them, move the rule to position ${subjects.move_to}.`)),
 ];
 
-/** @param {Movers | undefined} movers @param {MoveButton} [moveButton] */
+/** What the first sentence leaves out. @param {Movers | undefined} movers @param {MoveButton} [moveButton] */
 export function moversView(movers, moveButton) {
   const { flags = [], notes = [] } = movers ?? {};
   const views = flags.map((flag) => [
-    h('h4', null, flag.title), flag.groups.length > 0 && table(['Change', 'Share of group', 'Was', 'Now', 'Example'], flag.groups.map(cells)),
+    (flags.length > 1 || flag.needs_table) && h('p', { class: 'moved-flag' }, flag.title),
+    flag.needs_table && groupTable(['Change', 'Share of group', 'Was', 'Now'], flag.groups, movedCells),
     flag.unreached?.map((subjects) => unreachedView(flag, subjects, moveButton)), flag.notes.map((text) => hint(text)),
   ]);
-  return h(
-    'section', { class: 'movers', tabindex: 0, 'aria-label': 'Who gains and who loses' }, views.slice(0, OPEN_MAX),
+  const section = h(
+    'section', { class: 'movers', 'aria-label': 'Who gains and who loses' }, views.slice(0, OPEN_MAX),
     views.length > OPEN_MAX && h('details', null, h('summary', null, `${views.length - OPEN_MAX} more`), views.slice(OPEN_MAX)), notes.map((text) => hint(text)),
-    flags.some(({ groups }) => groups.length > 0) && hint('A group is the subjects who go from one rule to the other, like its example. It may be only a part of either rule.'),
+    flags.some((flag) => flag.needs_table) && hint('A group is the subjects who go from one rule to the other. It may be only a part of either rule.'),
   );
+  return section.hasChildNodes() && section;
 }

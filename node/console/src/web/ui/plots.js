@@ -14,12 +14,12 @@ export const svg = (tag, attributes, ...children) => {
 /** @param {number} ratio */
 export const signed = (ratio) => `${ratio > 0 ? '+' : ''}${(ratio * 100).toFixed(1)}%`;
 
-/** @param {number[]} shares Percentages. */
-export function splitBar(shares) {
+/** @param {number[]} shares Percentages. @param {string[]} tones The class that colors each. */
+export function splitBar(shares, tones) {
   let end = 0;
   return svg('svg', { class: 'split', 'aria-hidden': true }, ...shares.map((share, at) => {
     end += share;
-    return svg('rect', { class: `series-${at % 6}`, x: `${end - share}%`, width: `${Math.max(0, share)}%`, height: '100%' });
+    return svg('rect', { class: tones[at], x: `${end - share}%`, width: `${Math.max(0, share)}%`, height: '100%' });
   }));
 }
 
@@ -36,14 +36,21 @@ export function scaleFor(number) {
   return power * ([1, 2, 5].find((factor) => factor * power >= number) ?? 10);
 }
 
-/** An estimate with its interval, on a scale from -limit to limit. @type {(lift: Lift, limit: number, tone: string) => SVGElement} */
-export const intervalPlot = (lift, limit, tone) => {
+/** @param {number} ratio */
+const tickText = (ratio) => `${ratio > 0 ? '+' : ''}${Number((ratio * 100).toPrecision(3))}%`;
+
+/** An estimate with its interval, on a scale that holds `largest` on both sides. @type {(lift: Lift, largest: number, tone: string) => SVGElement} */
+export const intervalPlot = (lift, largest, tone) => {
+  const limit = scaleFor(largest);
   const x = (/** @type {number} */ ratio) => `${50 + (47 * ratio) / limit}%`;
   const [x1, x2] = lift.interval.map(x);
+  const ticks = [-limit, 0, limit].flatMap((ratio, at) => [
+    svg('line', { class: ratio === 0 ? 'axis' : 'grid', x1: x(ratio), x2: x(ratio), y1: 0, y2: 26 }),
+    svg('text', { x: x(ratio), y: 39, 'text-anchor': ['start', 'middle', 'end'][at] }, tickText(ratio)),
+  ]);
   return svg(
     'svg', { class: `interval ${tone}`, role: 'img', 'aria-label': `Interval from ${lift.interval.map(signed).join(' to ')}` },
-    svg('line', { class: 'axis', x1: '50%', x2: '50%', y1: 0, y2: 28 }), svg('line', { x1, x2, y1: 14, y2: 14, 'stroke-width': 8, opacity: 0.5 }),
-    svg('circle', { cx: x(lift.estimate), cy: 14, r: 4 }),
+    ...ticks, svg('line', { x1, x2, y1: 13, y2: 13, 'stroke-width': 8, opacity: 0.5 }), svg('circle', { cx: x(lift.estimate), cy: 13, r: 4 }),
   );
 };
 
@@ -54,9 +61,10 @@ export function timePlot(days) {
   const limit = scaleFor(Math.max(0.001, ...last.lift.interval.map(Math.abs)) * 1.5);
   const y = (/** @type {number} */ ratio) => 80 - 70 * Math.max(-1, Math.min(1, ratio / limit));
   const span = Date.parse(last.date) - Date.parse(first.date) || 1;
-  const x = (/** @type {string} */ date) => `${20 + (77 * (Date.parse(date) - Date.parse(first.date))) / span}%`;
-  const axes = [-limit, 0, limit].flatMap((ratio) => [
-    svg('line', { class: 'axis', x1: '18%', x2: '100%', y1: y(ratio), y2: y(ratio) }), svg('text', { x: 0, y: y(ratio) + 4 }, signed(ratio)),
+  const x = (/** @type {string} */ date) => `${3 + (94 * (Date.parse(date) - Date.parse(first.date))) / span}%`;
+  const axes = [-limit, -limit / 2, 0, limit / 2, limit].flatMap((ratio) => [
+    svg('line', { class: ratio === 0 ? 'axis' : 'grid', x1: '0%', x2: '100%', y1: y(ratio), y2: y(ratio) }),
+    svg('text', { x: -8, y: y(ratio) + 4, 'text-anchor': 'end' }, tickText(ratio)),
   ]);
   const marks = days.flatMap(({ date, lift }, at) => {
     const [[low, high], before] = [lift.interval, days[Math.max(0, at - 1)]];
@@ -68,6 +76,6 @@ export function timePlot(days) {
   });
   return svg(
     'svg', { class: 'timeline series-0', role: 'img', 'aria-label': `Lift over time, ending at ${signed(last.lift.estimate)}` }, ...axes, ...marks,
-    svg('text', { x: '18%', y: 172 }, first.date), svg('text', { x: '100%', y: 172, 'text-anchor': 'end' }, last.date),
+    svg('text', { x: 0, y: 172 }, first.date), svg('text', { x: '100%', y: 172, 'text-anchor': 'end' }, last.date),
   );
 }

@@ -9,7 +9,7 @@ import { form } from './controls.js';
 import { diffView } from './difference.js';
 import { hint, row, table } from './layout.js';
 import { liveReview } from './live-review.js';
-import { moversView } from './movers.js';
+import { leadView, moversView } from './movers.js';
 import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { Change, ObjectDiff, Preview } from '../openapi.js' */
 /** @import { Edit } from '../routes.js' */
@@ -17,7 +17,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, about?: unknown, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
+/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;
@@ -52,22 +52,20 @@ function beforeAndAfter(page, edit) {
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] @param {MoveButton} [moveButton] */
-export function presented({ summary, warnings, diffs, effects, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester, moveButton) {
-  // The node counts a flag once in each environment, and lists only the first ones.
-  const affected = `${total > effects.length ? 'at least ' : ''}${counted(new Set(effects.map((one) => one.flag)).size, 'flag')}`;
+export function presented({ summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester, moveButton) {
+  const lead = leadView(movers?.sentence ?? (diffs.length === 0 && total === 0 ? summary : undefined));
   const views = diffs.map((diff) => diffView(diff, flags));
   const view = [
-    summary && diffs.length === 0 && total === 0 && h('p', null, summary),
-    total > 0 && [h('h3', null, `Effect on ${affected}`), moversView(movers, moveButton)],
     // The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
+    total > 0 && moversView(movers, moveButton),
     remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
     views.slice(0, DIFFS_MAX),
     views.length > DIFFS_MAX && h('details', null, h('summary', null, counted(views.length - DIFFS_MAX, 'more object')), views.slice(DIFFS_MAX)),
     total > 0 && live,
     tester && h('details', null, h('summary', null, 'Test one subject'), tester),
   ];
-  return { view, allowed, needs_approval };
+  return { lead, view, allowed, needs_approval };
 }
 
 /** @type {(page: Page, closed: AbortSignal, request: api.Request, preview: Preview) => HTMLElement | false} */
@@ -175,8 +173,10 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
   const request = { method: 'POST', where, text: JSON.stringify(body), query };
   const reviewAt = async (/** @type {string} */ at, /** @type {AbortSignal} */ closed) => {
     const preview = await api.dryRun(request, at);
-    // A kill switch asks nothing of clients.
-    return presented(preview, await page.store.list('flag'), !plan.urgent && liveReviewOf(page, closed, request, preview));
+    const flags = await page.store.list('flag');
+    // A kill switch asks nothing of clients, and its diff would only repeat its sentence.
+    if (plan.urgent) return presented({ ...preview, diffs: [] }, flags);
+    return presented(preview, flags, liveReviewOf(page, closed, request, preview));
   };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();

@@ -6,7 +6,7 @@ import { OPERATORS, OPTIONS, typedWords } from '../builder/rules.js';
 import { isTemporal, timeWords } from '../builder/times.js';
 import { address, h } from '../dom.js';
 import { withPlainNumbers } from '../store.js';
-import { addressOf, isGuard, variantLabel } from './description.js';
+import { addressOf, isGuard, variantLabel, variantTone } from './description.js';
 import { badge, hint } from './layout.js';
 import { splitBar } from './plots.js';
 import { variantView } from './subject.js';
@@ -109,7 +109,9 @@ export function sentences({ env }, flag, policy, flags, description) {
   const { prerequisites = [], targets = [], rules = [] } = policy;
   const wording = { env, flag, withValues: true };
   const off = () => served({ variant: policy.off_variant ?? flag.off_variant }, wording);
-  const bar = (/** @type {Json} */ serve) => serve.rollout && !serve.rollout.experiment && splitBar(Object.keys(flag.variants).map((name) => percentage(serve, name)));
+  const names = Object.keys(flag.variants);
+  const bar = (/** @type {Json} */ serve) => serve.rollout && !serve.rollout.experiment
+    && splitBar(names.map((name) => percentage(serve, name)), names.map((name) => variantTone(flag, name)));
   const steps = [
     ...[...prerequisites].map((one) => [prerequisiteSentence(one, env, flags), '; other subjects get ', off()]),
     ...[...targets].map((one) => targetSentence(one, wording)),

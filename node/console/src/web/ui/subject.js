@@ -8,7 +8,7 @@ import { parse, pretty, short } from '../json.js';
 import { personalMap } from '../session.js';
 import { field, form, submit, timeField } from './controls.js';
 import { killSwitch, valueLabel } from './description.js';
-import { badge, card, notice, row } from './layout.js';
+import { card, notice, row } from './layout.js';
 /** @import { Json, Page } from '../store.js' */
 
 const NUMBER = /^-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?$/;
@@ -27,7 +27,32 @@ function attributes(text) {
 /** @type {Map<string, {key?: string, attributes?: string}>} */
 const kept = personalMap();
 
-function typed() {
+/** Why a subject gets its result, by the code that clients report. @type {Record<string, string>} */
+export const REASONS = {
+  TARGET_MATCH: 'Targeted individually',
+  RULE_MATCH: 'Matches a rule',
+  SPLIT: 'Percentage split',
+  DEFAULT: 'No rule matches',
+  STATIC: 'Same for everyone',
+  PREREQUISITE_FAILED: 'Lacks a prerequisite',
+  DISABLED: 'Turned off',
+  FLAG_NOT_FOUND: 'Not served here',
+};
+
+/** @type {Record<string, string>} */
+const DETAILS = {
+  BUCKETING_KEY_MISSING: 'The subject lacks the attribute that the split needs.',
+  ARCHIVED: 'The flag is archived.',
+  GRAPH_UNSOUND: 'Its prerequisites or segments cannot be evaluated.',
+};
+
+/** The tooltip has the code, for a developer who compares it with a log. @param {{reason: string, detail?: string}} evaluation */
+export const reasonView = ({ reason, detail }) => [
+  h('span', { class: 'tag', title: reason }, REASONS[reason] ?? reason), detail && h('span', { class: 'about' }, DETAILS[detail] ?? detail),
+];
+
+/** The fields of the test subject, as they were typed. */
+export function typed() {
   const subject = kept.get('subject') ?? {};
   kept.set('subject', subject);
   return subject;
@@ -74,7 +99,7 @@ export function tester(page, key) {
   const explain = async () => {
     const found = await evaluate(path('environments', page.env, 'explain', key), testSubject(), query);
     const variant = found.variant === null ? h('b', null, 'the default in the code') : variantView(found.variant, found.value);
-    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', variant, ' ', badge(found.reason), found.detail), killSwitch(found), numberNotices(), tree(found.lines));
+    fill(result, h('p', null, query.as_of ? `On ${zonedTime(query.as_of)}, it served ` : 'Serves ', variant, ' ', reasonView(found)), killSwitch(found), numberNotices(), tree(found.lines));
   };
   if (typed().key || typed().attributes) explain().catch((why) => fill(result, problem(why)));
   return card('Test targeting', form(explain, row(subjectFields(), timeField('At an earlier time (optional)', query, 'as_of'), submit('Evaluate')), result));

@@ -25,6 +25,12 @@ export const turnOff = (page, env, where, plan) => {
   return act(page, env, where, { ...plan, query, fields, label: 'Turn off', danger: true, urgent: true });
 };
 
+/** Opens the dialog that turns a flag on. @param {Page} page @param {string} env @param {string} key */
+export async function turnOn(page, env, key) {
+  const written = await act(page, env, `${path('environments', env, 'flags', key)}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+  if (written && !written.pending) await continueFirstDraft(page, env, key);
+}
+
 /** A user who may not use it sees only its position. @type {(page: Page, env: string, flag: Item<FlagConfig>, policies: Map<string, Item<TargetingPolicy>>) => HTMLElement} */
 export const flagSwitch = (page, env, { key, value }, policies) => {
   const isOn = policies.get(key)?.value.enabled === true && !value.archived;
@@ -33,17 +39,14 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
     return h('span', { class: 'fixed-state', title }, isOn ? 'On' : 'Off');
   }
   const where = path('environments', env, 'flags', key);
-  async function turnOn() {
-    const written = await act(page, env, `${where}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
-    if (written && !written.pending) await continueFirstDraft(page, env, key);
-  }
   return button(isOn ? 'On' : 'Off', () => {
-    if (!isOn) return turnOn();
+    if (!isOn) return turnOn(page, env, key);
     const off = policies.get(key)?.value.off_variant ?? value.off_variant;
     const served = value.variants[off] === null ? 'the default in the code' : variantView(off, value.variants[off]);
     return turnOff(page, env, `${where}:disable`, {
       title: `Turn off ${key} in ${env}?`,
-      about: [h('p', null, 'All subjects will get ', served, '.'), unsavedNotice(env, key)],
+      lead: h('div', { class: 'lead' }, 'All subjects will get ', served, '.'),
+      about: unsavedNotice(env, key),
       immediate: !mayEdit(env, value.project),
     });
   }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true, title: value.archived && STAYS_HIDDEN });
