@@ -81,7 +81,7 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await page.getByRole('group', { name: 'Rule 2' }).getByLabel('Serve').selectOption('off');
   await ui.inspect('targeting');
   await ui.click('Review and save');
-  await expect(page.getByRole('row', { name: 'gain it 10%' }).first()).toBeVisible();
+  await expect(page.locator('dialog .lead')).toContainText('10%');
   await ui.unfold('Test one subject');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
@@ -190,7 +190,7 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   }
   await expect(page.getByRole('img', { name: /Interval from|ending at \+100.0%/ })).toHaveCount(2);
   await expect(page.getByRole('row', { name: /^false control/ })).toContainText('10.00%');
-  const verdict = 'Variant true is better than false on purchase (+100%).';
+  const verdict = 'Variant true is better than false on purchase (+100.00%).';
   await expect(page.locator('main h2').first()).toHaveText(verdict);
   await ui.inspect('experiment');
   await ui.open('flags/checkout/targeting');

@@ -23,8 +23,8 @@ test('a hold is quoted wherever the flag is shown, and only the switch lifts it'
   await ui.fill('Reason', '<b>INC-7</b>');
   await ui.fill('Your name', 'ana');
   await dialog.getByLabel('Hold').check();
-  await expect(dialog.locator('.outcome')).toBeEmpty();
-  await expect(dialog.locator('.reviewed')).toHaveText('KILLSENTENCE');
+  await expect(dialog.locator('.lead')).toHaveText('Turns it off: everyone gets false.');
+  await expect(dialog.locator('table, .worded')).toHaveCount(0);
   await ui.inspect('turn-off');
   await ui.confirm('Turn off');
   await ui.click('Evaluate');

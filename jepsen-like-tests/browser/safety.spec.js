@@ -11,7 +11,7 @@ test('a draft survives a conflict, navigation and a lost quorum, and keeps a kil
   await ui.choose('Serve', 'A percentage split');
   await ui.fill('true %', '0.025');
   await ui.click('Review and save');
-  await expect(page.getByRole('row', { name: 'gain it 0.025%' }).first()).toBeVisible();
+  await expect(page.locator('dialog .lead')).toHaveText('Goes from 0% to 0.025% of users. Nobody loses it.');
   await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
   await ui.fill('Reason', 'canary');
   await ui.click('Save');

@@ -87,7 +87,7 @@ test('flags are found by a value in their rules, and by a difference between env
   await ui.click('More filters');
   await ui.fill('Targeting mentions', 'acme');
   await expect(keysOf(page)).toHaveText(['pilot']);
-  await expect(page.locator('.mentions li')).toHaveText(['MENTION']);
+  await expect(page.locator('.mentions li')).toHaveText([/^rule 1/]);
   await ui.inspect('mentions');
   await ui.fill('Targeting mentions', '');
   await ui.choose('Differs from', 'production');

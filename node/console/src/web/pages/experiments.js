@@ -300,5 +300,5 @@ export async function experimentPage(page, key, flag) {
   };
   load(RECENT_MS);
   page.onChange(() => shown !== experiments.get(key) && load());
-  return [heading(key, environmentBadge(page, page.env), button('Refresh', () => load())), element, status];
+  return [heading(key, environmentBadge(page, page.env), button('Refresh', () => load())), status, element];
 }

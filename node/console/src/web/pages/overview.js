@@ -47,8 +47,8 @@ function approvalConcern(page, entry) {
 
 /** @param {Page} page @param {Entry} entry @returns {Concern} */
 const rollbackConcern = (page, entry) => ({
-  ...flagOf(entry), label: 'Rolled back', tone: 'no', sentence: `A guard stopped the rollout that ${authorNames(entry.value.authors)} started.`, note: hint(entry.value.evidence?.summary),
-  at: entry.at, action: actionLink('See why', page.link('releases', entry.key)),
+  ...flagOf(entry), label: 'Rolled back', tone: 'no', sentence: `The rollout by ${authorNames(entry.value.authors)} was taken back.`, note: hint(entry.value.evidence?.summary),
+  by: 'By its guard', at: entry.at, action: actionLink('See why', page.link('releases', entry.key)),
 });
 
 /** Open requests, then recent rollbacks. What is stuck is among the findings. @param {Page} page @param {Entry[]} entries */
@@ -88,7 +88,7 @@ function receiptText(clients, version) {
 function killSwitchConcern(page, { key, value: { by, at_ms: at, reason, hold, version } }, flags, clients) {
   const turnOnButton = mayEdit(page.env, flags.get(key)?.value.project) && button('Turn on', () => turnOn(page, page.env, key), { 'aria-label': `Turn on ${key}` });
   return {
-    flag: key, label: hold ? 'Held off' : 'Turned off', tone: 'no', sentence: hold ? 'It stays off until someone turns it on.' : 'Its kill switch was used.',
+    flag: key, label: hold ? 'Held off' : 'Turned off', tone: 'no', sentence: hold ? 'It stays off until someone turns it on.' : 'It is off for everyone.',
     note: clients && receiptText(clients, version), by: `By ${actorName(by)}`, at: new Date(Number(at)).toISOString(), reason: quotedReason(reason),
     // While a client still serves the feature, that comes first.
     action: isUndelivered(version, clients) ? actionLink('See clients', page.link('flags', key, 'delivery')) : turnOnButton,

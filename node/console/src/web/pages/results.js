@@ -130,9 +130,8 @@ export function figures(results, flag) {
     return days.length > 0 && card(`${metric}: ${variantLabel(flag, variant)} over time`, timePlot(days));
   });
   return [
-    variantTable(results, flag),
     table(['Metric', 'Variant', 'Lift', '95% interval', 'Result'], comparisons.map((one) => [named(one.metric), variantLabel(flag, one.variant), ...judged(one, limit)])),
     hint(results.fixed_interval ? `Intervals are for the end of the test at ${shortTime(results.decides_at ?? '')}.` : 'Intervals are sequential: they are valid however often you look.'),
-    h('div', { class: 'columns' }, timelines), breakdowns.map((one) => breakdownCard(one, flag)), outcomes && outcomeCard(outcomes),
+    variantTable(results, flag), h('div', { class: 'columns' }, timelines), breakdowns.map((one) => breakdownCard(one, flag)), outcomes && outcomeCard(outcomes),
   ];
 }

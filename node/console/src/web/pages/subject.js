@@ -67,7 +67,7 @@ function results(page, filters, items, flags, policies) {
     const text = filters.get('search').trim().toLowerCase();
     const found = items.filter((item) => `${item.flag} ${flags.get(item.flag)?.value.description ?? ''}`.toLowerCase().includes(text)
       && (!serves || servedLabel(item) === serves) && (!reason || item.reason.toLowerCase() === reason));
-    return refill(list, [hint(counted(found.length, 'flag')), found.length > 0 && pagedTable(['Flag', 'Gets', 'Why'], found, cells, filters)]);
+    return refill(list, [hint(counted(found.length, 'flag')), found.length > 0 && pagedTable(['Flag', 'Gets', { title: 'Why', class: 'why' }], found, cells, filters)]);
   };
   const search = (/** @type {string} */ text) => {
     filters.type('search', text);

@@ -49,7 +49,7 @@ function changeLabels(page, key) {
     }
     return changes.map((one) => {
       const title = titles.get(idOf(one));
-      const label = one.kind === 'flag' ? `Definition${title ? `: ${title}` : ' changed'}` : capitalized(title ?? 'targeting changed');
+      const label = one.kind === 'flag' ? (title === 'create' ? 'Created' : `Definition: ${title ?? 'changed'}`) : capitalized(title ?? 'targeting changed');
       return { at: Date.parse(one.updated_at), label };
     });
   };

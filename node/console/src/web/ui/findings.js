@@ -68,7 +68,7 @@ function findingConcern(page, finding) {
     label: isGuard(experiment ?? '') ? 'Guard' : CHECKS[check]?.[0] ?? check,
     tone: severity === 'bad' ? 'no' : 'warn',
     sentence: summary ?? text.replace(`environment ${page.env}: `, ''),
-    flag, environment, by: by && actorName(by), at,
+    flag, environment, by: by && `By ${actorName(by)}`, at,
     action: findingAction(environment ?? page.env, finding),
     details: [summary && text, ...changes.map((one) => [`${one.text}: `, h('code', null, one.undo)]), remedy],
   };

@@ -32,7 +32,7 @@ const unreachedView = (flag, subjects, moveButton) => [
 export function moversView(movers, moveButton) {
   const { flags = [], notes = [] } = movers ?? {};
   const views = flags.map((flag) => [
-    (flags.length > 1 || flag.needs_table) && h('p', { class: 'moved-flag' }, flag.title),
+    (flags.length > 1 || flag.needs_table) && h('p', { class: 'moved-flag' }, h('b', null, flag.title), flags.length > 1 && flag.sentence && `: ${flag.sentence}`),
     flag.needs_table && groupTable(['Change', 'Share of group', 'Was', 'Now'], flag.groups, movedCells),
     flag.unreached?.map((subjects) => unreachedView(flag, subjects, moveButton)), flag.notes.map((text) => hint(text)),
   ]);
