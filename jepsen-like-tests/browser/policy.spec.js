@@ -236,7 +236,7 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await ui.sees('Turning it on now gives them all true. If you save targeting first, its default is false');
   await addRule(page, ui, 'role', 'staff', 'on');
   await page.getByRole('switch').click();
-  await expect(page.getByRole('dialog')).toContainText(/gain it.*all.*(no policy|archived)/);
+  await expect(page.locator('dialog .lead')).toContainText('Turns it on. Goes from 0% to 100% of users.');
   await expect(page.getByRole('dialog')).toContainText('You have unsaved changes to search');
   await ui.inspect('switch-with-draft');
   await ui.confirm('Turn on');

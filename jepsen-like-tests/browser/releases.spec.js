@@ -49,6 +49,8 @@ test('one person requests a change, and only another approves it', { tag: '@core
   await expect.poll(() => cluster.variant('u', {}, 'checkout', 'production')).toBe('on');
   const { items: [line] } = await cluster.call('audit?kind=policy&limit=1');
   expect(`${line.updated_by} ${line.reason}`).toMatch(/\(alice@example.com\) <b>launch.* \(pending change .*\(bob@example.com\)/);
+  await other.getByRole('link', { name: 'History' }).click();
+  await bob.sees(/^By alice@example.com approved by bob@example.com<b>launch<\/b>$/);
 
   // Sign-ins and tokens work on every node without the provider, until they are revoked or ended.
   provider.close();
@@ -168,7 +170,7 @@ test('schedule a change, run a rollout and add a webhook', async ({ page, ui, cl
   await ui.sees('Jan 5, 2999');
   await ui.inspect('rollout');
   await ui.click('Cancel rollout');
-  await ui.sees('Share of group');
+  await expect(page.locator('dialog .lead')).toContainText('Goes from 10% to 0% of users.');
   await ui.confirm('Cancel rollout');
   await ui.sees('0 of 0 connected clients have the rollback');
   expect((await cluster.call('environments/staging/policies/checkout')).value).toEqual({ enabled: true, default: { variant: 'off' }, rules: [] });

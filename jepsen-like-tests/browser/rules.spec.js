@@ -158,15 +158,17 @@ test('a pilot that is widened to the default keeps its organizations', async ({ 
 
 test('a blocking rule that comes too late is moved up from its review', async ({ page, ui, cluster }) => {
   const paid = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: ON };
-  await cluster.write(policy([paid, { when: GERMANS, serve: ON }]));
-  await ui.open('flags/checkout/targeting');
-  await ui.openRules();
+  await edit(ui, cluster, paid);
+  await ui.click('Add rule');
+  await ui.fill('Attribute', 'country');
+  await ui.fill('Values', 'DE');
   await page.getByLabel('Serve').nth(1).selectOption('false');
   await ui.click('Review and save');
   await expect(page.locator('dialog .movers')).toContainText('keep it');
   await ui.inspect('unreached');
   await ui.click('Move rule 2 to position 1');
-  await expect(page.locator('dialog .movers')).not.toContainText('keep it');
+  await expect(page.locator('dialog ins')).toHaveText(['Rule 1 If country is DE, serve false']);
+  await expect(page.getByRole('dialog')).not.toContainText('keep it');
   await ui.confirm('Save');
   expect(await savedRules(cluster)).toEqual([{ when: GERMANS, serve: { variant: 'off' } }, paid]);
 });
@@ -193,7 +195,7 @@ for (const [name, own] of [['is added', []], ['replaces its counterpart', [{ whe
     await edit(ui, cluster, { when: GERMANS, serve: split(50) });
     await ui.pick('Copy to production', 'Rule actions');
     await expect(page.locator('dialog ins')).toContainText('50% true');
-    await expect(page.locator('dialog .loss')).toHaveCount(0);
+    await expect(page.locator('dialog .lead')).toContainText(/Nobody loses it|No loss was found/);
     await ui.fill('Reason', 'launch');
     await ui.confirm('Copy rule');
     expect(await savedRules(cluster, 'production')).toMatchObject([other, { when: GERMANS, serve: { rollout: { bucket_by: 'org', salt: 'theirs' } } }]);

@@ -105,7 +105,7 @@ test('a flag reads as sentences, with its future and past in local time, includi
     'If the subject is in the segment beta, serve true', 'Otherwise, serve 10% true and 90% false',
   ]);
   await expect(page.locator('.next .upcoming')).toHaveText([/^4 Jan 2099, 18:00.*Serve 25% true/, /^6 Jan.*Serve 50% true/, /^9 Jan 2099, 0?5:00base: turn off/]);
-  await expect(page.locator('.story summary').first()).toContainText('Changed segment beta: Included (1): bob');
+  await expect(page.locator('.story summary')).toContainText(['base: scheduled: turn off', 'Changed segment beta: Included (1): bob']);
   await ui.inspect('flag');
   await ui.open('flags/checkout/targeting');
   await expect(page.locator('.activity').first()).toContainText('at 4 Jan 2099, 18:00');

@@ -72,7 +72,7 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   const chart = page.getByRole('slider');
   const { width } = await chart.boundingBox();
   await chart.hover({ position: { x: (width * 60.5) / 180, y: 50 } });
-  await expect(chart).toHaveAttribute('aria-valuetext', /true: 72; false: 646; Targeting changed$/);
+  await expect(chart).toHaveAttribute('aria-valuetext', /true: 72; false: 652; Targeting changed$/);
   await chart.press('ArrowLeft');
   await expect(chart).toHaveAttribute('aria-valuetext', /true: 0; false: \d+$/);
   await expect(page.locator('.axes .count')).toHaveText(['0', '200', '400', '600', '800', '1K']);
