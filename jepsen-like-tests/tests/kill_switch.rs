@@ -131,7 +131,7 @@ fn a_forked_child_is_stale_and_a_client_without_its_runtime_says_so() {
     let next = client.version().unwrap().checked_add(1).unwrap();
     let error = outer.block_on(client.wait_for(next, DEADLINE)).unwrap_err();
     assert!(
-        error.to_string().contains("background task ended"),
+        error.to_string().contains("runtime has ended"),
         "{error}"
     );
     assert!(outer.block_on(changes.next()).is_none());

@@ -48,6 +48,8 @@ async fn open_lossy(commit: &'static str) -> Released {
     let mut released = unpack(commit);
     let respond = |sql: &str| {
         let empty_table = [
+            ("FROM system.databases", "Atomic"),
+            ("FROM system.settings", "0"),
             ("EXISTS", "1"),
             ("DESCRIBE", "id_scope\t"),
             ("INSERT", ""),

@@ -52,12 +52,12 @@ fn a_flag_is_targeted_before_it_is_enabled_and_one_change_is_undone() {
     assert_eq!(served(), "off");
     node.run("flag rollout f -e a on=10")
         .exits(0)
-        .prints("10%   was: ");
+        .prints("Goes from 0% to 10% of users, apart from targeted ones. Nobody loses it.");
     node.run(&format!("undo {bad}")).exits(0);
     assert_eq!(served(), "on");
     node.run("flag rollout f -e a on=90 --dry-run")
         .exits(0)
-        .prints("gain it   80%");
+        .prints("Goes from 10% to 90% of users");
     node.run("rule list f -e a").prints("10% true / 90% false");
     for (line, expected) in [
         ("target f u --serve off", "off"),
@@ -345,7 +345,7 @@ fn rule_edit_keeps_the_position_and_the_other_parts() {
     assert_eq!(stored(&node, "policy get f -e a"), expected);
     node.run("rule edit f 1 -e a --serve on=40")
         .exits(0)
-        .prints("gain it   10%");
+        .prints("Goes from 30% to 40% of users where country is AT.");
     node.run("rule edit f 1 -e a").exits(2);
     node.run("rule edit f 3 -e a --serve on").exits(3);
     node.run("rule add f -e a --serve on").exits(2);

@@ -343,7 +343,7 @@ fn a_review_says_from_what_to_what_and_an_edit_keeps_its_options() {
     site.run("flag rollout f -e prod on=0").exits(0);
     site.run("flag rollout f -e prod on=35 --dry-run")
         .exits(0)
-        .prints("gain it   35%");
+        .prints("Goes from 0% to 35% of users. Nobody loses it.");
     site.node
         .run_with(
             "rule add f -e prod --serve on --ignore-case --when",
@@ -417,7 +417,7 @@ fn an_approver_sees_who_moves_and_a_suspended_rollout_can_be_kept() {
         site.pending()[0]["key"].as_str().unwrap()
     ))
     .exits(0)
-    .prints("lose it   35%");
+    .prints("Goes from 100% to 65% of users.");
 }
 
 #[test]
@@ -488,7 +488,7 @@ fn a_scheduled_enable_says_who_moves_after_the_edits_before_it() {
     ]);
     site.run("flag enable f -e prod --at +2h --dry-run")
         .exits(0)
-        .prints("gain it");
+        .prints("Turns it on. Goes from 0% to 35% of users.");
 }
 
 #[test]

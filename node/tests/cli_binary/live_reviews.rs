@@ -145,7 +145,7 @@ fn a_pull_request_gets_the_review_and_the_verdict_as_markdown() {
     let node = Single::with_flag();
     let directory = commit(&node, &[DISABLE, LARGE_MOVE]);
     let run = |line| node.run(&format!("{line} -f {}", directory.path().display()));
-    let row = "| `lose it` | `all` | `default` | `flag off` | `no attributes` |";
+    let row = "### `h in prod`\n\n`Goes from 100% to 0% of users. Some users lose it.`";
     run("diff --markdown").exits(7).prints(row);
     run("apply --dry-run --markdown").exits(0).prints(row);
     run("apply --dry-run --markdown --max-moved 5% --evidence --live 1s")

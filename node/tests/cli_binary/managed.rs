@@ -288,12 +288,12 @@ fn a_cancelled_first_rollout_does_not_turn_a_rule_into_a_launch() {
 
 #[test]
 fn a_percentage_continues_the_split_that_a_rollout_left() {
-    for (guard, percent, status) in [
-        ("", 70, "70%"),
-        ("", 0, "Nobody"),
-        ("--guard m", 45, "45%"),
-        ("--guard m", 70, "70%"),
-        ("--guard m", 0, "Nobody"),
+    for (guard, percent) in [
+        ("", 70),
+        ("", 0),
+        ("--guard m", 45),
+        ("--guard m", 70),
+        ("--guard m", 0),
     ] {
         let node = node();
         let get_it =
@@ -310,7 +310,7 @@ fn a_percentage_continues_the_split_that_a_rollout_left() {
         node.run("rollout cancel f -e a --keep").exits(0);
         node.run(&format!("flag rollout f -e a on={percent}"))
             .exits(0)
-            .prints(&format!("status: 40% → {status}\n"));
+            .prints(&format!("Goes from 40% to {percent}% of users."));
         let nobody_loses_it = before.iter().zip(get_it()).all(|(had, has)| has || !had);
         assert_eq!(nobody_loses_it, percent > 0, "{guard} {percent}");
     }
@@ -322,9 +322,9 @@ fn a_kept_split_keeps_the_share_that_an_edit_does_not_name() {
     node.run("rollout cancel f -e a --keep").exits(0);
     node.run("flag edit f --variant also=true").exits(0);
     node.run("flag rollout f -e a also=5 --dry-run")
-        .prints("status: 40% → 45%");
+        .prints("Goes from 40% to 45% of users.");
     node.run("flag rollout f -e a on=100 --rule default")
-        .prints("status: 40% → Everyone");
+        .prints("Goes from 40% to 100% of users.");
 }
 
 #[test]

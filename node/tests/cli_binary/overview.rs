@@ -152,10 +152,18 @@ fn a_command_says_what_it_covers_beside_the_variable() {
         |line: &str| crate::support::run(&Vec::from_iter(line.split(' ')), &variables).exits(0);
     run("flag list --mentions u1").complains("this covers only b, which PENNON_ENV names");
     let other = "note: this changes a, although PENNON_ENV is b\n";
-    let before = node.run("policy get shop -e a -o json").json()["version"].to_string();
+    for line in [
+        "flag create size --type number --variant s=20 --variant l=80",
+        "flag rollout size l=100 -e a",
+        "flag enable size -e a",
+    ] {
+        node.run(line).exits(0);
+    }
+    let before = node.run("policy get size -e a -o json").json()["version"].to_string();
+    node.run("flag edit size --variant l=90").exits(0);
     for line in [
         "flag rollout shop on=50 -e a",
-        &format!("flag undo shop --to {before}"),
+        &format!("flag undo size --to {before}"),
         "flag disable shop -e a",
     ] {
         let said = run(line);

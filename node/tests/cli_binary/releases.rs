@@ -71,9 +71,9 @@ fn schedules_and_rollouts_are_listed_and_stopped() {
     for line in ["env create e", "flag create f"] {
         node.run(line).exits(0);
     }
-    node.run("flag enable f -e e --at 2999-01-05T09:00")
-        .exits(2)
-        .complains("time zone");
+    node.run("flag enable f -e e --at 2999-01-05T09:00 --dry-run")
+        .exits(0)
+        .complains("note: 2999-01-05T09:00 is 2999-01-05 09:00:00");
     let id = node
         .run("flag enable f -e e --at 2999-01-05T10:00+01:00 -o json")
         .exits(0)

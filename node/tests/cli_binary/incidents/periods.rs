@@ -122,7 +122,7 @@ fn enabling_a_flag_after_its_rollout_was_killed_and_undone_launches_nothing() {
     let (site, undo) = site(&[]);
     site.all(&["rollout start h -e prod --steps 5,100 --every 1d"]);
     site.run(&format!("{undo} --all --dry-run"))
-        .prints("lose it   5%");
+        .prints("Goes from 5% to 0% of users.");
     site.all(&[
         "flag disable h -e prod",
         &format!("{undo} --all"),

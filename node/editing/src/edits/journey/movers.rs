@@ -140,8 +140,8 @@ fn a_share_is_exact_and_of_its_group() {
         own(salted),
         &[
             "f in staging",
-            "lose it | 12.5% (50% of those here who have it) | default | country is DE | key=anyone-",
-            "gain it | 37.5% | default | country is DE | key=anyone-",
+            "lose it | 12.5% (50% of those here who have it) | default | country is DE | country=DE",
+            "gain it | 37.5% | default | country is DE | country=DE",
         ],
     );
 }
