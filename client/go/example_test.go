@@ -66,7 +66,7 @@ func TestTheManualsTestClient(t *testing.T) {
 func TestTheManualsExamplesAreCompiled(t *testing.T) {
 	withoutSpace := func(text string) string { return strings.Join(strings.Fields(text), " ") }
 	compiled := withoutSpace(string(kit.Read(t, "example_test.go")) + string(kit.Read(t, "openfeature/example_test.go")))
-	blocks := strings.Split(string(kit.Read(t, kit.Path("docs/go-client.md"))), "```go\n")[1:]
+	blocks := strings.Split(string(kit.Read(t, kit.Path("docs/clients/go.md"))), "```go\n")[1:]
 	if len(blocks) == 0 {
 		t.Fatal("the manual has no examples")
 	}

@@ -5,7 +5,7 @@
 //! # Create and enable a flag
 //!
 //! A flag has one definition, and a targeting policy in each environment. Both are JSON documents, which
-//! `docs/policies.md` describes. This program runs against `pennon dev`. It also needs the crates `serde_json`
+//! `docs/reference/policies.md` describes. This program runs against `pennon dev`. It also needs the crates `serde_json`
 //! and `tokio`, the latter with the features `macros` and `rt-multi-thread`.
 //!
 //! ```no_run

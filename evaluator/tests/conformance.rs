@@ -66,7 +66,7 @@ fn without_encodings_the_json_is_unchanged() {
     }
 }
 
-/// The search of `docs/streams.md`.
+/// The search of `docs/internals/streams.md`.
 fn accepts(automaton: &Value, text: &str) -> bool {
     let number = |value: &Value| value.as_u64().unwrap() as usize;
     let (table, width) = (&automaton["table"], number(&automaton["width"]));

@@ -77,7 +77,7 @@ export function user(page, cluster) {
       await ui.click('Review and save');
       await ui.confirm();
     },
-    /** Takes a picture for docs/console.md. */
+    /** Takes a picture for docs/guides/console.md. */
     async illustrate(name, height) {
       if (!SHOTS) return;
       await page.setViewportSize({ width: 1000, height });

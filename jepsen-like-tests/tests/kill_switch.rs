@@ -130,10 +130,7 @@ fn a_forked_child_is_stale_and_a_client_without_its_runtime_says_so() {
     assert_eq!(health()[3..], [0, 0]);
     let next = client.version().unwrap().checked_add(1).unwrap();
     let error = outer.block_on(client.wait_for(next, DEADLINE)).unwrap_err();
-    assert!(
-        error.to_string().contains("runtime has ended"),
-        "{error}"
-    );
+    assert!(error.to_string().contains("runtime has ended"), "{error}");
     assert!(outer.block_on(changes.next()).is_none());
 }
 

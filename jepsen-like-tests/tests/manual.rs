@@ -1,4 +1,4 @@
-//! Runs the examples in `docs/policies.md` and checks the links in all Markdown files.
+//! Runs the examples in `docs/reference/policies.md` and checks the links in all Markdown files.
 //!
 //! A block fenced as `json flag KEY`, `json segment KEY` or `json policy KEY` writes that object.
 //! A table headed `Subject` lists the results of the last policy. Each row of the table headed
@@ -115,7 +115,7 @@ fn rows<'a, const N: usize>(text: &'a str, header: &str) -> Vec<[&'a str; N]> {
 
 #[test]
 fn policy_examples_give_their_results_and_cover_every_operator() {
-    let page = fs::read_to_string(root().join("docs/policies.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/policies.md")).unwrap();
     let mut examples = Examples::default();
     for section in page.split("```json").skip(1) {
         let (label, rest) = section.split_once('\n').unwrap();
@@ -181,7 +181,7 @@ fn has_anchor(file: &Path, anchor: &str) -> bool {
 #[test]
 fn relative_links_resolve() {
     let files = markdown_files(root());
-    assert!(files.contains(&root().join("docs/policies.md")));
+    assert!(files.contains(&root().join("docs/reference/policies.md")));
     let mut broken = Vec::new();
     for file in files {
         for rest in prose(&file).split("](").skip(1) {

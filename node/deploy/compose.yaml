@@ -1,4 +1,4 @@
-# Three nodes on one machine, with authentication and without TLS. See docs/deployment.md.
+# Three nodes on one machine, with authentication and without TLS. See docs/operations/deployment.md.
 name: pennon
 
 x-node: &node

@@ -120,7 +120,7 @@ def main(usual: list[Step], release: list[Step]) -> int:
         names = ", ".join(step.name for step in release)
         left_out = [f"{names}: run scripts/check --full"]
     if options.full:
-        left_out = ["the long fault tests: see docs/testing.md"]
+        left_out = ["the long fault tests: see docs/internals/testing.md"]
 
     steps = select(table, options)
     if not options.list:

@@ -1,4 +1,4 @@
-//! Counts what the proposals of live reviews would do to reads. The rules are in the section "Proposals" of `docs/streams.md`.
+//! Counts what the proposals of live reviews would do to reads. The rules are in the section "Proposals" of `docs/internals/streams.md`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};

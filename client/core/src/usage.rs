@@ -1,5 +1,5 @@
 //! Evaluation counts: evaluations add to [`Counts`], and a [`Reporter`](crate::reporter::Reporter) turns them into requests.
-//! The protocol is in the section "Usage" of `docs/streams.md`.
+//! The protocol is in the section "Usage" of `docs/internals/streams.md`.
 
 mod counts;
 mod table;

@@ -1,4 +1,4 @@
-// Converts an application's values by the rule in docs/policies.md, "Subjects".
+// Converts an application's values by the rule in docs/reference/policies.md, "Subjects".
 
 import { decodeStrictly } from './utf8.js';
 

@@ -1,4 +1,4 @@
-"""Makes unusual subjects plain, by the rule under "Subjects" in docs/policies.md."""
+"""Makes unusual subjects plain, by the rule under "Subjects" in docs/reference/policies.md."""
 
 import dataclasses
 import math

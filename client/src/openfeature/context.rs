@@ -1,4 +1,4 @@
-//! Converts an evaluation context by the rule for subjects in `docs/policies.md`.
+//! Converts an evaluation context by the rule for subjects in `docs/reference/policies.md`.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Writes snapshots and deltas as JSON, with the optional encodings `tables` and `edits` of `docs/streams.md`.
+//! Writes snapshots and deltas as JSON, with the optional encodings `tables` and `edits` of `docs/internals/streams.md`.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,4 +1,4 @@
-//! The message of a live review. The section "Proposals" of `docs/streams.md` says what a client does with it.
+//! The message of a live review. The section "Proposals" of `docs/internals/streams.md` says what a client does with it.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

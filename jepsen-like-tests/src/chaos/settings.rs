@@ -73,7 +73,7 @@ pub struct Settings {
     /// What clients do: registers, pairs, streams, evaluations, exposures, backups, hostile, access, releases, or all
     #[arg(long = "workload", value_name = "W,…", default_value = "all", value_parser = workloads)]
     pub workloads: Box<[String]>,
-    /// An application in another language that joins the workload evaluations; see docs/testing.md
+    /// An application in another language that joins the workload evaluations; see docs/internals/testing.md
     #[arg(long = "program", value_name = "FILE")]
     pub programs: Vec<PathBuf>,
     /// Kinds or families of faults, all, or none. Those of the family lasting come first, one at a time, and add about 25 s each [default: most of them, by the seed]

@@ -11,7 +11,7 @@ from rig.processes import until
 
 
 def deployment(text: str) -> str:
-    return manual("docs/deployment.md", text)
+    return manual("docs/operations/deployment.md", text)
 
 
 def wait_for_members(lab: Lab, voters: list[str], *learners: str) -> None:

@@ -53,7 +53,8 @@ def test_a_checkout_compiles_by_default(lab):
 
 
 def test_the_demo_publishes_only_its_api(lab):
-    build, demo = commands(manual("README.md", "docker run"))
+    build, _push = commands(manual("docs/install.md", "docker push"))
+    (demo,) = commands(manual("docs/install.md", "docker run"))
     lab.sh(build)
     with lab.background("demo", demo):
         lab.eventually("grep 'Ctrl-C to stop' /lab/logs/demo.log")

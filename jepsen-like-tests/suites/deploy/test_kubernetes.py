@@ -192,14 +192,14 @@ class TestOnlyTheImage:
     @staticmethod
     def relays(lab):
         before = secrets(lab)
-        lab.sh(manual("docs/regions.md", "relays.replicas=2"))
+        lab.sh(manual("docs/operations/regions.md", "relays.replicas=2"))
         assert secrets(lab) == before
 
     def test_relays_need_no_new_certificate(self, lab, relays):
         kill_switch(lab, f"--url https://{RELAYS}")
 
     def test_relays_in_another_region(self, lab, relays):
-        install = manual("docs/regions.md", "relays.upstream=")
+        install = manual("docs/operations/regions.md", "relays.upstream=")
         lab.sh(install.replace("flags.example.com:7400", SERVICE))
         kill_switch(
             lab,
@@ -438,7 +438,7 @@ class TestUpgradedRelease:
         assert lab.sh(flags) == before
 
     def test_recovery_from_a_backup_keeps_off_what_a_relay_knows(self, lab, request):
-        lab.sh(manual("docs/regions.md", "relays.replicas=2"))
+        lab.sh(manual("docs/operations/regions.md", "relays.replicas=2"))
         lab.sh("pennon flag create late && pennon flag enable late -e production")
         request.getfixturevalue("backup")
         lab.sh("pennon flag disable late -e production --ack delivered")

@@ -12,7 +12,7 @@ from ruamel.yaml import YAML
 
 
 def from_manual(title):
-    page = (ROOT / "docs/risky-changes.md").read_text()
+    page = (ROOT / "docs/guides/risky-changes.md").read_text()
     block = page.split(f"```yaml\n# {title}\n")[1].split("```")[0]
     return YAML(typ="safe").load(block)
 

@@ -1,4 +1,4 @@
-"""The Go client, installed from a git URL as docs/go-client.md describes."""
+"""The Go client, installed from a git URL as docs/clients/go.md describes."""
 
 import os
 import shutil

@@ -100,7 +100,7 @@ def test_a_node_replaces_a_bootstrap_without_pattern_tables(
 def test_the_examples_of_the_manual_run(
     cluster: Cluster, connect: Connect, tmp_path: Path
 ) -> None:
-    page = (ROOT / "docs/java-client.md").read_text()
+    page = (ROOT / "docs/clients/java.md").read_text()
     code = "".join(re.findall(r"```java\n(.*?)```", page, re.DOTALL))
     imports = "".join(re.findall(r"^import .*\n", code, re.MULTILINE))
     body = re.sub(r"^import .*\n", "", code, flags=re.MULTILINE)

@@ -1,4 +1,4 @@
-//! Applies the rule for subjects in `docs/policies.md` to JSON, so that nodes read a subject as the clients do.
+//! Applies the rule for subjects in `docs/reference/policies.md` to JSON, so that nodes read a subject as the clients do.
 
 use std::borrow::Cow;
 

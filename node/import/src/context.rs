@@ -1,6 +1,6 @@
 //! Maps a vendor's evaluation context to the OpenFeature context that the imported rules expect.
 //!
-//! Applications do the same in their own code; `docs/migration` shows how.
+//! Applications do the same in their own code; `docs/guides/migration` shows how.
 
 use pennon_evaluator::{NOW, TARGETING_KEY};
 use serde_json::{Map, Value};

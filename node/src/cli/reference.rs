@@ -1,4 +1,4 @@
-//! Generates `docs/cli.md` from the command definitions, and checks that it is up to date.
+//! Generates `docs/reference/cli.md` from the command definitions, and checks that it is up to date.
 
 use clap::{Arg, Args, Command};
 use pennon_cli::commands::edit::ReviewArgs;
@@ -7,7 +7,7 @@ use pennon_cli::commands::write::{DeleteCommand, PutCommand, WriteArgs};
 use pennon_cli::input::values::AttributeArgs;
 use pennon_server::settings::Additional;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
 const REGENERATE: &str = "PENNON_FREEZE=1 cargo test --workspace --lib cli::reference";
 
 const INTRODUCTION: &str = "\
@@ -139,6 +139,6 @@ fn the_reference_is_up_to_date() {
     let stored = std::fs::read_to_string(PAGE).unwrap_or_default();
     assert!(
         stored == page,
-        "docs/cli.md is out of date; run {REGENERATE}"
+        "docs/reference/cli.md is out of date; run {REGENERATE}"
     );
 }

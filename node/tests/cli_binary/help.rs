@@ -79,7 +79,7 @@ fn schemas_accept_valid_documents_and_reject_invalid_ones() {
 
 /// The sections of the generated reference: a command and its text.
 fn reference() -> Vec<(String, String)> {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
     let page = std::fs::read_to_string(file).unwrap();
     let (commands, _) = page.split_once("\n## Write options").unwrap();
     let page = commands.replace("\n### ", "\n## ");
@@ -203,7 +203,7 @@ fn released_verbs_are_undocumented_aliases() {
 
 #[test]
 fn the_reference_states_shared_options_once() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/cli.md");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
     let page = std::fs::read_to_string(file).unwrap();
     for option in [
         "--ack <",

@@ -254,7 +254,7 @@ fn tutorial() {
 
 /// The recipes, in a repository with exported flags and some code.
 fn repository() -> (Single, Page) {
-    let (node, page) = guide("recipes.md");
+    let (node, page) = guide("guides/recipes.md");
     page.run(
         "author",
         "pennon rule add new-search -e production --when 'country in DE' --serve on
@@ -295,7 +295,7 @@ fn the_ci_recipe_fails_only_on_a_wrong_result() {
 
 #[test]
 fn skill() {
-    let (node, page) = guide("SKILL.md");
+    let (node, page) = guide("guides/SKILL.md");
     node.run("env create staging").exits(0);
     let (_, block) = page.text.split_once("```sh\n").unwrap();
     let output = page.run("author", block.split_once("```").unwrap().0);
@@ -304,7 +304,7 @@ fn skill() {
 
 #[test]
 fn risky_changes() {
-    replay("risky-changes.md", |_, _| {});
+    replay("guides/risky-changes.md", |_, _| {});
 }
 
 fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> bool) {
@@ -321,12 +321,12 @@ fn wait_for(node: &Single, what: &str, holds: impl Fn(&serde_json::Value) -> boo
 
 #[test]
 fn schedules() {
-    replay("schedules.md", |_, _| {});
+    replay("guides/schedules.md", |_, _| {});
 }
 
 #[test]
 fn incidents() {
-    let (_node, page) = guide("incidents.md");
+    let (_node, page) = guide("guides/incidents.md");
     page.run(
         "author",
         "pennon flag create ranking --type string --variant a=bm25 --variant b=hybrid
@@ -339,7 +339,7 @@ fn incidents() {
 
 #[test]
 fn projects() {
-    let (_node, page) = guide("projects.md");
+    let (_node, page) = guide("guides/projects.md");
     page.run(
         "author",
         "pennon flag edit new-search --project search --remove-by 2026-06-30
@@ -350,7 +350,12 @@ fn projects() {
 
 #[test]
 fn everyday() {
-    replay("everyday.md", |_, _| {});
+    replay("guides/everyday.md", |_, _| {});
+}
+
+#[test]
+fn editing() {
+    replay("reference/editing.md", |_, _| {});
 }
 
 /// How each job begins, a command that shows its outcome, and what that prints. Without a command, the job prints it.
@@ -488,7 +493,7 @@ fn everyday_jobs() {
     let url = format!("http://{receiver}/");
     let node = Single::start_with(&[("PENNON_WEBHOOK_ALLOW", &url)]);
     let node = crate::import::at_current_level(node);
-    let page = Page::open("everyday.md", &node.url);
+    let page = Page::open("guides/everyday.md", &node.url);
     std::fs::write(page.file("users.csv"), "name,id\nAda,user-1\n").unwrap();
     let (_, table) = page.text.split_once("\n## Command summary").unwrap();
     let jobs = Vec::from_iter(table.split("\n| ").skip(2));
@@ -530,19 +535,19 @@ fn everyday_jobs() {
 
 #[test]
 fn importing_events() {
-    replay("importing-events.md", |_, _| {});
+    replay("guides/importing-events.md", |_, _| {});
 }
 
 #[test]
 fn migration() {
     for page in ["README", "launchdarkly", "unleash", "flagd", "replay"] {
-        replay(&format!("migration/{page}.md"), |_, _| {});
+        replay(&format!("guides/migration/{page}.md"), |_, _| {});
     }
 }
 
 #[test]
 fn approvals() {
-    replay("approvals.md", |_, _| {});
+    replay("guides/approvals.md", |_, _| {});
 }
 
 /// Imports new subjects for the running rollout. Of each variant, so many out of ten succeed.
@@ -580,7 +585,7 @@ fn traffic(node: &Single, subjects: [std::ops::Range<u32>; 2], successes: [u32; 
 
 #[test]
 fn rollouts() {
-    replay("rollouts.md", |node, number| match number {
+    replay("guides/rollouts.md", |node, number| match number {
         1 => traffic(node, [0..3_040, 0..160], [5, 5]),
         2 => {
             // Under 1,000 events are one request, so the guard sees all of them or none.

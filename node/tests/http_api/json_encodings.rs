@@ -72,8 +72,8 @@ async fn tables_are_added_on_every_route_and_change_nothing_else() {
 
     let version = match_on(&api, "^a").await;
     let delta = next(&mut events, "delta").await;
-    // The example in docs/streams.md.
-    let manual = include_str!("../../../docs/streams.md");
+    // The example in docs/internals/streams.md.
+    let manual = include_str!("../../../docs/internals/streams.md");
     let (_, example) = manual.split_once("\"automata\": ").unwrap();
     let example: Value = serde_json::from_str(example.split_once("}\n").unwrap().0).unwrap();
     assert_eq!(

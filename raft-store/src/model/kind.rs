@@ -1,7 +1,7 @@
 //! The table of stored object kinds.
 //!
 //! A row validates a value on its own. Rules that involve other objects belong to `plan`. Before
-//! adding a row, read "Add an object kind" in `docs/contributing.md`.
+//! adding a row, read "Add an object kind" in `docs/internals/contributing.md`.
 
 use std::fmt::Display;
 use std::str::FromStr;

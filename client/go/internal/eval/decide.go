@@ -29,7 +29,7 @@ type Env struct {
 // Reason says which step of the evaluation order gave the result.
 type Reason uint8
 
-// The reasons of docs/policies.md.
+// The reasons of docs/reference/policies.md.
 const (
 	FlagNotFound Reason = iota
 	Disabled

@@ -12,7 +12,7 @@ import (
 // eachItem stands for all items of an array in a path.
 const eachItem = "*"
 
-// These paths say where a state can have "List edits" (docs/streams.md).
+// These paths say where a state can have "List edits" (docs/internals/streams.md).
 var (
 	keyPaths   = [][]string{{"included"}, {"excluded"}, {"targets", eachItem, "subjects"}}
 	valuesPath = []string{"rules", eachItem, "when", eachItem, "values"}

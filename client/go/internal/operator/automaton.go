@@ -11,7 +11,7 @@ const (
 	statesMax    = 1 << 16
 )
 
-// Automaton is a regular expression that a node compiled to a table. See "Pattern tables" in docs/streams.md.
+// Automaton is a regular expression that a node compiled to a table. See "Pattern tables" in docs/internals/streams.md.
 type Automaton struct {
 	Starts  []uint32 // the first code point of each range
 	Letters []uint32 // the column of each range

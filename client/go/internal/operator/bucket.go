@@ -12,7 +12,7 @@ import (
 // Algorithm is a bucketing algorithm. Its results never change.
 type Algorithm uint8
 
-// The algorithms of docs/policies.md.
+// The algorithms of docs/reference/policies.md.
 const (
 	Murmur3V1 Algorithm = iota
 	LaunchDarkly

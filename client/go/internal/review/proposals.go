@@ -1,4 +1,4 @@
-// Package review evaluates proposed changes beside the served flags, and counts the results (docs/streams.md).
+// Package review evaluates proposed changes beside the served flags, and counts the results (docs/internals/streams.md).
 package review
 
 import (

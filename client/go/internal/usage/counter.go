@@ -1,4 +1,4 @@
-// Package usage counts the reads of flags, and decides what to report of them (docs/streams.md).
+// Package usage counts the reads of flags, and decides what to report of them (docs/internals/streams.md).
 package usage
 
 import (

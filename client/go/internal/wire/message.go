@@ -1,4 +1,4 @@
-// Package wire decodes the JSON form of the stream protocol (docs/streams.md).
+// Package wire decodes the JSON form of the stream protocol (docs/internals/streams.md).
 package wire
 
 import (

@@ -89,7 +89,7 @@ impl Dfa {
         self.table.len()
     }
 
-    /// The form that `docs/streams.md` specifies for clients.
+    /// The form that `docs/internals/streams.md` specifies for clients.
     pub(super) fn to_json(&self) -> serde_json::Value {
         let (starts, letters) = self.alphabet.runs();
         serde_json::json!({

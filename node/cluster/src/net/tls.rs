@@ -211,7 +211,9 @@ impl Identity {
                 && is_due
             {
                 complained = Some(now);
-                tracing::warn!("the CA of {file} {ends}: replace it as in docs/security.md#tls");
+                tracing::warn!(
+                    "the CA of {file} {ends}: replace it as in docs/operations/security.md#tls"
+                );
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }

@@ -7,7 +7,7 @@ retry() {
     until "$@"; do
         if ((SECONDS >= DEADLINE_SECONDS)); then
             pennon cluster status
-            echo "error: $failure; see Scale in docs/deployment.md" >&2
+            echo "error: $failure; see Scale in docs/operations/deployment.md" >&2
             exit 1
         fi
         sleep 1

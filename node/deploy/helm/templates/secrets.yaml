@@ -28,7 +28,7 @@ stringData: {{ toJson .data }}
 
 {{- /* Another token or CA would cut running nodes off from each other and from their clients. */}}
 {{- $running := lookup "apps/v1" "StatefulSet" $namespace $name }}
-{{- $lost := "the Secret %s-%s is missing. Restore it, or start over as in docs/deployment.md#token-and-certificates" }}
+{{- $lost := "the Secret %s-%s is missing. Restore it, or start over as in docs/operations/deployment.md#token-and-certificates" }}
 {{- range dig "spec" "template" "spec" "volumes" list $running }}
 {{- if and (has .name (list "token" "tls")) (not (get $.Values (print .name "Secret"))) (ne .secret.secretName (print $name "-" .name)) }}
 {{- fail (printf "the nodes use the Secret %s; pass --reuse-values, or set %sSecret" .secret.secretName .name) }}

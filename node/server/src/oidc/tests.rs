@@ -1,4 +1,4 @@
-//! The recipes of docs/sign-in.md against a mock with each provider's discovery document and token.
+//! The recipes of docs/operations/sign-in.md against a mock with each provider's discovery document and token.
 //!
 //! The mock signs with Ed25519, for which a test can generate a key. The suites cover RS256 with real providers.
 
@@ -155,7 +155,7 @@ async fn respond(
 
 /// The first TOML block under a heading of the manual, without the lines that differ in a test.
 fn recipe(heading: &str) -> String {
-    let manual = include_str!("../../../../docs/sign-in.md");
+    let manual = include_str!("../../../../docs/operations/sign-in.md");
     let (_, section) = manual.split_once(&format!("# {heading}\n")).unwrap();
     let (_, block) = section.split_once("```toml\n").unwrap();
     let lines = block.lines().take_while(|line| *line != "```");

@@ -1,4 +1,4 @@
-//! Searches seeded sequences for a violation of the laws in "Flags in git" of `docs/guarantees.md`.
+//! Searches seeded sequences for a violation of the laws in "Flags in git" of `docs/reference/guarantees.md`.
 //!
 //! The oracle never calls the merge. It splits each value into parts, remembers what each directory said last, and compares
 //! part by part. `PENNON_SEED` is the first seed, and `PENNON_RUNS` their number.

@@ -378,7 +378,10 @@ fn authority(numbers: &Numbers, now: Timestamp) -> Option<Finding> {
         }
         _ => return None,
     };
-    Some(Finding::new(State::Warning, "ca", text).todo("Replace the CA; see docs/security.md#tls."))
+    Some(
+        Finding::new(State::Warning, "ca", text)
+            .todo("Replace the CA; see docs/operations/security.md#tls."),
+    )
 }
 
 fn failed_reload(numbers: &Numbers) -> Option<Finding> {

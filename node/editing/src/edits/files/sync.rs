@@ -1,6 +1,6 @@
 //! Plans `pennon sync`: merges each file of a named directory with its object, on the base that the cluster has stored.
 //!
-//! "Flags in git" in `docs/guarantees.md` has the laws that this must keep.
+//! "Flags in git" in `docs/reference/guarantees.md` has the laws that this must keep.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

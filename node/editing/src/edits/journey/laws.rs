@@ -1,4 +1,4 @@
-//! Searches sequences of commands for a violation of the laws of editing (E1 to E4 in `docs/guarantees.md`).
+//! Searches sequences of commands for a violation of the laws of editing (E1 to E4 in `docs/reference/guarantees.md`).
 //!
 //! [`record`] keeps what the users asked for, and never reads a policy. [`commands`] runs the same commands against the
 //! real editor and planner. After each command, every audience must get what the record says, whatever the warnings were.

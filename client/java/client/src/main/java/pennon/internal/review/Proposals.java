@@ -15,7 +15,7 @@ import pennon.internal.session.Messages;
 import pennon.internal.session.Nanos;
 
 /**
- * The proposed changes that a client evaluates beside the served flags (docs/streams.md). Any
+ * The proposed changes that a client evaluates beside the served flags (docs/internals/streams.md). Any
  * thread may count reads, but only one may receive, expire and take counts.
  */
 public final class Proposals {
