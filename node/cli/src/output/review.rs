@@ -50,8 +50,10 @@ pub(crate) fn print_effects(
     if let Some(movers) = movers {
         for flag in &movers.flags {
             let mut lines = lines(flag, terminal.width());
-            lines.retain(|line| Some(line) != movers.sentence.as_ref());
-            if lines.is_empty() && movers.sentence.is_some() && movers.sentence == flag.sentence {
+            let first = movers.sentence.as_deref().unwrap_or_default();
+            let said = flag.sentence.as_ref().filter(|own| first.contains(*own));
+            lines.retain(|line| Some(line) != said);
+            if lines.is_empty() && said.is_some() {
                 continue;
             }
             terminal.line(terminal.paint(shown(&flag.title), Paint::Bold))?;

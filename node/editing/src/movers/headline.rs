@@ -62,9 +62,16 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
         return ("Everyone gets the default in the code.".into(), false);
     };
     let off = policy.off(&flag);
-    if was_on && !is_on && !entry.if_enabled {
+    if !is_on && !entry.if_enabled {
         let served = words::name(words::label(Some(&flag), off));
-        return (format!("Turns it off: everyone gets {served}."), false);
+        if was_on {
+            return (format!("Turns it off: everyone gets {served}."), false);
+        }
+        if old.is_none() {
+            let text =
+                format!("It is off, so it serves {served} in place of the default in the code.");
+            return (text, false);
+        }
     }
 
     let before = match &old {
@@ -157,13 +164,16 @@ impl Edit<'_> {
             ))
         });
         if from != to {
-            let is_targeted =
-                !new.targets.is_empty() || new.rules.iter().any(|rule| !rule.when.is_empty());
+            let [old_rules, new_rules] = [old, new].map(|policy| {
+                Vec::from_iter(policy.rules.iter().filter(|rule| !rule.when.is_empty()))
+            });
             let limit = match new.prerequisites.is_empty() {
                 true => "",
                 false => " who meet its prerequisites",
             };
-            let exception = if is_targeted {
+            let exception = if old_rules != new_rules || old.targets != new.targets {
+                ", and rules or targets affect others"
+            } else if !new_rules.is_empty() || !new.targets.is_empty() {
                 ", apart from targeted ones"
             } else {
                 ""
@@ -207,6 +217,9 @@ impl Edit<'_> {
             (None, Some(gainers), _) => format!("Gives it to {gainers}"),
             (.., [(old, new)]) if old == new => {
                 format!("Changes the value for everyone who gets {}", served(new))
+            }
+            (.., [(old @ None, new)]) => {
+                format!("Moves everyone from {} to {}", served(old), served(new))
             }
             (.., [(old, new)]) => format!("Moves {users} from {} to {}", served(old), served(new)),
             _ => format!("Gives another value to {users}"),
@@ -264,6 +277,9 @@ pub(crate) fn of_all(movers: &Movers) -> Option<String> {
     Some(match (&movers.flags[..], &moving[..]) {
         ([], _) => return None,
         ([only], _) if scope.is_empty() && flags.len() <= 1 => only.sentence.clone()?,
+        ([now, later], [_, _]) if scope.is_empty() && flags.len() == 1 && is_pair(now, later) => {
+            format!("{} {}", now.sentence.as_ref()?, later.sentence.as_ref()?)
+        }
         (_, []) => format!("No change was found{scope}."),
         (_, [only]) if flags.len() == 1 => {
             let sentence = only.sentence.as_ref()?;
@@ -284,4 +300,9 @@ pub(crate) fn of_all(movers: &Movers) -> Option<String> {
             format!("Changes what users get from {flags}{once}. {loss}")
         }
     })
+}
+
+/// Whether two entries of a flag say what happens now, and what happens once it is enabled.
+fn is_pair(now: &FlagMovers, later: &FlagMovers) -> bool {
+    now.environment == later.environment && !now.if_enabled && later.if_enabled
 }

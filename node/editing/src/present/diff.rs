@@ -1,6 +1,5 @@
 //! The differences between two values of an object, as lines that start with `+`, `-` or a space.
 
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 use foldhash::HashSet;
@@ -32,8 +31,8 @@ pub(crate) struct Outline {
     subjects: Vec<(String, Vec<String>)>,
     /// The clauses of each rule, with the index of its line.
     rules: Vec<(usize, Vec<Clause>)>,
-    /// The salts of a policy, each with the conditions of the rules that use it. The default has none.
-    salts: BTreeMap<String, Vec<Vec<Clause>>>,
+    /// The splits of a policy: the conditions of each, of which the default has none, and its salt.
+    splits: Vec<(Vec<Clause>, Option<String>)>,
 }
 
 /// The diff of an object. Null is an absent one.
@@ -119,14 +118,14 @@ impl From<Policy> for Outline {
             let variants = names(&one.variants);
             lines.push(format!("Prerequisite: {} is {not}{variants}", one.flag));
         }
-        let mut salts = BTreeMap::<_, Vec<_>>::new();
+        let mut splits = Vec::new();
         let serves = policy
             .rules
             .iter()
             .map(|rule| (&rule.when[..], &rule.serve));
         for (when, serve) in serves.chain([(&[][..], &policy.default)]) {
-            if let Some(salt) = serve.rollout().and_then(|one| one.bucketing.salt.clone()) {
-                salts.entry(salt).or_default().push(when.to_vec());
+            if let Some(split) = serve.rollout() {
+                splits.push((when.to_vec(), split.bucketing.salt.clone()));
             }
         }
         let mut rules = Vec::new();
@@ -158,7 +157,7 @@ impl From<Policy> for Outline {
             lines,
             subjects: subjects.collect(),
             rules,
-            salts,
+            splits,
         }
     }
 }
@@ -182,7 +181,7 @@ impl From<Segment> for Outline {
                 ("Included".into(), segment.included),
                 ("Excluded".into(), segment.excluded),
             ],
-            salts: BTreeMap::new(),
+            splits: Vec::new(),
         }
     }
 }
@@ -303,8 +302,9 @@ impl Outline {
         let mut shown = lists::shorten(lines, &rules.collect());
         // A salt means nothing to a reader until it changes.
         shown.retain(|line| !line.starts_with("  salt: "));
-        for (salt, uses) in &self.salts {
-            if after.salts.get(salt) == Some(uses) {
+        if !self.changes_a_salt(after) {
+            let splits = self.splits.iter().chain(&after.splits);
+            for salt in splits.filter_map(|(_, salt)| salt.as_ref()) {
                 let text = format!(" (salt {})", name(salt));
                 shown
                     .iter_mut()
@@ -314,6 +314,18 @@ impl Outline {
         shown.extend(self.subject_lines(after, '-'));
         shown.extend(after.subject_lines(self, '+'));
         shown
+    }
+
+    fn changes_a_salt(&self, after: &Self) -> bool {
+        let [removed, added] = [(self, after), (after, self)].map(|(side, other)| {
+            Vec::from_iter(side.splits.iter().filter(|one| !other.splits.contains(one)))
+        });
+        // An edit of a split's conditions removes it and adds it, with the same salt.
+        removed.iter().any(|(old_when, old_salt)| {
+            let is_kept = added.iter().any(|(_, salt)| salt == old_salt);
+            let mut others = added.iter().filter(|(_, salt)| salt != old_salt);
+            others.any(|(when, _)| when == old_when || !is_kept)
+        })
     }
 
     /// Unchanged lines for the subject keys that both list.
@@ -430,6 +442,26 @@ mod tests {
             for after in &policies[..at] {
                 assert!(has_changes(&lines(before, after)), "{before} to {after}");
             }
+        }
+    }
+
+    #[test]
+    fn a_salt_is_shown_only_where_one_replaces_another() {
+        let salted = |salt| split(&[("off", 9), ("on", 1)], json!({"salt": salt}));
+        let narrowed = |salt| {
+            let mut policy = salted(salt);
+            policy["rules"][0]["when"] =
+                json!([{"attribute": "plan", "op": "in", "values": ["pro"]}]);
+            policy
+        };
+        for (before, after, is_shown) in [
+            (Value::Null, salted("a"), false),
+            (salted("a"), narrowed("a"), false),
+            (salted("a"), salted("b"), true),
+            (salted("a"), narrowed("b"), true),
+        ] {
+            let text = lines(&before, &after).concat();
+            assert_eq!(text.contains("(salt "), is_shown, "{text}");
         }
     }
 

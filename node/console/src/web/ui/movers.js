@@ -30,9 +30,11 @@ const unreachedView = (flag, subjects, moveButton) => [
 
 /** What the first sentence leaves out. @param {Movers | undefined} movers @param {MoveButton} [moveButton] */
 export function moversView(movers, moveButton) {
-  const { flags = [], notes = [] } = movers ?? {};
+  const { flags = [], notes = [], sentence = '' } = movers ?? {};
+  const isUnsaid = (/** @type {FlagMovers} */ flag) => !sentence.includes(flag.sentence ?? '');
   const views = flags.map((flag) => [
-    (flags.length > 1 || flag.needs_table) && h('p', { class: 'moved-flag' }, h('b', null, flag.title), flags.length > 1 && flag.sentence && `: ${flag.sentence}`),
+    (isUnsaid(flag) || flag.needs_table || (flags.length > 1 && flag.groups.length === 0))
+      && h('p', { class: 'moved-flag' }, h('b', null, flag.title), isUnsaid(flag) && `: ${flag.sentence}`),
     flag.needs_table && groupTable(['Change', 'Share of group', 'Was', 'Now'], flag.groups, movedCells),
     flag.unreached?.map((subjects) => unreachedView(flag, subjects, moveButton)), flag.notes.map((text) => hint(text)),
   ]);

@@ -141,7 +141,7 @@ fn table(flag: &FlagMovers, said: Option<&String>) -> String {
     let sentence = flag
         .sentence
         .as_ref()
-        .filter(|one| !flag.groups.is_empty() && Some(*one) != said);
+        .filter(|one| !flag.groups.is_empty() && !said.is_some_and(|said| said.contains(*one)));
     text.extend(sentence.map(|one| format!("{}\n\n", code(one))));
     if has_table(flag) {
         text += "| Change | Share of group | Was | Now | Example |\n|---|---|---|---|---|\n";

@@ -39,6 +39,12 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
             false,
         ),
         (
+            policy(&[], 10.0),
+            policy(&[(&pro, 100.0)], 20.0),
+            "Goes from 10% to 20% of users, and rules or targets affect others. Nobody loses it.",
+            true,
+        ),
+        (
             policy(&[(&pro, 10.0)], 0.0),
             policy(&[(&pro, 50.0)], 0.0),
             "Goes from 10% to 50% of users where plan is pro. Nobody loses it.",
@@ -115,4 +121,15 @@ fn an_edit_of_a_segment_is_no_proof() {
     ]);
     let movers = review(&world, members(json!(["a", "b"])), WORK_MAX);
     assert!(movers.sentence.unwrap().ends_with("No loss was found."));
+}
+
+#[test]
+fn the_first_targeting_of_a_flag_says_what_happens_now_and_once_it_is_enabled() {
+    let first = with(policy(&[], 25.0), "enabled", json!(false));
+    let movers = review(&world(vec![]), own(first), WORK_MAX);
+    assert_eq!(
+        movers.sentence.unwrap(),
+        "It is off, so it serves false in place of the default in the code. \
+         Only once it is enabled: Goes from 0% to 25% of users. No loss was found."
+    );
 }
