@@ -17,6 +17,14 @@ with_lints() (
     "$@"
 )
 
+# Runs the tests that `cargo test` ignores, in the packages that the arguments select. The skipped ones need an
+# optimized build, and are steps of `scripts/check --full`.
+slow_tests() {
+    with_lints cargo test --locked --no-fail-fast --tests "$@" -- --ignored \
+        --skip={late_outcomes_and_early_warnings,every_scenario_keeps,ordinary_rollouts_keep,trouble_that_is_not_the_variants} \
+        --skip={no_sequence_of_five_core_commands,none_of_many_random_walks,reviews_of_many_edits}
+}
+
 # Builds the node and the named tools into $built, and exports PENNON_BIN. PENNON_PROFILE selects
 # an optimized profile. Naming a test gives the features of `cargo test --workspace`, so its build is reused.
 build() {

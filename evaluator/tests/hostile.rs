@@ -110,6 +110,7 @@ fn patterns_are_bounded_in_number_length_and_steps() {
 
 /// As many and as costly as the leader lets pass.
 #[test]
+#[ignore = "slow"]
 fn patterns_within_the_limits_of_writing_load() {
     let limits = Limits::default();
     let policy = |sources: &[String]| {
@@ -137,6 +138,7 @@ fn patterns_within_the_limits_of_writing_load() {
 /// Whoever may write may send megabytes of it, and a leader compiles them between two heartbeats: what is compared
 /// each with each takes minutes here.
 #[test]
+#[ignore = "slow"]
 fn far_too_much_is_refused_without_a_look_at_each_pair() {
     const MANY: usize = 100_000;
     let rule = json!({"when": [], "serve": {"rollout": {"experiment": {"key": "a"},

@@ -240,6 +240,7 @@ async fn garbage_in_the_identity_is_refused_and_not_written_over() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_directory_of_another_cluster_is_refused_and_both_go_on() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     let before = put(cluster.address(0), "ours").await;

@@ -211,6 +211,7 @@ async fn a_single_node_meets_a_full_disk_unhurt() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn three_nodes_go_on_as_long_as_a_majority_has_space() {
     let Some(mut world) = World::start(3).await else {
         return;

@@ -87,6 +87,7 @@ async fn last_words(mut frames: Frames) -> (Option<StreamMessage>, Instant) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_thousand_streams_are_told_goodbye_and_the_node_ends() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     let leader = cluster.leader(DEADLINE).await.unwrap();
@@ -203,6 +204,7 @@ async fn reaches(frames: &mut Frames, version: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn readers_that_never_read_cost_nothing_that_grows_and_do_not_hold_up_the_end() {
     let mut cluster = Cluster::start(1, Options::default()).await.unwrap();
     let address = cluster.address(0).to_owned();

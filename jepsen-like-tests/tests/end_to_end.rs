@@ -476,6 +476,7 @@ async fn client_of(cluster: &Cluster, node: usize) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_leader_is_killed_while_clients_write_and_evaluate() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     let recorder = Recorder::default();
@@ -543,6 +544,7 @@ async fn the_leader_is_killed_while_clients_write_and_evaluate() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_whole_cluster_is_killed_and_every_acknowledged_write_is_there() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     let recorder = Recorder::default();

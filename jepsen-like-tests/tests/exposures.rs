@@ -63,6 +63,7 @@ async fn all_count(cluster: &Cluster, expected: [u64; 2]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn what_subjects_saw_is_counted_once_on_every_node_whoever_dies() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     furnish(&cluster).await;

@@ -96,6 +96,7 @@ async fn a_node_whose_log_cannot_be_synced_ends_itself() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_node_whose_history_cannot_be_synced_ends_in_order() {
     let world = World::start().await;
     world.write(0, "before").await;
@@ -123,6 +124,7 @@ async fn a_node_whose_history_cannot_be_synced_ends_in_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn what_was_acknowledged_is_there_after_all_lost_power() {
     let world = World::start().await;
     let mut random = StdRng::seed_from_u64(7);

@@ -31,6 +31,7 @@ fn limit_files(node: u32, most: Option<u64>) -> Option<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_node_without_files_waits_with_its_snapshots_and_then_goes_on() {
     let options = Options {
         arguments: vec!["--snapshot-every".into(), "10".into()],

@@ -101,6 +101,7 @@ async fn all_fresh_again(evaluators: &[(Process, PathBuf)]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn nobody_calls_an_answer_fresh_that_is_older_than_the_bound() {
     let mut cluster = Cluster::start(3, Options::default()).await.unwrap();
     let leader = cluster.leader(DEADLINE).await.unwrap();

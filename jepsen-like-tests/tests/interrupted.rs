@@ -63,6 +63,7 @@ impl Drop for Run {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_that_is_told_to_end_takes_its_nodes_and_mounts_with_it() {
     let directory = tempfile::tempdir().unwrap();
     let out = fs::canonicalize(directory.path()).unwrap().join("out");

@@ -330,6 +330,7 @@ fn copy(to: &Exposures, from: &Exposures, node: u64) {
 /// I10: a client had no answer, perhaps because its node was cut off, and sent the event to another one, where a period
 /// had begun meanwhile. So one forgets it before the other.
 #[test]
+#[ignore = "slow"]
 fn an_event_that_two_nodes_took_in_two_periods_counts_once() {
     let options = |run| ExposureOptions {
         events_max: 80,

@@ -545,6 +545,7 @@ fn a_refill_replaces_everything_and_takes_the_next_entries() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_under_an_open_store_is_kept_and_a_refill_heals_it() {
     let dir = tempfile::tempdir().unwrap();
     let more = HistoryOptions {

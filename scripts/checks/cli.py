@@ -27,7 +27,7 @@ def parse(arguments: list[str], table: list[Step]) -> argparse.Namespace:
         "--list": "show the steps and their commands, and run nothing",
         "--quick": "format, lint and test only the changed crates, clients and console",
         "--full": "also run the slow checks that a release must pass",
-        "--no-tests": "leave out `cargo test --workspace`",
+        "--no-tests": "leave out `cargo test --workspace` and its slow tests",
         "--install": "install missing tools; needs Debian, root and micromamba",
         "--verbose": "also print the logs of steps that pass",
     }.items():
@@ -52,7 +52,7 @@ def select(table: list[Step], options: argparse.Namespace) -> list[Step]:
     if options.install:
         names.add("install-tools")
     if options.no_tests:
-        names.discard("tests")
+        names -= {"tests", "slow-tests"}
     # Backwards, because a step needs only earlier ones. Each script builds what it runs, so a
     # single step does without the whole build.
     for step in reversed(table):

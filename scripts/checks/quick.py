@@ -79,6 +79,7 @@ def crate_steps(crates: list[Package]) -> list[Step]:
     return [
         Step("build-tests", Lane.MAIN, f"{test} --all-targets --no-run"),
         Step("tests", Lane.MAIN, f"{test} --no-fail-fast", needs="build-tests"),
+        Step("slow-tests", Lane.MAIN, f"slow_tests {selection}", needs="build-tests"),
     ]
 
 

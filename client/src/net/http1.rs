@@ -385,6 +385,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn an_answer_in_single_bytes_is_held_without_the_buffers_it_came_in() {
         const LEN: usize = 64 << 10;
         let content = vec![b'x'; LEN];

@@ -27,6 +27,7 @@ fn traced(seed: &str, to: &Path) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_same_seed_is_the_same_run_in_two_processes() {
     let directory = tempfile::tempdir().unwrap();
     let one = traced("2", &directory.path().join("one"));

@@ -15,8 +15,12 @@ use super::{DEADLINE, Released};
 /// Declares the tests of this module for one release. A function that is missing here is reported as dead code.
 macro_rules! tests {
     ($commit:ident) => {
+        #[tokio::test]
+        async fn its_data_directory_opens_with_every_object_digest_and_event() {
+            super::common::its_data_directory_opens_with_every_object_digest_and_event($commit).await;
+        }
+
         super::common::tests!(common, $commit:
-            its_data_directory_opens_with_every_object_digest_and_event
             its_backup_compiles_to_the_same_states_and_recovers_a_cluster
             its_backup_and_its_export_fill_an_empty_cluster
             the_caches_of_its_rust_python_and_javascript_clients_serve_without_a_node
@@ -31,6 +35,7 @@ macro_rules! tests {
     };
     ($module:ident, $commit:ident: $($name:ident)+) => {$(
         #[tokio::test]
+        #[ignore = "slow"]
         async fn $name() {
             super::$module::$name($commit).await;
         }

@@ -192,6 +192,7 @@ fn an_option_that_release_0_2_0_ignored_only_warns() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_demo_advances_one_rollout_rolls_one_back_and_counts_a_kill_switch_in() {
     let dev = Dev::start("--demo");
     let sees = |line: &str, text: &str| {

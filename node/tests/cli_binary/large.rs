@@ -48,6 +48,7 @@ fn a_large_segment_is_edited_undone_and_listed_without_its_values() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn apply_and_restore_order_several_change_sets_by_dependency() {
     let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
     let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
@@ -205,6 +206,7 @@ fn a_rate_limited_token_is_printed_alone_and_its_commands_wait() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn writes_with_more_values_than_one_request_takes_are_not_sent_for_review() {
     let (node, directory) = (crate::import::node(), tempfile::tempdir().unwrap());
     let root = directory.path().to_str().unwrap();

@@ -287,6 +287,7 @@ fn a_cancelled_first_rollout_does_not_turn_a_rule_into_a_launch() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_percentage_continues_the_split_that_a_rollout_left() {
     for (guard, percent) in [
         ("", 70),

@@ -584,6 +584,7 @@ fn traffic(node: &Single, subjects: [std::ops::Range<u32>; 2], successes: [u32; 
 }
 
 #[test]
+#[ignore = "slow"]
 fn rollouts() {
     replay("guides/rollouts.md", |node, number| match number {
         1 => traffic(node, [0..3_040, 0..160], [5, 5]),

@@ -499,6 +499,7 @@ fn the_first_list_after_a_restart_has_the_clients_that_are_gone() {
 /// The history needs a new file for each value of this size.
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_node_that_ran_out_of_file_descriptors_goes_on_with_its_whole_history() {
     use pennon_client::{TcpConnector, admin::Admin};
     use serde_json::json;

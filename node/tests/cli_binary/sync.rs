@@ -131,6 +131,7 @@ fn rule(id: &str) -> Value {
 }
 
 #[test]
+#[ignore = "slow"]
 fn retention_changes_neither_a_sync_nor_an_apply() {
     for job in [SYNC, APPLY] {
         let pipeline = Pipeline::new();

@@ -51,6 +51,7 @@ async fn state_at_its_time(admin: &Holder<'_>, change: &str) -> Value {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn an_approver_needs_the_role_only_where_approval_is_required() {
     let (node, api) = furnished().await;
     let admin = two_environments(&api).await;
@@ -72,6 +73,7 @@ async fn an_approver_needs_the_role_only_where_approval_is_required() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn so_does_the_approver_of_a_project() {
     let (node, api) = furnished().await;
     let admin = two_environments(&api).await;

@@ -281,6 +281,7 @@ async fn marked(api: &Api) -> (NewToken, Vec<String>) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn no_route_shows_a_marker_of_another_environment() {
     let (node, api) = Api::single().await;
     let (admin_token, pending) = marked(&api).await;

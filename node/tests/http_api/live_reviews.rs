@@ -101,6 +101,7 @@ async fn an_environment_can_turn_it_off_and_a_proposal_cannot_turn_it_on() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn its_size_number_and_duration_are_bounded_and_it_writes_nothing() {
     let (_node, api) = furnished().await;
     api.upgraded().await;

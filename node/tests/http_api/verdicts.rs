@@ -553,6 +553,7 @@ async fn the_verdict_at_the_end_is_provisional_and_then_stored() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_leader_ends_a_test_in_the_week_of_its_sample_and_keeps_a_scheduled_stop() {
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
     let (node, api) =

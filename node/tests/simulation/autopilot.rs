@@ -119,6 +119,7 @@ async fn verdict(cluster: &Cluster) -> String {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_new_node_gets_no_vote_and_the_cluster_is_not_healthy_before_it_has_the_events() {
     let mut cluster = three().await;
     set(&cluster, 3).await;
@@ -187,6 +188,7 @@ async fn five_shrink_to_three_and_grow_again_with_their_old_volumes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_node_started_as_a_learner_never_replaces_a_dead_voter_but_a_spare_does() {
     let mut cluster = three().await;
     set(&cluster, 3).await;
@@ -200,6 +202,7 @@ async fn a_node_started_as_a_learner_never_replaces_a_dead_voter_but_a_spare_doe
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn wiped_nodes_form_no_second_cluster_beside_survivors_outside_the_join_list() {
     let mut cluster = five().await;
     let id = leader(&cluster).await.cluster();

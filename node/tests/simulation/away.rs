@@ -49,6 +49,7 @@ async fn a_little(cluster: &Cluster, at: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_leader_purges_while_a_member_is_away_and_a_cut_transfer_goes_on_where_it_was() {
     let mut cluster = Cluster::on((0..3).map(|_| MemoryDisk::new()).collect(), often()).await;
     let leader = cluster.leader().await;

@@ -108,6 +108,7 @@ async fn a_variant_that_crashes_its_canary_twice_is_rolled_back() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls_back() {
     let mut service = Service::with_rollout().await;
     service.run_until("confirmed", false).await;
@@ -127,6 +128,7 @@ async fn a_healthy_variant_passes_through_a_failover_and_a_crash_loop_then_rolls
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_canary_works_behind_a_relay() {
     for (crashes, event) in [(true, "rolled_back"), (false, "confirmed")] {
         let (mut cluster, ..) = Cluster::upgraded().await;
@@ -151,6 +153,7 @@ async fn start_healthy_rollout(service: &Service) -> String {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_crashing_canary_does_not_fail_another_rollout() {
     let mut service = Service::with_rollout().await;
     let healthy = start_healthy_rollout(&service).await;
@@ -162,6 +165,7 @@ async fn a_crashing_canary_does_not_fail_another_rollout() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn on_two_hosts_the_second_canary_waits_for_the_first() {
     let mut service = Service::with_rollout().await;
     for client in service.clients.split_off(2) {

@@ -61,6 +61,7 @@ async fn watch(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn no_answer_is_fresh_beyond_the_bound_whatever_the_time_of_day() {
     let (cluster, leader, core) = Cluster::written().await;
     let alone = (leader + 1) % 3;

@@ -46,6 +46,7 @@ async fn every_node_has_the_exact_sum_of_what_clients_evaluated() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_client_that_fails_over_counts_each_read_once() {
     let (mut cluster, ..) = Cluster::upgraded().await;
     let web = crate::recover::client_of(&cluster).await;
@@ -108,6 +109,7 @@ async fn counts_that_are_lost_with_a_node_are_a_stated_gap() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_period_between_two_reports_does_not_make_a_flag_unused() {
     let (cluster, ..) = Cluster::upgraded().await;
     let web = client(&cluster, "web", 0, 1).await;

@@ -88,6 +88,7 @@ async fn damage_that_a_running_node_finds_is_mended_from_its_peers() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn damage_that_nobody_reads_is_found_and_mended() {
     let (cluster, leader, core) = Cluster::upgraded().await;
     start_experiment(&cluster, leader).await;
@@ -237,6 +238,7 @@ async fn a_voter_that_lost_its_events_waits_for_the_voter_that_may_have_the_only
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_loss_is_recorded_when_autopilot_replaces_the_voter_with_the_only_copy() {
     let mut cluster = reset_while_a_voter_is_down().await;
     for at in [0, 2] {
@@ -319,6 +321,7 @@ async fn a_single_node_reports_damage_and_marks_what_its_restart_drops() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn voters_that_are_damaged_in_different_batches_keep_every_event() {
     let (cluster, leader, _) = Cluster::upgraded().await;
     start_experiment(&cluster, leader).await;

@@ -24,6 +24,7 @@ async fn shop(cluster: &Cluster, seed: u64) -> Client {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_crash_loop_is_listed_with_the_changes_that_its_service_reads_until_it_ends() {
     let (cluster, ..) = Cluster::upgraded().await;
     let flag =

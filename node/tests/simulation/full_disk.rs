@@ -121,6 +121,7 @@ async fn a_full_leader_hands_over_and_a_full_cluster_refuses() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_log_without_room_takes_no_changes_and_still_votes() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -170,6 +171,7 @@ async fn a_log_without_room_takes_no_changes_and_still_votes() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_new_member_whose_disk_is_full_stays_one_and_writes_it_down_later() {
     let (mut cluster, _, core) = Cluster::written().await;
     learners::start_learner(&mut cluster).await;

@@ -100,18 +100,21 @@ async fn heals(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn clients_that_were_refused_converge_within_a_heartbeat() {
     heals(|_| Lost::Refused, flag_on, &CUTS_MS).await;
     heals(|_| Lost::Refused, elsewhere, &CUTS_MS[1..]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn clients_that_heard_nothing_converge_within_a_heartbeat() {
     heals(|_| Lost::Silent, flag_on, &CUTS_MS).await;
     heals(|_| Lost::Silent, elsewhere, &CUTS_MS[1..]).await;
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn clients_of_a_node_that_was_cut_off_converge_within_a_heartbeat() {
     for lost in [Lost::NodeAlone, Lost::NodeGone, Lost::NodeSilent] {
         heals(|leader| lost((leader + 1) % 3), flag_on, &CUTS_MS).await;

@@ -316,6 +316,7 @@ async fn client_of_a_removed_node(votes: bool, written: bool) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn who_is_served_by_a_node_that_was_removed_is_not_fresh_for_long() {
     for (votes, written) in [(false, true), (false, false), (true, true), (true, false)] {
         client_of_a_removed_node(votes, written).await;
@@ -395,6 +396,7 @@ async fn silent_fleet(cluster: &Cluster, ids: &[String]) -> Vec<hyper::body::Inc
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_large_fleet_is_counted_and_named_exactly() {
     const FLEET: usize = 3_000;
     let (cluster, _, core) = Cluster::written().await;

@@ -301,6 +301,7 @@ async fn its_directory_has_no_secret_and_nothing_of_another_environment() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn events_are_acknowledged_only_by_the_cluster_and_counts_wait_for_it() {
     let region = Region::new().await;
     region
@@ -350,6 +351,7 @@ async fn events_are_acknowledged_only_by_the_cluster_and_counts_wait_for_it() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_client_uses_its_fallback_only_while_the_relay_is_stale() {
     let region = Region::new().await;
     let builder = region
@@ -368,6 +370,7 @@ async fn a_client_uses_its_fallback_only_while_the_relay_is_stale() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_sidecar_whose_token_was_revoked_is_named_in_receipts() {
     let region = Region::new().await;
     let revoke = AskedWrite {

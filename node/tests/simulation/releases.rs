@@ -103,6 +103,7 @@ async fn lead(cluster: &Cluster, at: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn what_is_new_waits_for_the_last_member() {
     let mut cluster = older_cluster().await;
     only_what_all_know(&cluster, "before").await;

@@ -153,6 +153,7 @@ impl Twins {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn results_are_equal_through_late_events_shared_devices_erasures_phases_and_a_failover() {
     for seed in 0..3 {
         let mut twins = Twins::start(seed).await;

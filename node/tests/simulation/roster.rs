@@ -67,6 +67,7 @@ fn out_of_contact() -> (Vec<String>, u64) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_stale_client_is_named_until_it_returns() {
     let (mut cluster, ..) = Cluster::upgraded().await;
     let _web = stranded(&mut cluster).await;
@@ -215,6 +216,7 @@ async fn the_clients_of_a_removed_member_are_out_of_contact() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_goodbye_leaves_the_list_and_a_closed_connection_is_counted_for_ten_minutes() {
     let (cluster, ..) = Cluster::upgraded().await;
     let polite = client(&cluster, "polite", 1, 1).await;

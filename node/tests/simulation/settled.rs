@@ -289,6 +289,7 @@ async fn it_waits_for_the_clients_of_a_deleted_environment() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn each_route_waits_long_enough_by_default() {
     for (method, path, pointer) in [
         (

@@ -70,6 +70,7 @@ async fn delay(cluster: &Cluster, version: Version) -> Duration {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_large_segment_is_downloaded_once_and_its_edit_delays_no_kill_switch() {
     let (cluster, _, core) = Cluster::upgraded().await;
     let created = put_segment(&core, 100_000).await;

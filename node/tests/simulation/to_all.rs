@@ -366,6 +366,7 @@ async fn a_running_namesake_does_not_replace_a_cut_off_relay() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_client_that_retries_an_expired_token_outlasts_the_retention() {
     let fleet = Fleet::with_retention(Some(SHORT_RETENTION)).await;
     let token = fleet
@@ -381,6 +382,7 @@ async fn a_client_that_retries_an_expired_token_outlasts_the_retention() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_relay_that_retries_an_expired_token_outlasts_the_retention() {
     let fleet = Fleet::with_retention(Some(SHORT_RETENTION)).await;
     let fields = json!({"relay": true, "expires_at": fleet.in_ten_seconds()});

@@ -28,6 +28,7 @@ async fn stop(cluster: &mut Cluster, at: usize) {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_stale_learner_is_reported_and_another_replaces_a_voter() {
     let mut cluster = autopilot::three().await;
     autopilot::set(&cluster, 3).await;

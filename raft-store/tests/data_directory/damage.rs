@@ -415,6 +415,7 @@ pub(crate) fn together(counts: &Counts) -> [usize; 3] {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_damage_to_any_file_loses_anything_without_a_word() {
     // Purged, with two snapshots.
     let (subject, acknowledged) = subject(40);
@@ -440,6 +441,7 @@ fn no_damage_to_any_file_loses_anything_without_a_word() {
 
 /// As a node keeps them: the log goes back to the older one.
 #[test]
+#[ignore = "slow"]
 fn one_damaged_snapshot_of_two_costs_nothing() {
     let keeps = Network {
         keep: Some(8),

@@ -163,6 +163,7 @@ fn store(image: &MemoryDisk) -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damage_to_the_history_is_mended_from_the_rest() {
     let world = World::new(CLUSTER, NODE, 40);
     let stranger = |cluster, node, writes| load(World::new(cluster, node, writes).state.path());

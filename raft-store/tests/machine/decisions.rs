@@ -403,6 +403,7 @@ fn a_name_given_twice_is_refused_and_not_quietly_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_change_set_that_no_entry_could_hold_is_refused_and_two_large_ones_wait_for_each_other() {
     let mut cluster = Cluster::with_flag();
     let wide = |name: &str, bytes: usize| {

@@ -347,6 +347,7 @@ fn share(answers: impl Iterator<Item = bool>) -> f64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn edited_paused_and_shipped_experiments_stay_right() {
     let effects = (0..RUNS).map(|seed| (seed, EFFECTS[seed as usize % EFFECTS.len()]));
     let runs =
@@ -378,6 +379,7 @@ fn edited_paused_and_shipped_experiments_stay_right() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_journey_notices_outcomes_from_times_without_a_difference() {
     let ignore_ends =
         |query: &mut Query| (query.windows_end_ms, query.pauses) = (query.next_ms, Vec::new());

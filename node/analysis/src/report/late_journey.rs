@@ -120,6 +120,7 @@ fn has_alert(seed: u64, rates: [f64; 2], days: u64) -> bool {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_watermark_prevents_the_false_winners_of_a_stalled_import() {
     let [with, without] = [true, false].map(|has_watermark| false_winners(30, has_watermark));
     assert!(with <= 0.1 && without > 0.1, "{with} {without}");

@@ -177,6 +177,7 @@ impl Scenario {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_planned_test_finds_its_target_and_is_not_fooled_by_earlier_conversions() {
     for effect in [Effect::Lift(TARGET), Effect::Sooner] {
         Scenario {

@@ -75,6 +75,7 @@ fn organization(random: &mut SmallRng) -> Values {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clustered_subjects() {
     let mut trial = Trial::new(json!({"buy": {"kind": "conversion"}}));
     trial.query.design.unit = Some("org".into());
@@ -84,6 +85,7 @@ fn clustered_subjects() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_ratio() {
     let trial = Trial::new(
         json!({"errors": {"kind": "count", "denominator": "requests"}, "requests": {"kind": "count"}}),
@@ -100,6 +102,7 @@ fn a_ratio() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cuped() {
     let mut trial = Trial::new(json!({"spend": {"kind": "sum"}}));
     trial.query.cuped_ms = Some(14 * DAY_MS);

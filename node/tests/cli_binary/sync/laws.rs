@@ -565,6 +565,7 @@ fn no_sequence_in_memory_breaks_a_law() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_sequence_with_the_binary_breaks_a_law() {
     assert_none(&search(2, Binary::new));
 }

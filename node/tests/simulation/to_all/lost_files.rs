@@ -44,6 +44,7 @@ async fn after_restart(losing: &[usize], starting: &[usize]) -> Fleet {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_roster_that_every_node_lost_stays_incomplete_after_a_restart() {
     let mut fleet = after_restart(&[0, 1, 2], &[0, 1, 2]).await;
     fleet.assert_incomplete(true).await;
@@ -52,6 +53,7 @@ async fn a_roster_that_every_node_lost_stays_incomplete_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_roster_that_one_node_lost_is_copied_again() {
     let fleet = after_restart(&[0], &[0, 1, 2]).await;
     fleet.assert_incomplete(false).await;
@@ -59,6 +61,7 @@ async fn a_roster_that_one_node_lost_is_copied_again() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_roster_is_incomplete_while_one_voter_lost_it_and_another_is_down() {
     let mut fleet = after_restart(&[0], &[0, 1]).await;
     fleet.assert_incomplete(true).await;

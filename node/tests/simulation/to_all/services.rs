@@ -31,6 +31,7 @@ impl Fleet {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn the_service_of_a_token_wins_at_a_node_and_at_a_relay() {
     let fleet = Fleet::start().await;
     let token = fleet.new_token(json!({"service": "billing"})).await;
@@ -62,6 +63,7 @@ async fn a_relay_of_the_previous_level_gets_tokens_that_it_can_read() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_frozen_on_demand_client_delays_only_the_time_until_all_have_settled() {
     for server in ["n1", "relay"] {
         let fleet = Fleet::start().await;
@@ -106,6 +108,7 @@ async fn a_stopping_sidecar_takes_the_goodbye_of_its_application() {
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_dismissal_needs_an_editor_reaches_every_node_and_survives_a_restart() {
     let mut fleet = Fleet::start().await;
     let _relay = fleet.relay("relay", &fleet.relay_token).await;
@@ -135,6 +138,7 @@ async fn a_dismissal_needs_an_editor_reaches_every_node_and_survives_a_restart()
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn a_job_that_exits_without_a_report_is_named_in_clean_up_and_in_a_review() {
     let fleet = Fleet::start().await;
     let builder = fleet.builder("job", "n1", &fleet.client_token);
@@ -172,6 +176,7 @@ async fn a_job_that_exits_without_a_report_is_named_in_clean_up_and_in_a_review(
 }
 
 #[tokio::test(start_paused = true)]
+#[ignore = "slow"]
 async fn clean_up_finds_an_unused_flag_once_a_lost_sidecar_is_replaced() {
     let fleet = Fleet::start().await;
     fleet

@@ -352,11 +352,23 @@ fn walk(seeds: u64) {
 }
 
 #[test]
+fn no_sequence_of_two_core_commands_breaks_a_law() {
+    enumerate(2);
+}
+
+#[test]
+fn none_of_a_few_random_walks_breaks_a_law() {
+    walk(20);
+}
+
+#[test]
+#[ignore = "slow"]
 fn no_sequence_of_three_core_commands_breaks_a_law() {
     enumerate(3);
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_random_walk_breaks_a_law() {
     walk(300);
 }

@@ -194,6 +194,7 @@ fn onset_ms(rng: &mut StdRng) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_healthy_variant_usually_passes_unaided_and_is_rarely_rolled_back() {
     for (name, fleet) in [
         (
@@ -209,6 +210,7 @@ fn a_healthy_variant_usually_passes_unaided_and_is_rarely_rolled_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn low_traffic_is_not_taken_for_a_hang() {
     for (name, fleet) in [
         (
@@ -237,6 +239,7 @@ fn a_variant_that_crashes_on_every_read_never_reaches_everyone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hang_or_a_wrong_type_never_passes_the_canary_of_its_service() {
     for (name, variant) in [
         ("hangs", Variant::Hangs { after_ms: 50 }),
@@ -272,6 +275,7 @@ fn frequent_deploys_rarely_hide_a_late_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn frequent_deploys_rarely_roll_back_a_healthy_variant() {
     let scenario = |rng: &mut _| Scenario::often_deployed(Variant::Healthy, rng);
     let percent = outcomes("healthy, hourly deploys", scenario, anything);
@@ -294,6 +298,7 @@ fn a_variant_that_hangs_late_never_passes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_variant_that_hangs_never_passes_at_low_traffic() {
     let scenario = |rng: &mut _| Scenario::single(Variant::Hangs { after_ms: 1 }, rng).quiet(rng);
     assert_eq!(

@@ -532,6 +532,7 @@ fn reviews_of_ordinary_edits_find_every_direction_and_true_examples() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reviews_of_imported_flags_do_too() {
     imported(&own_samples(), 0, 1).check(5);
 }

@@ -181,6 +181,7 @@ fn conversion_at_5_percent() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn heavy_tailed_revenue() {
     let terms = Terms {
         kind: MetricKind::Sum,
