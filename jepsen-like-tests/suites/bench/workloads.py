@@ -46,7 +46,9 @@ def issue(folder: Path) -> str:
     parts = [{"alg": "RS256", "kid": "k"}, claims | more]
     signed = ".".join(encoded(json.dumps(part).encode()) for part in parts)
     command = ["openssl", "dgst", "-sha256", "-sign", str(key)]
-    return f"{signed}.{encoded(subprocess.check_output(command, input=signed.encode()))}"
+    return (
+        f"{signed}.{encoded(subprocess.check_output(command, input=signed.encode()))}"
+    )
 
 
 def rate(cluster: Cluster, token: str, seconds: int) -> float:

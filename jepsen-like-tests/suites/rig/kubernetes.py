@@ -68,7 +68,10 @@ class ApiServer:
         request = urllib.request.Request(
             f"{self.url}/{path}",
             None if body is None else json.dumps(body).encode(),
-            {"Authorization": "Bearer admin-secret", "Content-Type": "application/json"},
+            {
+                "Authorization": "Bearer admin-secret",
+                "Content-Type": "application/json",
+            },
         )
         with direct.open(request, timeout=60) as response:
             return bytes(response.read())

@@ -9,7 +9,9 @@ from rig.processes import until
 from rig.relay import relay
 
 
-def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(all_client_types, tmp_path):
+def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(
+    all_client_types, tmp_path
+):
     with contextlib.ExitStack() as stack:
         api = ApiServer(stack, tmp_path / "kubernetes")
         pod_token = tmp_path / "pod"
@@ -34,7 +36,9 @@ def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(all_client_types, t
         options = "--workloads-file workloads.toml"
         cluster = stack.enter_context(Cluster(tmp_path, 1, options, admin="a" * 32))
         cluster.cli("token create --kind admin")
-        cluster.cli("token create --kind server -e production --id shopproduction --no-secret")
+        cluster.cli(
+            "token create --kind server -e production --id shopproduction --no-secret"
+        )
         for key in ["first", "second"]:
             cluster.flag(key)
         near, address = relay(cluster, "near", cluster.token("relay"), options)
@@ -43,12 +47,23 @@ def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(all_client_types, t
         clients = []
         for client_type in all_client_types.values():
             for urls in [cluster.urls, [f"http://{address}"]]:
-                clients.append(client_type(urls, environment="production", token_file=str(pod_token)))
+                clients.append(
+                    client_type(
+                        urls, environment="production", token_file=str(pod_token)
+                    )
+                )
                 stack.callback(clients[-1].close)
         assert len(clients) == 10
-        for account, audience, check in [("stranger", "pennon", "claims"), ("shop", "vault", "audience")]:
+        for account, audience, check in [
+            ("stranger", "pennon", "claims"),
+            ("shop", "vault", "audience"),
+        ]:
             with pytest.raises(ConnectionError, match=f"its {check}"):
-                all_client_types["python"](cluster.urls, environment="production", token=api.token(account, audience))
+                all_client_types["python"](
+                    cluster.urls,
+                    environment="production",
+                    token=api.token(account, audience),
+                )
 
         def restart_and_disable(flag):
             """Every client has to authenticate again to get it."""
@@ -59,7 +74,9 @@ def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(all_client_types, t
             near.start()
             cluster.wait_until_ready()
             cluster.cli(f"flag disable {flag} -e production")
-            until(lambda: [one.is_enabled(flag, "u", {}) for one in clients], [False] * 10)
+            until(
+                lambda: [one.is_enabled(flag, "u", {}) for one in clients], [False] * 10
+            )
 
         # The clients' JWT becomes invalid with its key, so they must read the new one.
         old = pod_token.read_text()
@@ -69,11 +86,22 @@ def test_pods_survive_a_rotation_and_an_outage_of_the_issuer(all_client_types, t
         api.wait()
         project_tokens()
         restart_and_disable("first")
-        until(lambda: cluster.run("eval second -e production --subject u --token", old, codes=range(256)).returncode, 6)
+        until(
+            lambda: (
+                cluster.run(
+                    "eval second -e production --subject u --token",
+                    old,
+                    codes=range(256),
+                ).returncode
+            ),
+            6,
+        )
 
         api.server.kill()
         restart_and_disable("second")
-        report = cluster.cli(f"doctor --url {cluster.urls[0]},http://{address}", codes=range(256))
+        report = cluster.cli(
+            f"doctor --url {cluster.urls[0]},http://{address}", codes=range(256)
+        )
         for name in ["n1", "near"]:
             assert f"{name}: the keys of workload 1 cannot be refreshed" in report
         for log in tmp_path.glob("*.log"):

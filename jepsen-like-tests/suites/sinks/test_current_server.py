@@ -48,14 +48,23 @@ def test_a_resend_restores_rows_within_a_deduplication_window(cluster, url):
         return int(servers.sql(url, "SELECT count() FROM db.events FINAL"))
 
     def lose_rows():
-        servers.sql(url, "ALTER TABLE db.events DELETE WHERE 1 SETTINGS mutations_sync = 2")
+        servers.sql(
+            url, "ALTER TABLE db.events DELETE WHERE 1 SETTINGS mutations_sync = 2"
+        )
 
     window = "non_replicated_deduplication_window = 100"
     servers.sql(url, f"ALTER TABLE db.events MODIFY SETTING {window}")
     # The table remembers the first resend, and the second one is the same block.
     for _ in range(2):
         lose_rows()
-        until(lambda: cluster.cli("experiment results trial --env window --backend clickhouse") and count() == 1)
+        until(
+            lambda: (
+                cluster.cli(
+                    "experiment results trial --env window --backend clickhouse"
+                )
+                and count() == 1
+            )
+        )
 
 
 def test_a_new_table_in_a_replicated_database_is_replicated(cluster):
@@ -77,5 +86,7 @@ def test_a_plain_table_in_a_replicated_database_is_a_finding(cluster, url):
     def reports():
         return cluster.run("doctor --env plain", codes=range(256)).stdout
 
-    assert "set a new `table`" in until(lambda: "is not replicated" in (text := reports()) and text)
+    assert "set a new `table`" in until(
+        lambda: "is not replicated" in (text := reports()) and text
+    )
     assert "is not replicated" not in cluster.cli("events status --env window")

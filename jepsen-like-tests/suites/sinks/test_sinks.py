@@ -449,7 +449,11 @@ def test_the_table_joins_with_orders_as_documented(cluster, backends, environmen
         ('cy', 1750000001, 7), ('both', 1750000001, 99), ('unexposed', 1750000001, 99)""",
     ]:
         backends.sql(statement, environment)
-    manual = (ROOT / "docs/operations/sinks.md").read_text().split("## Join with warehouse")[1]
+    manual = (
+        (ROOT / "docs/operations/sinks.md")
+        .read_text()
+        .split("## Join with warehouse")[1]
+    )
     query = manual.split("```")[1].removeprefix("sql")
     rows = backends.sql(query.replace("production", environment), environment)
     assert sorted(rows.splitlines()) == ["a\t2\t15", "b\t1\t7"]
@@ -700,7 +704,11 @@ def test_a_table_of_0_3_0_works_and_migrates_as_documented(cluster, backends):
     start(cluster, "migrated", "migrated", ["a", "b", ODD], "buy,spend,visits")
     send(cluster, "migrated", "e", random_events("migrated", 4, 2000))
     before = results(cluster, "migrated", "migrated")
-    manual = (ROOT / "docs/operations/sinks.md").read_text().split("### Migrating a table")[1]
+    manual = (
+        (ROOT / "docs/operations/sinks.md")
+        .read_text()
+        .split("### Migrating a table")[1]
+    )
     for statement in manual.split("```")[1].removeprefix("sql").split(";")[:-1]:
         backends.sql(statement.replace("pennon_events", "migrated"))
     assert results(cluster, "migrated", "migrated") == before

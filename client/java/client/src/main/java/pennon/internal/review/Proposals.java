@@ -15,8 +15,8 @@ import pennon.internal.session.Messages;
 import pennon.internal.session.Nanos;
 
 /**
- * The proposed changes that a client evaluates beside the served flags (docs/internals/streams.md). Any
- * thread may count reads, but only one may receive, expire and take counts.
+ * The proposed changes that a client evaluates beside the served flags (docs/internals/streams.md).
+ * Any thread may count reads, but only one may receive, expire and take counts.
  */
 public final class Proposals {
   private static final int PROPOSALS_MAX = 8;

@@ -9,7 +9,10 @@ import java.util.Map;
 import java.util.Set;
 import java.util.function.Predicate;
 
-/** The counts that no node has, and what to report of them (docs/internals/streams.md). Not thread-safe. */
+/**
+ * The counts that no node has, and what to report of them (docs/internals/streams.md). Not
+ * thread-safe.
+ */
 public final class Pending {
   private static final int ENTRIES_MAX = 2_000;
 
