@@ -163,5 +163,5 @@ def test_harmless_changes_pass_and_mistakes_stop_or_lead_the_review(company, tmp
         assert ("\n  web " in comment) == (flag == "country-on-pages")
     assert [flag for flag in HARMLESS if results[flag][0]] == INTENDED
     assert [flag for flag in MISTAKES if not results[flag][0]] == ["disabled"]
-    first_row = results["disabled"][1].split("|---|\n")[1]
-    assert first_row.startswith("| `lose it` | `all` | `default` | `flag off` |")
+    _heading, sentence, *_ = results["disabled"][1].split("\n\n")
+    assert sentence == "`Turns it off: everyone gets false.`"

@@ -75,7 +75,7 @@ impl Plan {
                 items: movers
                     .flags
                     .iter()
-                    .map(|flag| table(flag, movers.sentence.as_ref()))
+                    .filter_map(|flag| table(flag, movers.sentence.as_ref()))
                     .collect(),
                 end: if has_groups {
                     explanation.into()
@@ -131,13 +131,14 @@ fn has_table(flag: &FlagMovers) -> bool {
     !flag.groups.is_empty() && flag.needs_table != Some(false)
 }
 
-/// `said` is the sentence at the top.
-fn table(flag: &FlagMovers, said: Option<&String>) -> String {
+/// `said` is the sentence at the top. A flag of which that says everything gets no section.
+fn table(flag: &FlagMovers, said: Option<&String>) -> Option<String> {
     let row = |cells: &[&String]| {
         let cells = Vec::from_iter(cells.iter().map(|cell| code(cell)));
         format!("| {} |\n", cells.join(" | "))
     };
-    let mut text = format!("### {}\n\n", code(&flag.title));
+    let heading = format!("### {}\n\n", code(&flag.title));
+    let mut text = heading.clone();
     let sentence = flag
         .sentence
         .as_ref()
@@ -163,5 +164,9 @@ fn table(flag: &FlagMovers, said: Option<&String>) -> String {
         text += "\n";
     }
     text.extend(flag.notes.iter().map(|note| bullet(note)));
-    format!("{}\n\n", text.trim_end())
+    // Without groups, the heading says that no change was found.
+    if text == heading && !flag.groups.is_empty() {
+        return None;
+    }
+    Some(format!("{}\n\n", text.trim_end()))
 }
