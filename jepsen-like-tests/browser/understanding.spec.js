@@ -163,8 +163,12 @@ test('a schedule is moved', async ({ ui, cluster }) => {
   await ui.click('Move');
   await expect(ui.field('Apply later')).toHaveValue('2099-01-09T05:00');
   await ui.sees('It is now set for 9 Jan 2099');
+  await expect(page.getByRole('button', { name: 'Schedule change' })).toBeDisabled();
+  await expect(page.getByRole('dialog')).not.toContainText('replaces its time');
   await ui.inspect('move');
   await ui.fill('Apply later', '2099-02-07T18:00');
+  await ui.sees('with the later time 7 Feb 2099, 18:00');
+  await expect(page.getByRole('dialog')).not.toContainText('live review');
   await ui.click('Schedule change');
   await ui.sees('The change is not applied yet');
   expect((await cluster.call(`pending-changes/${pending}`)).value.at_ms).toBe(Date.parse('2099-02-07T09:00:00Z'));
@@ -224,4 +228,16 @@ test('the snippet has the getter of the flag and the attributes of its segments'
     await ui.choose('Language', language);
     await expect(page.locator('pre').first()).toContainText(code);
   }
+});
+
+test('the Subject page names a missing attribute, and the end of a trial', async ({ ui, cluster }) => {
+  const rules = [{ when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: { variant: 'on' } }];
+  const policy = { ...serving({ variant: 'off' }), rules, targets: [{ variant: 'on', subjects: ['acme'] }] };
+  await cluster.write(put('policy', 'checkout', policy, 'staging'));
+  await cluster.call('environments/staging/flags/checkout:edit?at=2099-01-08T12:00:00Z', { edits: [{ op: 'remove_targets', subjects: ['acme'] }] });
+  await ui.open('subject?key=acme');
+  await ui.sees('Planned for');
+  await ui.sees('stop targeting acme');
+  await ui.open('subject?key=other');
+  await ui.sees('A rule tests plan, which you did not enter.');
 });

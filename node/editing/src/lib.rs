@@ -41,6 +41,7 @@ mod served;
 mod shell;
 mod splits;
 pub mod stored;
+mod subjects;
 pub mod table;
 pub mod time;
 #[doc(hidden)]

@@ -10,6 +10,7 @@ use pennon_raft_store::machine::{Machine, project_in};
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 
 use crate::caller::Caller;
+use crate::present::words::some_of;
 
 /// The maximum number of flags that one warning names.
 const NAMED_MAX: usize = 5;
@@ -47,9 +48,21 @@ pub fn dependents<'a>(
         }
     }
     let warnings = by_project.into_iter().map(|(project, flags)| {
-        let mut uses = Vec::from_iter(flags.iter().take(NAMED_MAX).map(use_in_words));
-        if flags.len() > NAMED_MAX {
-            uses.push(format!("and {} more", flags.len() - NAMED_MAX));
+        let mut alike = BTreeMap::<_, Vec<_>>::new();
+        for (policy, how) in &flags {
+            let place = (policy.environment(), how);
+            alike
+                .entry(place)
+                .or_default()
+                .push(policy.key().to_owned());
+        }
+        let mut uses = Vec::from_iter(alike.iter().take(NAMED_MAX).map(
+            |((environment, how), keys)| {
+                use_in_words(keys, environment.map_or("", |key| key.as_str()), how)
+            },
+        ));
+        if let more @ 1.. = alike.values().skip(NAMED_MAX).map(Vec::len).sum::<usize>() {
+            uses.push(format!("and {more} more"));
         }
         let whom = project.map_or("flags without a project".into(), |name| {
             format!("project {name}")
@@ -61,20 +74,21 @@ pub fn dependents<'a>(
 }
 
 /// What a policy depends on, and the pending change that will make it so.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Use<'a> {
     used: &'a ObjectId,
     pending: Option<String>,
 }
 
-fn use_in_words((policy, Use { used, pending }): (&ObjectId, &Use<'_>)) -> String {
+fn use_in_words(flags: &[String], environment: &str, Use { used, pending }: &Use<'_>) -> String {
     let kind = match used.stored_kind() {
         Kind::Segment => "segment",
         _ => "prerequisite",
     };
-    let environment = policy.environment().map_or("", |key| key.as_str());
-    let (flag, used) = (policy.key(), used.key());
+    let verb = if flags.len() == 1 { "uses" } else { "use" };
+    let (flag, used) = (some_of(flags, NAMED_MAX), used.key());
     match pending {
-        None => format!("{flag} uses the {kind} {used} in {environment}"),
+        None => format!("{flag} {verb} the {kind} {used} in {environment}"),
         Some(pending) => {
             format!("{flag} will use the {kind} {used} in {environment} after {pending}")
         }

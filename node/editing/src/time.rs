@@ -17,6 +17,11 @@ pub fn in_words(unix_ms: u64) -> String {
     time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
+/// As [`moment`].
+pub(crate) fn to_the_minute(unix_ms: u64) -> String {
+    in_words(unix_ms).replace(" UTC", "Z")
+}
+
 /// Shows a time to the minute.
 pub fn moment(text: &str) -> String {
     match text.parse::<jiff::Timestamp>() {
@@ -45,7 +50,9 @@ pub fn parse(text: &str, now: Timestamp, bare: Direction) -> Result<Timestamp, S
         Direction::Past => "2h",
         Direction::Future => "+7d",
     };
-    text.parse().ok().or_else(relative).ok_or_else(|| {
+    // Reviews print a time as `in_words` does.
+    let absolute = text.replace(" UTC", "Z").parse().ok();
+    absolute.or_else(relative).ok_or_else(|| {
         format!("expected a time with its time zone, such as 2026-11-22T10:00+01:00, or a relative one, such as {example}")
     })
 }

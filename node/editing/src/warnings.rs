@@ -1,6 +1,7 @@
 //! The warnings of a change set. Drafts, dry runs, responses to writes and pending changes all get them here.
 
 pub mod consequences;
+mod schedules;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +105,7 @@ impl ChangeSet<'_> {
         found.extend(now.into_iter().flat_map(|after| self.recorded(after)));
         if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
             found.extend(self.withheld(outcome, after));
+            found.extend(writes.iter().flat_map(|one| self.later_edits(one, after)));
             let retired = lint::retired(before, writes).into_iter();
             found.extend(retired.flat_map(|(id, old)| lint::left_running(after, &id, &old.value)));
         }

@@ -46,7 +46,7 @@ fn shell(url: &str, directory: &Path, user: &str, command: &str) -> String {
 /// The words, without the times of this run.
 fn comparable(text: &str) -> Vec<String> {
     let is_date = |word: &str| word.starts_with("20") && word.get(4..5) == Some("-");
-    let is_clock = |word: &str| word.len() == 6 && word.ends_with('Z');
+    let is_clock = |word: &str| matches!(word.get(5..), Some("Z" | "Z:"));
     let words = text.split_whitespace();
     words
         .map(|word| {

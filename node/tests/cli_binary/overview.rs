@@ -190,3 +190,69 @@ fn a_condition_can_be_typed_as_a_review_prints_it() {
         .exits(2)
         .complains("a review has shortened this list");
 }
+
+#[test]
+fn an_edit_of_a_subject_names_the_schedule_that_will_edit_it_again() {
+    let node = node();
+    for [add, remove] in [
+        [
+            "flag target shop KEY --serve on",
+            "flag target shop KEY --remove",
+        ],
+        ["segment add beta KEY", "segment remove beta KEY"],
+    ] {
+        let run = |line: &str, key| {
+            node.run(&format!("{} -e a", line.replace("KEY", key)))
+                .exits(0)
+        };
+        run(add, "acme");
+        run(&format!("{remove} --at +9d"), "acme").prints("At 20");
+        assert!(!run(add, "other").err.contains("still scheduled"));
+        for line in [remove, add] {
+            run(line, "acme")
+                .complains("is still scheduled for 20")
+                .complains("then decides for acme");
+        }
+    }
+}
+
+#[test]
+fn a_review_has_the_values_of_a_number_and_the_places_of_an_archived_flag() {
+    let node = node();
+    node.run(
+        "flag create size --type number --variant low=10 --variant std=100 --variant high=250",
+    )
+    .exits(0);
+    for line in [
+        "rollout size std=100 -e a",
+        "enable size -e a",
+        "rollout size std=100 -e b",
+        "enable size -e b",
+    ] {
+        node.run(&format!("flag {line}")).exits(0);
+    }
+    for (line, sentence) in [
+        (
+            "rollout size high=100 -e a",
+            "Goes from std (100) to high (250) for all users.",
+        ),
+        (
+            "edit size --variant std=120",
+            "size in a, b: Changes the value from 100 to 120 for everyone who gets std.",
+        ),
+        (
+            "edit size --variant low=20",
+            "No change was found while it is on. Turning it off would serve 20 in place of 10.",
+        ),
+        (
+            "archive size",
+            "size in a, b: Everyone gets the default in the code.",
+        ),
+    ] {
+        let said = node.run(&format!("flag {line} --dry-run")).exits(0);
+        assert_eq!(said.out.lines().next(), Some(sentence));
+    }
+    node.run_with("flag disable size -e a --at", &["2999-01-12 08:00 UTC"])
+        .exits(0)
+        .prints("2999-01-12T08:00:00Z");
+}

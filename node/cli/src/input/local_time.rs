@@ -15,6 +15,9 @@ pub(super) enum LocalTime {
 
 impl LocalTime {
     pub(super) fn parse(text: &str) -> Option<Self> {
+        if let Ok(date) = Date::strptime("%F", text.trim()) {
+            return Some(Self::On(date, Time::midnight()));
+        }
         let (day, clock) = text
             .trim()
             .split_once([' ', 'T'])
@@ -112,6 +115,7 @@ fn a_planned_time_of_day_is_its_next_occurrence() {
         ("2:30", "2026-10-25T00:00Z", Some("2026-10-25T00:30Z")),
         ("02:30", "2026-03-28T09:00Z", Some("2026-03-30T00:30Z")),
         ("2026-01-02 14:05", "2026-07-02T12:06Z", None),
+        ("2026-07-31", "2026-07-02T12:06Z", Some("2026-07-30T22:00Z")),
     ] {
         let now = Zoned::new(now.parse().unwrap(), berlin.clone());
         let next = LocalTime::parse(text).unwrap().next(&now);

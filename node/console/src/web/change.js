@@ -8,7 +8,7 @@ import * as api from './api.js';
 import { OPERATORS } from './builder/rules.js';
 import { capitalized, fill, h, keeper, localTime, zonedTime } from './dom.js';
 import { mayOverride, personalMap } from './session.js';
-import { actorName } from './ui/authors.js';
+import { actorName, forPeople } from './ui/authors.js';
 import { showSaved } from './ui/saved.js';
 
 /** Between two questions whether a write happened. */
@@ -23,7 +23,7 @@ export const forgetCancelled = () => cancelled.clear();
  * Asks a person, writes, and leaves a notice of who has it. `plan`: title, lead (the first sentence, until the
  * review has one), about (what it means), at (the time that "Apply later" starts with), label (of the button), after (shown
  * afterwards), danger, urgent (needs no reason), guarded (protected environments), needsApproval, immediate (cannot be scheduled),
- * needsTime (can only be scheduled), request (see `api.write`), first (requests that precede it; they need no approval),
+ * needsTime (can only be scheduled), movesFrom (the time that it replaces), request (see `api.write`), first (requests that precede it; they need no approval),
  * environments (whose clients are waited for), objects (where the address of the request
  * does not name them), fields (more inputs), review (for the time in "Apply later", resolves to `lead`, `view`, `allowed`,
  * `needs_approval` and perhaps another `request`; only an urgent change can be saved before that). Returns what was written, or null.
@@ -84,9 +84,14 @@ export function change(plan) {
     let started = 0;
     let replaced = new AbortController();
     const showReview = async () => {
-      fill(go, later.value ? 'Schedule change' : plan.label);
+      fill(go, later.value && !plan.movesFrom ? 'Schedule change' : plan.label);
       if (!plan.review || (plan.needsTime && !later.value)) return;
       started += 1;
+      if (plan.movesFrom && later.value === localTime(plan.movesFrom)) {
+        for (const part of [lead, reviewed, outcome]) fill(part);
+        allowSaving(false);
+        return;
+      }
       const number = started;
       allowSaving(plan.urgent);
       fill(outcome, h('p', { class: 'about' }, 'Loading the review …'));
@@ -172,7 +177,7 @@ function announce(plan, written, { at, approval }, reviewed) {
   showSaved(waits || (before === version ? `Unchanged since version ${before}` : saved), [
     plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
     waits && h('p', null, `The change is not applied yet. ${when}`),
-    warningList(warnings.filter(({ message }) => !reviewed.textContent.includes(message))),
+    warningList(warnings.filter(({ message }) => !reviewed.textContent.includes(forPeople(message)))),
     pending && !plan.request.where.startsWith('v1/pending-changes') && h('p', null, h(
       'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` }, 'View the pending change',
     )),
@@ -239,7 +244,7 @@ function messageOf(why) {
 const isNote = ({ code, pointer }) => code === 'note' && !pointer;
 
 /** The node's warnings about a change, and its notes as hints. */
-export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, faultText(one)));
+export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, forPeople(faultText(one))));
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {

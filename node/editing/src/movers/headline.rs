@@ -6,23 +6,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_client::api::{FlagMovers, MovedGroup, Movers};
-use pennon_evaluator::document::{Flag, FlagType, Policy};
+use pennon_evaluator::MemberAction;
+use pennon_evaluator::document::{Flag, FlagType, Policy, Segment};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::machine::Machine;
+use serde_json::Value;
 
 use super::Versions;
 use super::growth::{Growth, true_percent};
-use crate::present::{sentence, status, words};
-use crate::stored;
+use crate::present::{sentence, status, title, words};
+use crate::{stored, subjects};
 
 /// A longer condition would bury the verb, and the table has it.
 const CONDITION_CHARS_MAX: usize = 90;
+const VALUE_CHARS_MAX: usize = 40;
 const AUDIENCES_MAX: usize = 2;
 const FLAGS_MAX: usize = 3;
+/// A review does not parse a larger segment; its diff has the keys.
+const SEGMENT_BYTES_MAX: usize = 256 << 10;
 
 /// One flag before and after a change.
 struct Edit<'a> {
     entry: &'a FlagMovers,
     flag: &'a Flag,
+    old_flag: Option<&'a Flag>,
     /// What is served: a policy that is off serves only its off variant.
     policies: [Policy; 2],
     /// By variant, the percentage of the subjects that no condition selects.
@@ -52,6 +59,9 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
             (true, false) => "Turns it off. ",
             _ => "",
         };
+        if let Some(text) = new_off_value(old.as_ref(), new.as_ref()).filter(|_| was_on && is_on) {
+            return (text, false);
+        }
         let cause = match entry.unreached {
             Some(_) => ", because other rules or targets decide first",
             None => "",
@@ -87,6 +97,7 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
     let edit = Edit {
         entry,
         flag: &flag,
+        old_flag: old.as_ref().map(|(flag, _)| flag),
         general: [0, 1].map(|side| status::general(versions.views[side], &object, &policies[side])),
         policies,
         // Without a policy, callers had the default in their code, which may be true.
@@ -99,6 +110,22 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
     };
     let (effect, needs_table) = edit.effect();
     (format!("{switch}{effect}"), needs_table)
+}
+
+/// Nobody may get the off variant today, but a kill switch would serve it.
+fn new_off_value(old: Option<&(Flag, Policy)>, new: Option<&(Flag, Policy)>) -> Option<String> {
+    let [was, is] = [old?, new?].map(|(flag, policy)| flag.variants.get(policy.off(flag)));
+    let [was, is] = [was?, is?];
+    (was != is).then(|| {
+        let [was, is] = [was, is].map(brief);
+        format!(
+            "No change was found while it is on. Turning it off would serve {is} in place of {was}."
+        )
+    })
+}
+
+fn brief(value: &Value) -> String {
+    words::cut(&words::value(value), VALUE_CHARS_MAX)
 }
 
 fn has_same_inputs(versions: &Versions<'_>, policy: &ObjectId) -> bool {
@@ -142,21 +169,35 @@ impl Edit<'_> {
         self.is_policy_only && growth.of_policy(&self.policies[0], &self.policies[1])
     }
 
+    /// A variant's name, and its value if that is short and says more.
+    fn variant(&self, name: &str) -> String {
+        let label = words::name(words::label(Some(self.flag), name));
+        let value = self.flag.variants.get(name);
+        match value
+            .filter(|one| one.is_number() || one.is_string())
+            .map(brief)
+        {
+            Some(value) if value != label => format!("{label} ({value})"),
+            _ => label.into_owned(),
+        }
+    }
+
     /// A change of the general percentages, or else of those of one rule.
     fn shares(&self) -> Option<String> {
         let [old, new] = &self.policies;
         let in_words = |shares: Vec<(&str, f64)>| match true_percent(self.flag, &shares) {
             Some(percent) => format!("{}%", words::rounded(percent)),
+            None if let [(variant, _)] = shares[..] => self.variant(variant),
             None => {
                 let parts = shares.iter().map(|(variant, percent)| {
-                    format!("{}% {}", words::rounded(*percent), words::name(variant))
+                    format!("{}% {}", words::rounded(*percent), self.variant(variant))
                 });
                 Vec::from_iter(parts).join(" / ")
             }
         };
         let of_users = match self.flag.value_type {
             FlagType::Boolean => "of users",
-            _ => "for users",
+            _ => "for all users",
         };
         let [from, to] = self.general.each_ref().map(|general| {
             in_words(Vec::from_iter(
@@ -206,7 +247,7 @@ impl Edit<'_> {
         let changes = BTreeSet::from_iter(groups.iter().map(|one| (&one.before, &one.after)));
         let users = self.users(&Vec::from_iter(groups));
         let served = |variant: &Option<String>| match variant {
-            Some(name) => words::name(words::label(Some(self.flag), name)).into_owned(),
+            Some(name) => self.variant(name),
             None => "the default in the code".into(),
         };
         match (going("loss"), going("gain"), &Vec::from_iter(changes)[..]) {
@@ -215,14 +256,37 @@ impl Edit<'_> {
             }
             (Some(losers), None, _) => format!("Takes it from {losers}"),
             (None, Some(gainers), _) => format!("Gives it to {gainers}"),
-            (.., [(old, new)]) if old == new => {
-                format!("Changes the value for everyone who gets {}", served(new))
+            (.., [(Some(old), Some(new))]) if old == new => {
+                let values = [self.old_flag, Some(self.flag)].map(|flag| flag?.variants.get(new));
+                let change = match values {
+                    [Some(was), Some(is)] if !is.is_object() && !is.is_array() => {
+                        format!(" from {} to {}", brief(was), brief(is))
+                    }
+                    _ => String::new(),
+                };
+                format!(
+                    "Changes the value{change} for everyone who gets {}",
+                    words::name(new)
+                )
             }
             (.., [(old @ None, new)]) => {
                 format!("Moves everyone from {} to {}", served(old), served(new))
             }
             (.., [(old, new)]) => format!("Moves {users} from {} to {}", served(old), served(new)),
             _ => format!("Gives another value to {users}"),
+        }
+    }
+
+    /// Of several subjects whose target changes, some may get the same from a rule. So only a single one is named.
+    fn targeted(&self) -> String {
+        let [old, new] = &self.policies;
+        let keys = Vec::from_iter(subjects::retargeted(&old.targets, &new.targets).into_keys());
+        match keys[..] {
+            [only] if self.is_policy_only => words::name(only).into_owned(),
+            [_, _, ..] if self.is_policy_only => {
+                format!("up to {} individually targeted users", keys.len())
+            }
+            _ => "individually targeted users".into(),
         }
     }
 
@@ -239,9 +303,7 @@ impl Edit<'_> {
             let places = [&group.now, &group.was];
             let condition = places.into_iter().find(|place| conditions.contains(*place));
             match condition.filter(|text| text.len() <= CONDITION_CHARS_MAX) {
-                _ if places.iter().any(|place| *place == super::rows::TARGET) => {
-                    "individually targeted users".into()
-                }
+                _ if places.iter().any(|place| *place == super::rows::TARGET) => self.targeted(),
                 Some(text) if is_whole_rule && group.share == "all" && groups.len() == 1 => {
                     format!("users where {text}")
                 }
@@ -280,10 +342,21 @@ pub(crate) fn of_all(movers: &Movers) -> Option<String> {
         ([now, later], [_, _]) if scope.is_empty() && flags.len() == 1 && is_pair(now, later) => {
             format!("{} {}", now.sentence.as_ref()?, later.sentence.as_ref()?)
         }
+        ([first, others @ ..], [])
+            if scope.is_empty()
+                && others
+                    .iter()
+                    .all(|one| one.flag == first.flag && one.sentence == first.sentence) =>
+        {
+            first.sentence.clone()?
+        }
         (_, []) => format!("No change was found{scope}."),
-        (_, [only]) if flags.len() == 1 => {
-            let sentence = only.sentence.as_ref()?;
-            format!("{} in {}: {sentence}", only.flag, only.environment)
+        (_, [first, ..])
+            if flags.len() == 1 && moving.iter().all(|one| one.sentence == first.sentence) =>
+        {
+            let places = Vec::from_iter(moving.iter().map(|one| one.environment.clone()));
+            let places = words::some_of(&places, FLAGS_MAX);
+            format!("{} in {places}: {}", first.flag, first.sentence.as_ref()?)
         }
         _ => {
             let loses = |one: &&FlagMovers| one.groups.iter().any(|it| it.direction == "loss");
@@ -296,9 +369,43 @@ pub(crate) fn of_all(movers: &Movers) -> Option<String> {
                 true => " once enabled",
                 false => "",
             };
-            let flags = words::some_of(&flags, FLAGS_MAX);
+            let flags = match flags.len() {
+                ..=FLAGS_MAX => flags.join(", "),
+                count => words::counted(count, "flag"),
+            };
             format!("Changes what users get from {flags}{once}. {loss}")
         }
+    })
+}
+
+/// What a change of one segment does to its members. The flags' sentences do not say who they are.
+pub(crate) fn of_members<'a>(
+    views: [&Machine; 2],
+    written: impl IntoIterator<Item = &'a ObjectId>,
+) -> Option<String> {
+    let segments = written
+        .into_iter()
+        .filter(|one| one.stored_kind() == Kind::Segment);
+    let [segment] = Vec::from_iter(segments)[..] else {
+        return None;
+    };
+    let is_large = |view: &&Machine| {
+        view.object(segment)
+            .is_some_and(|found| found.value.len() > SEGMENT_BYTES_MAX)
+    };
+    if views.iter().any(is_large) {
+        return None;
+    }
+    let old = stored::document::<Segment>(views[0], segment).unwrap_or_default();
+    let new = stored::document::<Segment>(views[1], segment)?;
+    let [edit] = &subjects::member_edits(&old, &new)[..] else {
+        return None;
+    };
+    let (members, key) = (title::members(edit), segment.key());
+    (old.rules == new.rules).then(|| match edit.action {
+        MemberAction::Add => format!("Adds {members} to the segment {key}."),
+        MemberAction::Remove => format!("Takes {members} off the lists of the segment {key}."),
+        MemberAction::Exclude => format!("Excludes {members} from the segment {key}."),
     })
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment};
-use pennon_evaluator::{Target, Version};
+use pennon_evaluator::{MemberAction, MemberEdit, Target, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{
@@ -12,11 +12,15 @@ use pennon_raft_store::values::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::words::{cut, is_variant_first, label, labelled, name, serve, shares, some_of};
+use super::words::{
+    cut, is_variant_first, label, labelled, name, serve, shares, some_of, some_of_total,
+};
 use super::{diff, sentence};
 use crate::stored::flag_of;
+use crate::subjects;
 
 const PARTS_MAX: usize = 2;
+const NAMED_MAX: usize = 3;
 const PART_CHARS_MAX: usize = 90;
 
 /// The title of a change in the history.
@@ -152,8 +156,26 @@ pub fn pending_with_flag(flag: Option<&Flag>, change: &PendingChange) -> String 
                 with_flag(flag, &object, &write.before, &write.value)
             )
         }
+        [write]
+            if write.op == PendingOp::Members
+                && let Ok(edit) = MemberEdit::deserialize(&write.value) =>
+        {
+            let verb = match edit.action {
+                MemberAction::Add => "add",
+                MemberAction::Remove => "remove",
+                MemberAction::Exclude => "exclude",
+            };
+            format!("{summary}: {verb} {}", members(&edit))
+        }
         _ => summary,
     }
+}
+
+/// The first keys of an edit, and how many more it has.
+pub(crate) fn members(edit: &MemberEdit) -> String {
+    let first = edit.ids.iter().take(NAMED_MAX);
+    let names = Vec::from_iter(first.map(|key| name(key).into_owned()));
+    some_of_total(&names, NAMED_MAX, edit.ids.len())
 }
 
 /// The same for the page of its flag, which already names the flag and the environment.
@@ -233,30 +255,13 @@ fn of_policy(before: Option<&Policy>, after: &Policy) -> Vec<String> {
     parts
 }
 
-fn of_targets<'a>(before: &'a [Target], after: &'a [Target]) -> Vec<String> {
-    const NAMED_MAX: usize = 3;
-    if before == after {
-        return Vec::new();
-    }
-    let [old, new] = [before, after].map(|targets| {
-        BTreeMap::from_iter(
-            targets
-                .iter()
-                .flat_map(|one| one.subjects.iter().map(|key| (key, &one.variant))),
-        )
-    });
+fn of_targets(before: &[Target], after: &[Target]) -> Vec<String> {
     let mut changed = BTreeMap::<_, Vec<_>>::new();
-    for key in old
-        .keys()
-        .filter(|key| !new.contains_key(*key))
-        .chain(new.keys())
-    {
-        if old.get(key) != new.get(key) {
-            changed
-                .entry(new.get(key))
-                .or_default()
-                .push(name(key).into_owned());
-        }
+    for (key, variant) in subjects::retargeted(before, after) {
+        changed
+            .entry(variant)
+            .or_default()
+            .push(name(key).into_owned());
     }
     Vec::from_iter(changed.into_iter().map(|(variant, keys)| match variant {
         Some(variant) => format!("serve {} to {}", name(variant), some_of(&keys, NAMED_MAX)),

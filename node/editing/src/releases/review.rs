@@ -225,7 +225,7 @@ impl Review<'_> {
         }
         let mut note = |message: String| found.push(Code::PendingChange.warning(message));
         if let Some(why) = self.why_returned() {
-            note(format!("it returned to the approvers: {why}"));
+            note(format!("it needs a new approval: {why}"));
         }
         for (write, object) in change.writes.iter().zip(change.objects()) {
             let is_on =

@@ -2,7 +2,7 @@
 // The home page: what needs attention, what comes next, and what changed.
 
 import { ask, list, path } from '../api.js';
-import { capitalized, counted, h } from '../dom.js';
+import { capitalized, counted, h, shortTime } from '../dom.js';
 import { ABSENT_STATES } from '../receipts.js';
 import { mayEdit } from '../session.js';
 import { entryLink, isOpen, status, upcomingRow, watchAgenda } from '../ui/agenda.js';
@@ -35,11 +35,12 @@ function flagOf({ value: { writes } }) {
 
 /** @param {Page} page @param {Entry} entry @returns {Concern} */
 function approvalConcern(page, entry) {
-  const { key, title, shortTitle, value: { authors, reason, timeline } } = entry;
+  const { key, title, shortTitle, value: { authors, reason, timeline, at_ms: due, step } } = entry;
   const own = flagOf(entry);
   const requested = [...timeline].findLast(({ event }) => event === 'requested') ?? timeline[0];
   return {
-    ...own, label: 'Approval', tone: 'warn', sentence: own && shortTitle ? `${capitalized(shortTitle)}.` : `${title}.`,
+    ...own, label: 'Approval', tone: 'warn', pending: key,
+    sentence: `${own && shortTitle ? capitalized(shortTitle) : title}${due && !step ? `, due ${shortTime(Number(due))}` : ''}.`,
     by: `Requested by ${authorNames(authors)}`, at: new Date(Number(requested.at_ms)).toISOString(), reason: quotedReason(reason),
     action: actionLink('Review', page.link('releases', key)),
   };
@@ -110,6 +111,11 @@ function followKillSwitches(page, flags, report) {
   update();
 }
 
+/** A request that is also overdue has one button, and the finding as its note. @param {Concern[]} concerns @returns {Concern[]} */
+const joinedByChange = (concerns) => [...Map.groupBy(concerns, (one) => one.pending ?? one).values()].map(([first, ...others]) => (
+  others.length === 0 ? first : { ...first, note: others.map(({ sentence }) => hint(sentence)), details: [first, ...others].flatMap(({ details = [] }) => details) }
+));
+
 /** One list from all sources, so that the items of a flag can be joined. @param {Page} page @param {Agenda} agenda @param {Watched<{items: Item<KillSwitch>[]}>} switches @param {Map<string, Item>} flags */
 function attention(page, agenda, switches, flags) {
   const { element, show } = concernList(page, flags);
@@ -117,7 +123,7 @@ function attention(page, agenda, switches, flags) {
   const sources = { pending: [], switches: [], findings: undefined, elsewhere: [] };
   const reportAs = (/** @type {string} */ source) => (/** @type {Concern[]} */ concerns) => {
     sources[source] = concerns;
-    const all = Object.values(sources).flatMap((own) => own ?? []);
+    const all = joinedByChange(Object.values(sources).flatMap((own) => own ?? []));
     show(all, sources.findings ? all.length === 0 && h('p', { class: 'yes' }, 'Nothing needs attention.') : hint('Checking …'));
   };
   const reportPending = () => reportAs('pending')(agenda.page.error ? [unknownConcern('pending changes', agenda.page.error)] : pendingConcerns(page, agenda.entries()));

@@ -7,7 +7,7 @@ import { address, clock, h, moment, zonedTime } from '../dom.js';
 import { pretty } from '../json.js';
 import { session } from '../session.js';
 import { OPEN, entryLink, isOpen, status, watchAgenda, words } from '../ui/agenda.js';
-import { actorName, authorNames, quotedReason } from '../ui/authors.js';
+import { actorName, authorNames, forPeople, quotedReason } from '../ui/authors.js';
 import { button } from '../ui/controls.js';
 import { diffLines, diffView, objectTitle } from '../ui/difference.js';
 import { card, heading, hint, live, notice, pagedTable, row, table, watch } from '../ui/layout.js';
@@ -100,7 +100,7 @@ function actions(page, entry, lacked) {
     about: h('p', null, about), label, immediate: true,
   }));
   const move = () => act(page, env, `${api.path('pending-changes', key)}:move`, {
-    title: `Move "${title}"?`, label: 'Schedule change', needsTime: true,
+    title: `Move "${title}"?`, label: value.needs_approval ? 'Move and request approval' : 'Schedule change', needsTime: true, movesFrom: Number(value.at_ms),
     // The node refuses a time that has passed, so an overdue change starts with the next full hour.
     at: Number(value.at_ms) > Date.now() ? Number(value.at_ms) : Math.ceil(Date.now() / HOUR_MS) * HOUR_MS,
     about: [
@@ -128,7 +128,7 @@ function actions(page, entry, lacked) {
 
 /** @param {Entry} entry */
 const timeline = ({ value, outcome }) => table(['Time', 'Event', 'By', 'Detail'], value.timeline.map((one) => [
-  clock(Number(one.at_ms)), (one.event === 'cancelled' && outcome) || words(one.event), h('span', { title: one.by }, actorName(one.by)), one.detail,
+  clock(Number(one.at_ms)), (one.event === 'cancelled' && outcome) || words(one.event), h('span', { title: one.by }, actorName(one.by)), one.detail && forPeople(one.detail),
 ]));
 
 /** @param {Page} page @param {string} key */

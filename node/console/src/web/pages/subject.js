@@ -1,9 +1,10 @@
 // @ts-check
 // What every flag serves to one subject. These evaluations are trials: they count neither as use nor as exposures.
 
-import { evaluate, path } from '../api.js';
+import { evaluate, path, read } from '../api.js';
 import { problem } from '../change.js';
-import { counted, fill, h } from '../dom.js';
+import { counted, fill, h, shortTime } from '../dom.js';
+import { isOpen } from '../ui/agenda.js';
 import { form, input, submit } from '../ui/controls.js';
 import { isGuard, valueLabel } from '../ui/description.js';
 import { Filters } from '../ui/filters.js';
@@ -53,14 +54,36 @@ function causeView(page, { rule_id: id, experiment }, flag, policy) {
   return rule && h('p', { class: 'sentence' }, ruleSentence(rule, { env: page.env, flag }));
 }
 
-/** @param {Page} page @param {Filters} filters @param {Evaluation[]} items @param {Map<string, Item>} flags @param {Map<string, Item>} policies */
-function results(page, filters, items, flags, policies) {
+/** Pennon stores no attributes, so the customer may really match a rule that did not match here. @param {Json} subject @param {Evaluation} item @param {Json} [policy] */
+function missingView(subject, { reason, rule_id: id }, policy) {
+  if (!['DEFAULT', 'SPLIT', 'RULE_MATCH'].includes(reason)) return false;
+  const rules = [...policy?.rules ?? []];
+  const decisive = rules.findIndex((one, at) => id === (one.id ?? `rule-${at + 1}`));
+  const tested = rules.slice(0, decisive < 0 ? undefined : decisive).flatMap(({ when }) => when.map((/** @type {Json} */ one) => one.attribute));
+  const missing = new Set(tested.filter((name) => name && !['subject_key', '$now'].includes(name) && !(name in subject.attributes)));
+  return missing.size > 0 && h('p', { class: 'warn' }, `A rule tests ${[...missing].join(', ')}, which you did not enter.`);
+}
+
+/** The scheduled changes of each flag's targeting, as links. @param {Page} page */
+async function schedules(page) {
+  const [all, { items }] = await Promise.all([page.store.list('pending'), read(path('agenda'), { environment: page.env }, page.signal)]);
+  const links = items.flatMap(({ pending, title, short_title: short, at }) => {
+    const entry = all.get(pending);
+    if (!entry || !isOpen(entry) || !entry.value.at_ms || entry.value.step > 0) return [];
+    const writes = /** @type {Json[]} */ (entry.value.writes).filter(({ kind, environment }) => kind === 'policy' && environment === page.env);
+    return writes.map(({ key }) => ({ key, view: hint(`Planned for ${shortTime(at)}: `, h('a', { href: page.link('releases', pending) }, short ?? title)) }));
+  });
+  return Map.groupBy(links, ({ key }) => key);
+}
+
+/** @param {Page} page @param {Filters} filters @param {Evaluation[]} items @param {Map<string, Item>} flags @param {(item: Evaluation) => unknown} whyView */
+function results(page, filters, items, flags, whyView) {
   const list = h('div');
   /** @param {Evaluation} item */
   const cells = (item) => [
     [h('a', { href: page.link('flags', item.flag, 'explain') }, item.flag), hint(flags.get(item.flag)?.value.description)],
     item.variant === null ? CODE_DEFAULT : variantView(item.variant, item.value),
-    [reasonView(item), causeView(page, item, flags.get(item.flag)?.value, policies.get(item.flag)?.value)],
+    whyView(item),
   ];
   const show = () => {
     const [serves, reason] = [filters.get('serves'), filters.get('reason')];
@@ -99,14 +122,22 @@ export function subjectPage(page) {
     // A flag that is created during the evaluation must not count as one without targeting.
     const flags = new Map(await page.store.list('flag'));
     const policies = new Map(await page.store.list('policy', page.env));
-    const pages = await evaluateAll(page.env, subject);
+    const [pages, planned] = await Promise.all([evaluateAll(page.env, subject), schedules(page)]);
+    /** @param {Evaluation} item */
+    const whyView = (item) => {
+      const policy = policies.get(item.flag)?.value;
+      return [
+        reasonView(item), causeView(page, item, flags.get(item.flag)?.value, policy),
+        missingView(subject, item, policy), planned.get(item.flag)?.map(({ view }) => view),
+      ];
+    };
     const [{ version, ignored }] = pages;
     shownVersion = version;
     fill(
       output, h('h2', null, `${subject.subject_key || 'No subject key'} in ${page.env}`),
       pages.some(({ freshness }) => freshness !== 'FRESH') && notice('This node may be behind. The results are stale.'),
       ignored && notice(`Unusable values were ignored: ${ignored.join(', ')}.`), numberNotices(),
-      results(page, filters, withUnserved(page.env, pages.flatMap(({ items }) => items), flags), flags, policies),
+      results(page, filters, withUnserved(page.env, pages.flatMap(({ items }) => items), flags), flags, whyView),
     );
   }
   const evaluateTyped = () => {

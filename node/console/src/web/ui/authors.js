@@ -1,7 +1,7 @@
 // @ts-check
 // Who made a change and why, without the ids that the records have.
 
-import { h } from '../dom.js';
+import { h, shortTime } from '../dom.js';
 
 /** The reasons that the CLI gives a change that has none. The record does not mark them. */
 const AUTOMATIC = new RegExp(`^(${[
@@ -23,3 +23,11 @@ export function quotedReason(reason) {
   const text = reason?.replace(SCHEDULER_NOTE, '');
   return Boolean(text) && !AUTOMATIC.test(String(text)) && h('q', null, text);
 }
+
+/** A time in UTC after a preposition. One in a command or a condition follows none of these, and stays as it must be typed. */
+const UTC_TIME = /(?<=(?:^At|\s(?:at|for|from|to|time)) )(\d{4}-\d\d-\d\d)[T ](\d\d:\d\d(?::\d\d)?)(?:Z| UTC)/g;
+
+/** A sentence of the node, with local times and without token ids. @param {string} text */
+export const forPeople = (text) => text
+  .replace(UTC_TIME, (all, day, time) => (Number.isNaN(Date.parse(`${day}T${time}Z`)) ? all : shortTime(`${day}T${time}Z`)))
+  .replace(/\btoken\/\w+ \(([^()]+)\)/g, '$1');

@@ -3,7 +3,7 @@
 
 import { ask, path } from '../api.js';
 import { address, h, moment } from '../dom.js';
-import { actorName } from './authors.js';
+import { actorName, forPeople } from './authors.js';
 import { isGuard } from './description.js';
 import { badge, hint, poll, refill } from './layout.js';
 /** @import { CheckFinding, FindingList } from '../openapi.js' */
@@ -16,6 +16,7 @@ import { badge, hint, poll, refill } from './layout.js';
  * @property {string} sentence
  * @property {string} [flag]
  * @property {string} [environment]
+ * @property {string} [pending] The key of its pending change.
  * @property {unknown} [note] A line below the sentence.
  * @property {string} [by]
  * @property {string} [at]
@@ -63,12 +64,12 @@ function findingAction(env, { check, flag, pending, experiment }) {
 
 /** @param {Page} page @param {CheckFinding} finding @returns {Concern} */
 function findingConcern(page, finding) {
-  const { check, severity, summary, text, remedy, flag, environment, experiment, by, at, changes = [] } = finding;
+  const { check, severity, summary, text, remedy, flag, environment, experiment, pending, by, at, changes = [] } = finding;
   return {
     label: isGuard(experiment ?? '') ? 'Guard' : CHECKS[check]?.[0] ?? check,
     tone: severity === 'bad' ? 'no' : 'warn',
-    sentence: summary ?? text.replace(`environment ${page.env}: `, ''),
-    flag, environment, by: by && `By ${actorName(by)}`, at,
+    sentence: forPeople(summary ?? text.replace(`environment ${page.env}: `, '')),
+    flag, environment, pending, by: by && `By ${actorName(by)}`, at,
     action: findingAction(environment ?? page.env, finding),
     details: [summary && text, ...changes.map((one) => [`${one.text}: `, h('code', null, one.undo)]), remedy],
   };
@@ -127,7 +128,7 @@ export function concernList(page, flags) {
   function show(concerns, footer) {
     const joined = Map.groupBy(concerns, (one) => (one.flag ? `${one.environment ?? page.env} ${one.flag}` : one));
     // Each label has its own limit, so that many approvals do not hide one rollback.
-    const byLabel = [...Map.groupBy(joined.values(), ([{ label }]) => label).values()];
+    const byLabel = [...Map.groupBy(joined.values(), (own) => (own.find(({ tone }) => tone === 'no') ?? own[0]).label).values()];
     const list = (/** @type {Concern[][]} */ items) => h('ul', null, items.map((own) => itemView(page, own, flags, fold)));
     const rest = byLabel.flatMap((items) => items.slice(OPEN_MAX));
     const next = h('div', null, list(byLabel.flatMap((items) => items.slice(0, OPEN_MAX))), rest.length > 0 && fold('rest', `${rest.length} more`, list(rest)), footer);

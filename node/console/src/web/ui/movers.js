@@ -2,16 +2,17 @@
 // Who gains and who loses by a change, and whom it fails to reach, as the node found them.
 
 import { capitalized, h } from '../dom.js';
+import { forPeople } from './authors.js';
 import { hint, table } from './layout.js';
 /** @import { FlagMovers, MovedGroup, Movers, UnreachedSubjects } from '../openapi.js' */
 
 /** @typedef {(flag: FlagMovers, subjects: UnreachedSubjects) => unknown} MoveButton */
 
-/** Further flags are one click away. */
-const OPEN_MAX = 5;
+/** Further flags are one click away. Losses come first. */
+const OPEN_MAX = 3;
 
 /** The sentence with which a review begins. @param {string} [sentence] */
-export const leadView = (sentence) => sentence !== undefined && h('p', { class: 'lead' }, sentence);
+export const leadView = (sentence) => sentence !== undefined && h('p', { class: 'lead' }, forPeople(sentence));
 
 /** The last column has the examples, if any group has one. @type {<G extends {example: string}>(titles: string[], groups: G[], cells: (group: G) => unknown[]) => HTMLElement} */
 const groupTable = (titles, groups, cells) => (groups.some(({ example }) => example)

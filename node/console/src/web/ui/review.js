@@ -17,7 +17,7 @@ import { subjectFields, testSubject, variantView } from './subject.js';
 /** @import { MoveButton } from './movers.js' */
 /** @import { MenuItem } from './menu.js' */
 
-/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean}} Action */
+/** @typedef {{title: string, label: string, lead?: unknown, about?: unknown, at?: number, body?: unknown, query?: api.Query, fields?: unknown, danger?: boolean, urgent?: boolean, immediate?: boolean, needsTime?: boolean, movesFrom?: number}} Action */
 
 /** The diffs of further objects are one click away. */
 const DIFFS_MAX = 8;
@@ -176,7 +176,8 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
     const flags = await page.store.list('flag');
     // A kill switch asks nothing of clients, and its diff would only repeat its sentence.
     if (plan.urgent) return presented({ ...preview, diffs: [] }, flags);
-    return presented(preview, flags, liveReviewOf(page, closed, request, preview));
+    // A move changes only a time, so there are no reads to count.
+    return presented(preview, flags, !plan.movesFrom && liveReviewOf(page, closed, request, preview));
   };
   const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
   await page.refresh();

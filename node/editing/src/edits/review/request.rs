@@ -15,12 +15,12 @@ use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 use super::Editor;
 use crate::edits::{EditError, effects, variants};
 use crate::live::{LivePlan, PlannedChange};
-use crate::movers::readers;
+use crate::movers::{headline, readers};
 use crate::present::diff;
 use crate::releases::review::Review;
 
 use crate::warnings::{self, ChangeSet, Naming};
-use crate::{bookkeeping, hidden, stored};
+use crate::{bookkeeping, hidden, stored, time};
 
 /// How much a summary has.
 #[derive(Clone, Copy, PartialEq)]
@@ -137,6 +137,14 @@ impl Editor {
             at_ms,
             adapt,
         );
+        self.name_members(preview, [&earlier.state, &own.state], &own.written);
+        let sentence = preview
+            .movers
+            .as_mut()
+            .and_then(|all| all.sentence.as_mut());
+        if let Some(sentence) = sentence.filter(|_| at_ms > self.now_ms) {
+            sentence.insert_str(0, &format!("At {}: ", time::to_the_minute(at_ms)));
+        }
         // A rollout moves subjects between its rule and the default, so the share within either misleads.
         if change.rollout.is_some() {
             preview
@@ -438,6 +446,26 @@ impl Editor {
         });
         let flags = effects::affected(after, changed);
         self.compare(preview, [before, after], flags, self.now_ms, |_, _| ());
+        self.name_members(preview, [before, after], written);
+    }
+
+    fn name_members<'a>(
+        &self,
+        preview: &mut api::Preview,
+        views: [&Machine; 2],
+        written: impl IntoIterator<Item = &'a ObjectId>,
+    ) {
+        let visible = written.into_iter().filter(|one| self.caller.may_see(one)); // I12
+        if let Some((movers, first)) = preview
+            .movers
+            .as_mut()
+            .zip(headline::of_members(views, visible))
+        {
+            movers.sentence = Some(match movers.sentence.take() {
+                Some(effect) => format!("{first} {effect}"),
+                None => first,
+            });
+        }
     }
 
     /// Adds the new state of a pending change and, while it is open, what it will do.

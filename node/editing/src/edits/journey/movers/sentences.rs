@@ -90,7 +90,7 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
         (
             policy(&[], 100.0),
             with(policy(&[], 100.0), "targets", acme),
-            "Takes it from individually targeted users.",
+            "Takes it from acme.",
             true,
         ),
         (
@@ -120,7 +120,12 @@ fn an_edit_of_a_segment_is_no_proof() {
         own(policy(&[(&[in_segment("beta")], 100.0)], 0.0)),
     ]);
     let movers = review(&world, members(json!(["a", "b"])), WORK_MAX);
-    assert!(movers.sentence.unwrap().ends_with("No loss was found."));
+    let sentence = movers.sentence.unwrap();
+    assert!(
+        sentence.starts_with("Adds b to the segment beta. "),
+        "{sentence}"
+    );
+    assert!(sentence.ends_with("No loss was found."));
 }
 
 #[test]
