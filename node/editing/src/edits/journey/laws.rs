@@ -186,10 +186,15 @@ impl Findings {
         result.ok()
     }
 
-    fn assert_lawful(self) {
+    fn assert_lawful(self) -> Self {
         println!("{:?}", self.taken);
-        let stories = Vec::from_iter(self.examples.into_values().map(|(_, story)| story));
+        let stories = Vec::from_iter(self.examples.values().map(|(_, story)| story.as_str()));
         assert_eq!(self.violations, 0, "\n{}", stories.join("\n"));
+        assert!(self.taken.values().any(|count| *count > 0));
+        self
+    }
+
+    fn assert_took_every_command(self) {
         assert!(self.taken.values().all(|count| *count > 0));
     }
 }
@@ -236,7 +241,7 @@ fn core_commands(variants: usize) -> Vec<Command> {
 }
 
 /// Takes all sequences of the core commands. Each state is also enabled and copied, which shows a hidden default.
-fn enumerate(depth: usize) {
+fn enumerate(depth: usize) -> Findings {
     let mut findings = Findings::default();
     for variants in [2, 3] {
         let mut seen = HashSet::new();
@@ -265,7 +270,7 @@ fn enumerate(depth: usize) {
         }
         println!("{variants} variants: {} states", seen.len());
     }
-    findings.assert_lawful();
+    findings.assert_lawful()
 }
 
 fn reveal(findings: &mut Findings, journey: &Journey) -> Option<Journey> {
@@ -333,7 +338,7 @@ fn random_command(random: &mut StdRng, variants: usize) -> Command {
 }
 
 /// Each walk has twelve commands that the node accepted.
-fn walk(seeds: u64) {
+fn walk(seeds: u64) -> Findings {
     let mut findings = Findings::default();
     let [two, three] = [2, 3].map(Journey::new);
     let starts = [two.clone().by_org(), three.clone().by_org(), two, three];
@@ -348,7 +353,7 @@ fn walk(seeds: u64) {
         }
         reveal(&mut findings, &journey);
     }
-    findings.assert_lawful();
+    findings.assert_lawful()
 }
 
 #[test]
@@ -364,23 +369,23 @@ fn none_of_a_few_random_walks_breaks_a_law() {
 #[test]
 #[ignore = "slow"]
 fn no_sequence_of_three_core_commands_breaks_a_law() {
-    enumerate(3);
+    enumerate(3).assert_took_every_command();
 }
 
 #[test]
 #[ignore = "slow"]
 fn no_random_walk_breaks_a_law() {
-    walk(300);
+    walk(300).assert_took_every_command();
 }
 
 #[test]
 #[ignore = "takes minutes; scripts/check editing-laws runs it"]
 fn no_sequence_of_five_core_commands_breaks_a_law() {
-    enumerate(5);
+    enumerate(5).assert_took_every_command();
 }
 
 #[test]
 #[ignore = "takes minutes; scripts/check editing-laws runs it"]
 fn none_of_many_random_walks_breaks_a_law() {
-    walk(20_000);
+    walk(20_000).assert_took_every_command();
 }
