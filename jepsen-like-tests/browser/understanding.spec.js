@@ -157,7 +157,7 @@ test('the incident view undoes a value and cancels a rollout', async ({ page, ui
   expect((await cluster.call('flags/limit')).value.variants).toEqual({ std: 1 });
 });
 
-test('a schedule is moved', async ({ ui, cluster }) => {
+test('a schedule is moved', async ({ page, ui, cluster }) => {
   const { pending } = await cluster.call('environments/staging/flags/checkout:disable?at=2099-01-08T20:00:00Z', {});
   await ui.open(`releases/${pending}`);
   await ui.click('Move');
