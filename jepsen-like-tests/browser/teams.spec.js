@@ -26,6 +26,7 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
     await person.open('flags/+');
     for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Tags', 'web'], ['Remove by', REMOVAL]]) await person.fill(label, text);
     await person.save();
+    await person.open(`flags/${flag}`);
     await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, 'web', new RegExp(`by ${project}-dev@example.com`), REMOVAL]);
     await own.getByRole('switch').click();
     await person.confirm('Turn on');
