@@ -133,7 +133,7 @@ impl serde::Serialize for Evaluation<'_> {
 }
 
 /// Shows the fields that are serialized.
-impl std::fmt::Debug for Evaluation<'_> {
+impl<'a> std::fmt::Debug for Evaluation<'a> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Evaluation")
             .field("value", &self.value())

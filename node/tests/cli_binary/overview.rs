@@ -151,6 +151,9 @@ fn a_command_says_what_it_covers_beside_the_variable() {
     let run =
         |line: &str| crate::support::run(&Vec::from_iter(line.split(' ')), &variables).exits(0);
     run("flag list --mentions u1").complains("this covers only b, which PENNON_ENV names");
+    run("audit --flag shop").complains("this covers only b");
+    node.run("audit --flag shop").exits(2);
+    run("flag history shop").complains("pennon flag history shop --env b");
     let other = "note: this changes a, although PENNON_ENV is b\n";
     for line in [
         "flag create size --type number --variant s=20 --variant l=80",
@@ -255,4 +258,9 @@ fn a_review_has_the_values_of_a_number_and_the_places_of_an_archived_flag() {
     node.run_with("flag disable size -e a --at", &["2999-01-12 08:00 UTC"])
         .exits(0)
         .prints("2999-01-12T08:00:00Z");
+    node.run("flag rollout size high=100 -e b --at +1d")
+        .exits(0);
+    node.run("flag archive size --yes")
+        .exits(0)
+        .complains("(change policy size in b) has no effect while the flag is archived");
 }

@@ -15,6 +15,7 @@ use crate::input::values::past_time;
 use crate::output::differ::print_lines;
 use crate::output::terminal::{Cell, Paint, Terminal, object_name, shown};
 use crate::remote::connection::Asking;
+use crate::remote::scope;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -47,8 +48,8 @@ pub struct AuditCommand {
     #[arg(long, value_name = "KEY")]
     key: Option<String>,
 
-    /// Only changes of this flag, and of the segments and prerequisites that it has now
-    #[arg(long, value_name = "FLAG", requires = "env")]
+    /// Only changes of this flag, and of the segments and prerequisites that it has now; needs --env or its variable
+    #[arg(long, value_name = "FLAG")]
     flag: Option<String>,
 
     /// Only changes after this version, or since this time
@@ -73,8 +74,20 @@ pub struct AuditCommand {
 }
 
 impl AuditCommand {
+    /// A script may rely on the audit of all environments, so only `--flag`, which needs one, reads the variable.
+    fn environment(&self, terminal: &Terminal) -> Result<Option<String>, Failure> {
+        if self.flag.is_none() || self.env.is_some() {
+            return Ok(self.env.clone());
+        }
+        let missing = "--flag needs an environment: pass --env ENV, or set PENNON_ENV";
+        let environment = scope::variable().ok_or_else(|| Failure::usage(missing))?;
+        scope::of_list(terminal, &environment);
+        Ok(Some(environment))
+    }
+
     /// Lists the changes, from the newest.
     pub async fn run(&self, asking: Asking) -> Result<(), Failure> {
+        let env = self.environment(&asking.terminal)?;
         let before = self.before.map(|version| version.to_string());
         let since_version = self
             .since
@@ -86,13 +99,13 @@ impl AuditCommand {
             let time = text.as_deref().map(past_time).transpose();
             time.map_err(|why| Failure::other(format!("{option}: {why}")))
         };
-        let in_words = self.env.is_some() && asking.terminal.is_table();
+        let in_words = env.is_some() && asking.terminal.is_table();
         let list = ops::ListAudit::new()
             .diff(in_words.then_some("lines"))
             .search(self.search.as_deref())
             .actor(self.actor.as_deref())
             .kind(self.kind.as_deref())
-            .environment(self.env.as_deref())
+            .environment(env.as_deref())
             .key(self.key.as_deref())
             .flag(self.flag.as_deref())
             .since_version(since_version)

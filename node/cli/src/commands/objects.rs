@@ -21,6 +21,7 @@ use super::{lists, token, write};
 use crate::failure::Failure;
 use crate::output::terminal::{Paint, pretty, shown};
 use crate::remote::connection::Asking;
+use crate::remote::scope;
 
 pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> {
     match command {
@@ -77,6 +78,7 @@ async fn generic(
         (Kind::Flag, Some(env)) => ObjectName::policy(env, key),
         _ => ObjectName::new(kind.as_str(), env, key),
     };
+    let suggested = scope::variable().unwrap_or("ENV".into());
     let suggest_policy = |text: &str, command: String| {
         if kind == Kind::Flag && env.is_none() && asking.terminal.is_table() {
             asking
@@ -103,7 +105,7 @@ async fn generic(
             get(asking, &place(&args.key)).await?;
             suggest_policy(
                 "To see what it serves",
-                format!("get {} --env ENV", args.key),
+                format!("get {} --env {suggested}", args.key),
             );
             Ok(())
         }
@@ -116,8 +118,8 @@ async fn generic(
         Verb::History { args, limit } => {
             lists::history(asking, &place(&args.key), limit).await?;
             suggest_policy(
-                "To see who enabled or disabled it",
-                format!("history {} --env ENV", args.key),
+                "To see who enabled it, or changed its targeting",
+                format!("history {} --env {suggested}", args.key),
             );
             Ok(())
         }
@@ -126,7 +128,7 @@ async fn generic(
             command.run(asking, &place(&command.key)).await?;
             suggest_policy(
                 "Targeting policies were not changed. To take one back",
-                format!("undo {} --env ENV --to VERSION", command.key),
+                format!("undo {} --env {suggested} --to VERSION", command.key),
             );
             Ok(())
         }

@@ -32,11 +32,24 @@ pub fn of_command(terminal: &Terminal, matches: &ArgMatches) {
     // Every write has this switch, and clap lists a switch even if it is not given.
     let is_write = leaf.ids().any(|id| id == "dry_run");
     match leaf.value_source("env") {
-        Some(ValueSource::EnvVariable) if is_list && terminal.is_table() => terminal.note(shown(
-            &format!("note: this covers only {environment}, which PENNON_ENV names"),
-        )),
+        Some(ValueSource::EnvVariable) if is_list => of_list(terminal, environment),
         Some(ValueSource::CommandLine) if is_write => of_write(terminal, [environment]),
         _ => {}
+    }
+}
+
+/// For the commands that do not take their `--env` from it.
+pub(crate) fn variable() -> Option<String> {
+    std::env::var("PENNON_ENV")
+        .ok()
+        .filter(|name| !name.is_empty())
+}
+
+pub(crate) fn of_list(terminal: &Terminal, environment: &str) {
+    if terminal.is_table() {
+        terminal.note(shown(&format!(
+            "note: this covers only {environment}, which PENNON_ENV names"
+        )));
     }
 }
 
@@ -52,7 +65,7 @@ pub(crate) fn of_review(terminal: &Terminal, preview: &Preview) {
 fn of_write<'a>(terminal: &Terminal, reached: impl IntoIterator<Item = &'a String>) {
     // The command line and the review would say the same.
     static SAID: Once = Once::new();
-    let own = std::env::var("PENNON_ENV").unwrap_or_default();
+    let own = variable().unwrap_or_default();
     let others = reached.into_iter().filter(|name| **name != own).cloned();
     let others = Vec::from_iter(BTreeSet::from_iter(others));
     if terminal.is_table() && !own.is_empty() && !others.is_empty() {

@@ -57,13 +57,14 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
         let switch = match (was_on, is_on) {
             (false, true) => "Turns it on. ",
             (true, false) => "Turns it off. ",
+            (false, false) if new.is_some() && entry.unreached.is_some() => "It stays off. ",
             _ => "",
         };
         if let Some(text) = new_off_value(old.as_ref(), new.as_ref()).filter(|_| was_on && is_on) {
             return (text, false);
         }
         let cause = match entry.unreached {
-            Some(_) => ", because other rules or targets decide first",
+            Some(_) => ": the users that it names keep what they have",
             None => "",
         };
         return (format!("{switch}No change was found{cause}."), false);
@@ -280,13 +281,32 @@ impl Edit<'_> {
     /// Of several subjects whose target changes, some may get the same from a rule. So only a single one is named.
     fn targeted(&self) -> String {
         let [old, new] = &self.policies;
-        let keys = Vec::from_iter(subjects::retargeted(&old.targets, &new.targets).into_keys());
+        let keys = Vec::from_iter(subjects::retargeted(&old.targets, &new.targets));
         match keys[..] {
-            [only] if self.is_policy_only => words::name(only).into_owned(),
+            [(only, target)] if self.is_policy_only => {
+                format!("{}{}", words::name(only), self.proviso(target.is_some()))
+            }
             [_, _, ..] if self.is_policy_only => {
                 format!("up to {} individually targeted users", keys.len())
             }
             _ => "individually targeted users".into(),
+        }
+    }
+
+    /// What else decides for a subject. Pennon does not know their attributes, and without a target the rules apply.
+    fn proviso(&self, is_targeted: bool) -> &'static str {
+        let policy = &self.policies[1];
+        let rules = policy.rules.iter().filter(|rule| !rule.when.is_empty());
+        let conditions = Vec::from_iter(rules.map(|rule| sentence::of(&rule.when)));
+        let mut groups = self.entry.groups.iter();
+        match (
+            is_targeted || conditions.is_empty(),
+            policy.prerequisites.is_empty(),
+        ) {
+            (true, true) => "",
+            (true, false) => " (if the prerequisites are met)",
+            _ if groups.all(|group| conditions.contains(&group.now)) => " (if a rule decides so)",
+            _ => " (unless a rule decides otherwise)",
         }
     }
 

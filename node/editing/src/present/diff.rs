@@ -222,8 +222,9 @@ fn phase(phase: &ExperimentPhase) -> String {
     });
     let state = match (phase.ended_ms, &phase.sums, phase.final_sums()) {
         (None, None, _) => "running",
-        (None, _, None) => "ended, still serving, with provisional results",
-        (None, ..) => "ended, still serving, with final results",
+        // A request to ship looks like this too, because the planner ends the phase only when it applies that.
+        (None, _, None) => "with provisional results",
+        (None, ..) => "with final results",
         (_, None, _) => "ended",
         (_, _, None) => "ended, with provisional results",
         _ => "ended, with final results",

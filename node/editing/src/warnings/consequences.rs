@@ -261,6 +261,13 @@ pub(crate) fn enabled_in_bulk(
     (!names.is_empty()).then(|| Code::TurnsOn.warning(message))
 }
 
+fn archives(before: &Machine, flag: &ObjectId, text: &str) -> bool {
+    // Checked first, so that ordinary writes parse nothing.
+    before.unfinished().next().is_some()
+        && Flag::parse(text).is_ok_and(|new| new.archived)
+        && document::<Flag>(before, flag).is_some_and(|old| !old.archived)
+}
+
 /// What follows from writes, as far as the state before them tells. `own` is the pending change that makes them.
 /// `already_written` is what they wrote, if they are a repeat and `before` has their effect.
 pub(crate) fn foreseen(
@@ -307,6 +314,26 @@ pub(crate) fn foreseen(
                         change.summary()
                     ))
                 }));
+            }
+            (Kind::Flag, Operation::Put(text)) if archives(before, object, text) => {
+                let policies = before
+                    .environments()
+                    .map(|key| ObjectId::policy(key.clone(), object.key()));
+                for policy in policies {
+                    // A running rollout has its own warning.
+                    let waiting = before.pending_on(&policy).filter(|(key, change)| {
+                        change.step == 0
+                            && !change.only_disables()
+                            && own != Some(key)
+                            && is_visible(key)
+                    });
+                    found.extend(waiting.map(|(key, change)| {
+                        warning(format!(
+                            "pending change {key} ({}) has no effect while the flag is archived",
+                            change.summary()
+                        ))
+                    }));
+                }
             }
             (Kind::Policy, Operation::Enable(true)) if own.is_some() => {}
             (Kind::Policy, Operation::Enable(true)) => {

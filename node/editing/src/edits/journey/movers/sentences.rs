@@ -12,6 +12,7 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
     let half = json!({"rollout": {"weights": weights, "salt": "other"}});
     let salted = with(policy(&[], 0.0), "default", half);
     let acme = json!([{"variant": "off", "subjects": ["acme"]}]);
+    let granted = json!([{"variant": "on", "subjects": ["acme"]}]);
     let wider = [clause("country", "in", json!(["DE", "CH"]))];
     for (before, after, sentence, needs_table) in [
         (
@@ -92,6 +93,24 @@ fn an_edit_is_one_sentence_and_has_a_table_only_if_that_adds_something() {
             with(policy(&[], 100.0), "targets", acme),
             "Takes it from acme.",
             true,
+        ),
+        (
+            with(policy(&[(&pro, 100.0)], 0.0), "targets", granted.clone()),
+            policy(&[(&pro, 100.0)], 0.0),
+            "Takes it from acme (unless a rule decides otherwise).",
+            true,
+        ),
+        (
+            with(policy(&[(&de, 0.0)], 100.0), "targets", granted.clone()),
+            policy(&[(&de, 0.0)], 100.0),
+            "Takes it from acme (if a rule decides so).",
+            true,
+        ),
+        (
+            off(policy(&[], 100.0)),
+            off(with(policy(&[], 100.0), "targets", granted)),
+            "It stays off. No change was found: the users that it names keep what they have.",
+            false,
         ),
         (
             policy(&[], 100.0),
