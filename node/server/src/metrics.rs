@@ -219,7 +219,8 @@ impl Metrics {
         );
         page.0.register(
             "pennon_certificate_expiry_timestamp_seconds",
-            "Earliest expiry time in this node's certificate chain, or that of its CA, in Unix seconds",
+            "Earliest expiry time in this node's certificate chain, or that \
+             of its CA, in Unix seconds",
             self.certificates.clone(),
         );
         page.0.register(

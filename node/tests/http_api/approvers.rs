@@ -28,7 +28,10 @@ async fn two_environments(api: &Api) -> Holder<'_> {
 /// Requests a change of both environments for in ten minutes, and returns its path.
 async fn request(author: &Holder<'_>) -> String {
     let changes = ["prod", "staging"].map(|environment| {
-        json!({"op": "put", "kind": "policy", "environment": environment, "key": "a", "value": serving("off")})
+        json!({
+            "op": "put", "kind": "policy", "environment": environment,
+            "key": "a", "value": serving("off")
+        })
     });
     let at = clock().timestamp() + Duration::from_mins(10);
     let path = format!("/v1/changes?approval=request&at={at}");

@@ -362,8 +362,10 @@ impl Core {
             }
             if *unreplicated == Some(true) {
                 warnings.push(Code::SinkUnreplicated.warning(format!(
-                    "the table of sink {name} is not replicated, so each ClickHouse server has only some rows; \
-                     set a new `table`, restart the nodes, and copy the rows as in docs/operations/sinks.md#migrating-a-table"
+                    "the table of sink {name} is not replicated, so each \
+                     ClickHouse server has only some rows; \
+                     set a new `table`, restart the nodes, and copy the rows \
+                     as in docs/operations/sinks.md#migrating-a-table"
                 )));
             }
             if let Some(count) = missing {

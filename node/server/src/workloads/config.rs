@@ -139,13 +139,19 @@ impl WrittenEntry {
                 OWNER_CLAIMS.join(", ")
             ));
         }
-        let checked = self.claims.iter().map(|(name, value)| match claim_text(value) {
-            Some(text) if text.contains('*') => Err(format!(
-                "the claim {name} is compared exactly, so it cannot contain *; use several entries, or another claim"
-            )),
-            Some(text) if !text.is_empty() => Ok((name.clone(), text)),
-            _ => Err(format!("the claim {name} must be one text, number or boolean")),
-        });
+        let checked = self
+            .claims
+            .iter()
+            .map(|(name, value)| match claim_text(value) {
+                Some(text) if text.contains('*') => Err(format!(
+                    "the claim {name} is compared exactly, so it cannot contain \
+                     *; use several entries, or another claim"
+                )),
+                Some(text) if !text.is_empty() => Ok((name.clone(), text)),
+                _ => Err(format!(
+                    "the claim {name} must be one text, number or boolean"
+                )),
+            });
         checked.collect()
     }
 }

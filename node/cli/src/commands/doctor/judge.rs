@@ -332,7 +332,8 @@ fn held_level(cluster: &Cluster) -> Option<Finding> {
         _ => {
             let text = format!("{held} {}, but not on {}", names(&holders), names(&lacking));
             return Some(Finding::new(State::Warning, CHECK, text).todo(
-                "Set it on every member, or replacing a machine can raise the level for good. To keep the release, remove it everywhere.",
+                "Set it on every member, or replacing a machine can raise the \
+                 level for good. To keep the release, remove it everywhere.",
             ));
         }
     };

@@ -14,16 +14,23 @@ pub(super) fn problems(numbers: &Numbers) -> Vec<Finding> {
         let entry = value(labels, "entry").unwrap_or("?");
         let (text, todo) = match value(labels, "problem") {
             Some("file") => (
-                "its workloads file is invalid, so it uses the earlier entries and cannot restart".into(),
+                "its workloads file is invalid, so it uses the earlier \
+                 entries and cannot restart"
+                    .into(),
                 "Its log names the mistake.",
             ),
             Some("token") => (
                 format!("the token of workload {entry} has expired, was revoked or does not exist"),
-                "Remove the entry, or give it the ID of a valid token from pennon token create --id ID --no-secret.",
+                "Remove the entry, or give it the ID of a valid token from \
+                 pennon token create --id ID --no-secret.",
             ),
             _ => (
-                format!("the keys of workload {entry} cannot be refreshed, so a JWT with a new key fails"),
-                "Its log says why. Check the issuer, and the entry's jwks-file, jwks-url and ca-file.",
+                format!(
+                    "the keys of workload {entry} cannot be refreshed, so \
+                     a JWT with a new key fails"
+                ),
+                "Its log says why. Check the issuer, and the entry's \
+                 jwks-file, jwks-url and ca-file.",
             ),
         };
         Finding::new(State::Warning, "workloads", text).todo(todo)

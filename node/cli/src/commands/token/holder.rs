@@ -46,7 +46,10 @@ pub(super) async fn revoke(
     let Some(only) = holders.keys().next() else {
         let text = format!("nobody with the name {name} has a token or a sign-in");
         return Err(Failure::new(Exit::NotFound, text)
-            .hint("Check the name with pennon token list. It keeps the authors and approvers of open changes.")
+            .hint(
+                "Check the name with pennon token list. It keeps the \
+                 authors and approvers of open changes.",
+            )
             .hint(AT_THE_PROVIDER));
     };
     if holders.len() > 1 {

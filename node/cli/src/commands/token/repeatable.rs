@@ -35,7 +35,8 @@ impl KnownToken {
         let Some(id) = TokenId::of(&text).filter(with_secret) else {
             let text = format!("{} does not contain pn_{kind}_ID_SECRET", file.display());
             return Err(Failure::usage(text).hint(format!(
-                "ID has 8 to 64 lowercase letters and digits, and SECRET at least {SECRET_LEN_MIN} random characters."
+                "ID has 8 to 64 lowercase letters and digits, and SECRET at \
+                 least {SECRET_LEN_MIN} random characters."
             )));
         };
         let hash = Some(SecretHash::of(&text));
@@ -86,7 +87,8 @@ impl KnownToken {
             (Ok(old), Ok(new)) if old.is_same(&new) => return Ok(old == new),
             (Ok(old), Ok(new)) if old.hash != new.hash => "another secret",
             (Ok(_), Ok(_)) if stored.value["expires_at"] != value["expires_at"] => {
-                "another expiry time; to repeat the command, give --expires a time instead of a duration"
+                "another expiry time; to repeat the command, give --expires a \
+                 time instead of a duration"
             }
             (Ok(_), Ok(_)) => "other rights",
             // The node says what is wrong with it.
