@@ -63,6 +63,8 @@ api_types! {
         from_files?: bool,
         /// The name of the directory that `pennon sync` applied.
         directory?: String,
+        /// If it restored a backup of this cluster: the version of that backup.
+        backup_version?: u64,
         /// Hashes of the parts in which the applied files have adopted a manual change.
         agreed?: Vec<u32>,
         /// The idempotency key, if one was given.

@@ -81,7 +81,7 @@ operations! {
     /// Applies a list of [`Change`]s atomically, such as [`Preview::changes`].
     PostChanges "postChanges": Write Post "/v1/changes"
         new(; changes: Value as "ChangeSet") -> ChangesWritten {
-            restore: bool, continues: bool, base: Version, agreed: &'a str
+            restore: bool, continues: bool, backup_version: Version, base: Version, agreed: &'a str
         };
     /// Reviews a change set of any size, also for a caller who may not make it.
     ReviewChanges "reviewChanges": Read Post "/v1/changes:review"
@@ -288,7 +288,9 @@ operations! {
         new(member: &str) -> MemberChanged;
     /// Replaces the whole configuration atomically.
     Restore "restore": Write Post "/v1/cluster:restore"
-        new(; objects: RestoreRequest) -> Restored { dry_run: bool, onto: &'a str, force: bool };
+        new(; objects: RestoreRequest) -> Restored {
+            dry_run: bool, onto: &'a str, force: bool, backup_version: Version
+        };
     /// Checks liveness.
     CheckAlive "livez": Read Get "/livez"
         new() -> Alive;

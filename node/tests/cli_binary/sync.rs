@@ -432,6 +432,56 @@ fn a_restored_cluster_continues_the_pipeline() {
 }
 
 #[test]
+fn an_export_that_no_run_has_followed_is_applied_after_a_restore() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&[SYNC, "backup DIR/backup", "flag disable a -e prod"]);
+    pipeline.add_by_hand("manual");
+    pipeline.all(&[
+        "flag create c",
+        "export -f DIR/main",
+        "flag edit b --owner ada",
+        "restore DIR/backup --yes",
+        SYNC,
+    ]);
+    assert_eq!(pipeline.policy("a")["enabled"], false);
+    assert_eq!(pipeline.rules(), ["manual"]);
+    pipeline.all(&["flag get c", "diff -f DIR/main"]);
+}
+
+#[test]
+fn a_restore_keeps_the_manual_changes_between_an_export_and_its_backup() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&[SYNC]);
+    pipeline.add_by_hand("exported");
+    pipeline.all(&["export -f DIR/main"]);
+    pipeline.add_by_hand("kept");
+    pipeline.all(&["backup DIR/backup"]);
+    pipeline.add_by_hand("lost");
+    pipeline.all(&["restore DIR/backup --yes"]);
+    pipeline.run(SYNC).exits(0).prints("restored from a backup");
+    assert_eq!(pipeline.rules(), ["exported", "kept"]);
+}
+
+#[test]
+fn a_dry_run_that_lacks_an_approval_would_cancel_no_request() {
+    let pipeline = Pipeline::new();
+    pipeline.all(&[
+        "env edit prod --require-approval true",
+        "export -f DIR/main",
+        SYNC,
+    ]);
+    pipeline.commit(POLICY, "rules", json!([rule("first")]));
+    pipeline.all(&[&format!("{SYNC} --request-approval")]);
+    pipeline.commit(POLICY, "rules", json!([rule("second")]));
+    let said = pipeline.run("sync -f DIR/main --dry-run").exits(0);
+    assert!(!said.err.contains("would cancel"), "{}", said.err);
+    pipeline
+        .run("sync -f DIR/main --dry-run --request-approval")
+        .complains("would cancel")
+        .complains("replaced by a later sync");
+}
+
+#[test]
 fn records_reach_no_audit_and_no_token_that_cannot_read_their_objects() {
     let pipeline = Pipeline::new();
     pipeline.all(&["env create staging", "export -f DIR/main", SYNC]);

@@ -15,6 +15,7 @@ const AGREED: Field<Vec<u32>> = Field::new("agreed");
 const HOLD: Field<bool> = Field::new("hold");
 const BASE: Field<u64> = Field::new("base");
 const RESTORE: Field<bool> = Field::new("restore");
+const BACKUP: Field<u64> = Field::new("backup");
 const ALERTS: Field<Vec<AlertFiring>> = Field::new("alerts");
 
 /// The characters that end a stated reason.
@@ -140,5 +141,17 @@ impl Origin {
     /// See [`Self::ends_restore`].
     pub fn set_ends_restore(&mut self, is_last: bool) {
         self.set(&RESTORE, &is_last);
+    }
+
+    /// Of a restore from this cluster's own backup: the version of that backup.
+    #[doc(hidden)]
+    pub fn backup_version(&self) -> Option<u64> {
+        BACKUP.read(self.reason.as_deref()?)
+    }
+
+    /// See [`Self::backup_version`].
+    #[doc(hidden)]
+    pub fn set_backup_version(&mut self, version: u64) {
+        self.set(&BACKUP, &version);
     }
 }

@@ -67,6 +67,7 @@ pub struct ChangeSets<'a> {
     sets: Vec<Vec<usize>>,
     /// Each is posted with the write of its object.
     records: Option<&'a RecordChanges>,
+    backup_version: Option<Version>,
 }
 
 impl<'a> ChangeSets<'a> {
@@ -80,6 +81,7 @@ impl<'a> ChangeSets<'a> {
                 sets: vec![(0..writes.len()).collect()],
                 writes,
                 records: None,
+                backup_version: None,
             };
         }
         let depths = [depths(&writes, false), depths(&writes, true)];
@@ -117,12 +119,21 @@ impl<'a> ChangeSets<'a> {
             writes,
             sets,
             records: None,
+            backup_version: None,
         }
     }
 
     pub(crate) fn recording(self, records: &'a RecordChanges) -> Self {
         Self {
             records: Some(records),
+            ..self
+        }
+    }
+
+    /// For a restore from a backup of the same cluster.
+    pub fn of_backup(self, backup_version: Option<Version>) -> Self {
+        Self {
+            backup_version,
             ..self
         }
     }
@@ -170,6 +181,7 @@ impl<'a> ChangeSets<'a> {
             // Only a cluster that takes a base knows that parameter.
             let continues = restores && !is_last && why.base.is_some();
             let post = post.base(why.base).continues(continues.then_some(true));
+            let post = post.backup_version(self.backup_version);
             let sent = why.send(asking, post).await;
             let response = match sent.map_err(|failure| failure.with_places(relocated)) {
                 Ok(response) => response,

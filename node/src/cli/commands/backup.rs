@@ -277,6 +277,8 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     });
     let restore = ops::Restore::of(&Vec::from_iter(wanted)).force(command.force.then_some(true));
     check_quorum(&asking).await?;
+    let backup_version = own_version(&asking, machine).await?;
+    let restore = restore.backup_version(backup_version);
     let is_stranding = strands_clients(&asking, machine).await?;
     let preview = asking.question(restore.clone().dry_run(true)).await?;
     let objects = &preview.objects;
@@ -297,7 +299,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
             .object(object)
             .map(|_| stored::value(machine, object).into()),
     });
-    let sets = ChangeSets::new(writes.collect());
+    let sets = ChangeSets::new(writes.collect()).of_backup(backup_version);
     sets.announce(&asking);
     if command.why.is_dry_run() || objects.is_empty() {
         report(&asking, &preview, true, sets.count())?;
@@ -342,6 +344,13 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     }
     finish(&asking, machine, is_stranding).await?;
     delivery::report(&asking, restored.delivery)
+}
+
+/// The version of a backup, if it is one of this cluster's and every node can record it.
+async fn own_version(asking: &Asking, backup: &Machine) -> Result<Option<Version>, Failure> {
+    let cluster = asking.admin.cluster().await?;
+    let is_own = cluster.cluster_id == backup.cluster().to_string();
+    Ok((is_own && cluster.feature_level >= APPLIED_FILES).then(|| backup.version()))
 }
 
 async fn can_record(asking: &Asking) -> Result<bool, Failure> {

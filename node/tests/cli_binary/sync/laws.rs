@@ -105,14 +105,16 @@ struct Directory {
     released: BTreeMap<ObjectId, Parts>,
     /// An export that no run has applied yet.
     exported: Option<Objects>,
+    /// What a restore has left of the objects whose exported changes it took back. `None` if it deleted one.
+    rewound: BTreeMap<ObjectId, Option<Parts>>,
 }
 
 struct Search<S> {
     system: S,
     random: StdRng,
     directories: BTreeMap<&'static str, Directory>,
-    /// As they were at the backup.
-    backed_up: Option<BTreeMap<&'static str, Directory>>,
+    /// The version of the backup, and the directories as they were then.
+    backed_up: Option<(u64, BTreeMap<&'static str, Directory>)>,
     has_preview: bool,
     flags: usize,
     log: Vec<String>,
@@ -301,14 +303,13 @@ impl<S: System> Search<S> {
                 .files
                 .get(id)
                 .map_or(known, |(version, _)| *version);
-            let base = exported
-                .get(id)
-                .filter(|_| version > known)
-                .or(directory.said.get(id))
-                .or(directory
-                    .released
-                    .get(id)
-                    .filter(|_| cluster.contains_key(id)));
+            let released = directory.released.get(id);
+            let released = released.filter(|_| cluster.contains_key(id));
+            let base = match (exported.get(id), directory.rewound.get(id)) {
+                (Some(_), Some(restored)) if version > known => restored.as_ref(),
+                (Some(exported), None) if version > known => Some(exported),
+                _ => directory.said.get(id).or(released),
+            };
             let is_shared = self
                 .directories
                 .iter()
@@ -430,8 +431,27 @@ impl<S: System> Search<S> {
         })?;
         let directory = self.directories.get_mut(name).unwrap();
         directory.exported = Some(files.clone());
+        directory.rewound.clear();
         directory.files = files;
         Ok(())
+    }
+
+    fn restore(&mut self, backup_version: u64, earlier: BTreeMap<&'static str, Directory>) {
+        let before = self.system.objects();
+        self.system.restore();
+        let after = self.system.objects();
+        self.has_preview = false;
+        for (name, earlier) in earlier {
+            let directory = self.directories.get_mut(name).unwrap();
+            (directory.said, directory.released) = (earlier.said, earlier.released);
+            for (id, (version, _)) in directory.exported.iter().flatten() {
+                let [old, new] = [&before, &after].map(|all| all.get(id).map(|(_, value)| value));
+                if *version > backup_version && old != new {
+                    directory.rewound.insert(id.clone(), new.map(parts));
+                }
+            }
+        }
+        self.log.push("restore".into());
     }
 
     fn step(&mut self) -> Broken {
@@ -463,8 +483,8 @@ impl<S: System> Search<S> {
                     self.export(name)?;
                 }
             }
-            // Law 8 holds once a run has followed an export.
-            _ if has_export => {}
+            // Until a run has followed an export, its base is in the history.
+            17 if has_export => {}
             17 => {
                 self.system.trim_history();
                 self.log.push("trim".into());
@@ -472,18 +492,10 @@ impl<S: System> Search<S> {
             _ => match self.backed_up.take() {
                 None => {
                     self.system.back_up();
-                    self.backed_up = Some(self.directories.clone());
+                    self.backed_up = Some((self.system.version(), self.directories.clone()));
                     self.log.push("backup".into());
                 }
-                Some(earlier) => {
-                    self.system.restore();
-                    self.has_preview = false;
-                    for (name, earlier) in earlier {
-                        let directory = self.directories.get_mut(name).unwrap();
-                        (directory.said, directory.released) = (earlier.said, earlier.released);
-                    }
-                    self.log.push("restore".into());
-                }
+                Some((version, earlier)) => self.restore(version, earlier),
             },
         }
         Ok(())

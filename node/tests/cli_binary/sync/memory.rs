@@ -86,6 +86,7 @@ impl Memory {
             let line = json!({
                 "version": change.version, "previous_version": change.previous, "updated_at": "", "updated_by": "",
                 "from_files": change.origin.from_files(), "directory": change.origin.directory(),
+                "backup_version": change.origin.backup_version(),
                 "before": stored::value(&before, &change.object), "value": stored::value(&self.machine, &change.object),
             });
             self.history
@@ -325,6 +326,7 @@ impl System for Memory {
         ));
         let mut request = Request::new(writes, by_hand());
         request.onto = Some(self.machine.digest());
+        request.origin.set_backup_version(backup.version().get());
         assert!(self.commit(&request));
     }
 }

@@ -59,6 +59,12 @@ impl Past {
             .enumerate()
         {
             let version = line.version.get();
+            if self.applier.is_rewound_by(&line, since) {
+                // The export is newer than the backup, so what it has in addition counts as a committed edit.
+                self.began_as = Some(line.value.unwrap_or_default());
+                self.is_whole = true;
+                return true;
+            }
             // A trimmed line can stand for many applies. If only those follow the export, the files said its whole value.
             let covered = line.previous_version.map_or(0, Version::get)..version;
             if at >= retained && self.applier.has_made(&line) && covered.contains(&since) {

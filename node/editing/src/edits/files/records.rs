@@ -32,6 +32,16 @@ impl Applier {
             }
     }
 
+    /// Whether a change is a restore that took back an export of this version, which no run has applied yet.
+    /// Once one has, the restore takes back the record instead.
+    pub(super) fn is_rewound_by(&self, line: &HistoryLine, exported: u64) -> bool {
+        let backup = line.origin.backup_version;
+        self.directory.is_some()
+            && self.is_exported_since
+            && line.version.get() > exported
+            && backup.is_some_and(|backup| backup < exported)
+    }
+
     /// What to record of a file when these parts stay as the cluster has them. An edit that was left out must still
     /// count as one in the next run, so the record keeps the earlier value there. `None` if that is unknown.
     pub fn applied(&self, file: &Value, kept: &[Kept]) -> Option<Value> {

@@ -13,6 +13,7 @@ use crate::time::moment;
 fn who(change: &HistoryLine) -> String {
     let origin = &change.origin;
     let what = match change.op.as_str() {
+        _ if origin.backup_version.is_some() => "restored from a backup",
         "delete" => "deleted",
         _ => "changed",
     };

@@ -231,6 +231,7 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
         is_override: origin.approval().map(|approval| approval.is_override),
         from_files: origin.from_files(),
         directory: origin.directory(),
+        backup_version: origin.backup_version(),
         agreed: origin.agreed(),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })

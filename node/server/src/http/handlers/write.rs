@@ -185,6 +185,9 @@ pub(super) async fn submit_now(
         request
             .origin
             .set_ends_restore(call.param("continues") != Some("true"));
+        if let Some(version) = call.version("backup_version")? {
+            request.origin.set_backup_version(version.get());
+        }
     } else if let Some(name) = AppliedFile::directory_of(&written) {
         request.origin.set_directory(name);
     }

@@ -465,6 +465,12 @@ pub(super) const AS_OF: &[Param] = &[param(
     "Use the configuration and the clock of this time: RFC 3339 or Unix milliseconds.",
 )];
 
+const BACKUP_VERSION: Param = param(
+    "backup_version",
+    ParamKind::Version,
+    "For a restore from a backup of this cluster: its version. `pennon sync` then applies later exports again.",
+);
+
 pub(super) const CHANGES: &[Param] = &[
     param(
         "restore",
@@ -476,6 +482,7 @@ pub(super) const CHANGES: &[Param] = &[
         BOOLEAN,
         "With `restore`: more change sets of this restore follow.",
     ),
+    BACKUP_VERSION,
     param(
         "base",
         ParamKind::Version,
@@ -490,6 +497,7 @@ pub(super) const CHANGES: &[Param] = &[
 
 pub(super) const RESTORE: &[Param] = &[
     param("force", BOOLEAN, "Skip only held flags."),
+    BACKUP_VERSION,
     param(
         "dry_run",
         ParamKind::Word(&["true", "false"]),
