@@ -10,10 +10,19 @@ use crate::support::{Process, Single, eventually};
 
 /// Reads the flag of `Single::with_flag` for a German and a French subject, until the result is dropped.
 fn traffic(node: &Single) -> mpsc::Sender<()> {
+    traffic_with(node, None)
+}
+
+fn traffic_with(node: &Single, token: Option<&str>) -> mpsc::Sender<()> {
     let (running, stopped) = mpsc::channel();
-    let builder = Client::builder([&node.url])
+    let mut builder = Client::builder([&node.url])
         .environment("prod")
         .service("shop");
+    let mut review = "rule remove web/new:ui 1 -e prod --dry-run --live 1s -o json".to_owned();
+    if let Some(token) = token {
+        builder = builder.token(token);
+        review += &format!(" --token {token}");
+    }
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = runtime.block_on(builder.connect()).unwrap();
@@ -25,9 +34,7 @@ fn traffic(node: &Single) -> mpsc::Sender<()> {
         }
     });
     eventually("counts", || {
-        let said = node
-            .run("rule remove web/new:ui 1 -e prod --dry-run --live 1s -o json")
-            .exits(0);
+        let said = node.run(&review).exits(0);
         said.json()["live"]["environments"][0]["flags"][0]["services"][0]["moved_percent"].as_f64()
     });
     running
@@ -231,4 +238,44 @@ fn a_request_is_judged_and_does_not_pass_once_it_has_ended() {
     gate().complains("of its reads moved");
     node.run(&format!("pending cancel {id}")).exits(0);
     gate().complains("is cancelled");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_gate_of_an_editors_sync_judges_its_request() {
+    let node = Single::with_flag();
+    let directory = tempfile::tempdir().unwrap();
+    let files = directory.path().to_str().unwrap();
+    let token = |line: &str| {
+        let created = node.run(&format!("token create {line} -o json")).exits(0);
+        created.json()["token"].as_str().unwrap().to_owned()
+    };
+    node.run("env edit prod --require-approval true").exits(0);
+    node.run(&format!("export -f {files} --name shop")).exits(0);
+    node.run(&format!("sync -f {files} --yes")).exits(0);
+    let admin = token("--kind admin");
+    let editor = token(&format!("--kind writer -e prod --token {admin}"));
+    let _traffic = traffic_with(&node, Some(&admin));
+    let mut policies = std::fs::read_dir(format!("{files}/environments/prod/policies")).unwrap();
+    let path = policies.next().unwrap().unwrap().path();
+    let text = std::fs::read_to_string(&path).unwrap();
+    std::fs::write(path, text.replace("DE", "CH")).unwrap();
+    let sync = |options| {
+        node.run(&format!(
+            "sync -f {files} --token {editor} --request-approval --evidence --live 9s {options}"
+        ))
+    };
+    let open = || {
+        let listed = node.run(&format!("pending list --token {admin} -o json"));
+        listed.exits(0).json()["items"].as_array().unwrap().len()
+    };
+    sync("--max-moved 5% --dry-run --markdown")
+        .exits(0)
+        .prints("the gate passes without the reads of web/new:ui in prod");
+    sync("--max-moved 5% --yes")
+        .exits(7)
+        .complains("is cancelled");
+    assert_eq!(open(), 0);
+    sync("--max-moved 100% --yes").exits(0);
+    assert_eq!(open(), 1);
 }

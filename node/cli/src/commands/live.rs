@@ -196,7 +196,10 @@ impl LiveArgs {
     }
 
     /// A pass must not read as if it covered the whole change.
-    fn note_unjudged(&self, asking: &Asking, review: &LiveReview) {
+    pub(crate) fn unjudged(&self, review: &LiveReview) -> Vec<String> {
+        if !self.is_gate() {
+            return Vec::new();
+        }
         let named = |is_meant: &dyn Fn(&LiveEnvironment, &LiveFlag) -> bool| {
             let names = review.environments.iter().flat_map(|environment| {
                 let flags = environment
@@ -212,15 +215,12 @@ impl LiveArgs {
             named(&|environment, flag| {
                 flag.unjudged.is_some() || environment.state == "unavailable"
             })
-            .map(|flags| format!("note: the gate passes without the reads of {flags}")),
+            .map(|flags| format!("the gate passes without the reads of {flags}")),
             named(&|_, flag| flag.starts_at.is_some() && !self.include_future).map(|flags| {
-                format!("note: the gate judges the later start of {flags} only with {option}")
+                format!("the gate judges the later start of {flags} only with {option}")
             }),
         ];
-        notes
-            .iter()
-            .flatten()
-            .for_each(|note| asking.terminal.note(shown(note)));
+        notes.into_iter().flatten().collect()
     }
 
     async fn run(
@@ -294,8 +294,8 @@ impl LiveArgs {
                     quiet.join(", ")
                 )));
             }
-            if gate.is_some() {
-                self.note_unjudged(asking, &review);
+            for text in self.unjudged(&review) {
+                asking.terminal.note(shown(&format!("note: {text}")));
             }
             return Ok(Some(review));
         }

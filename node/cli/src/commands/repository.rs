@@ -26,7 +26,7 @@ mod yaml;
 use std::path::PathBuf;
 
 use clap::Args;
-use pennon_client::api::Preview;
+use pennon_client::api::{LiveReview, Preview};
 use pennon_evaluator::Code;
 
 use self::export::export_to;
@@ -174,7 +174,7 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
     let plan = plan(&asking, &command.scope, false, command.markdown).await?;
     if command.markdown {
-        print_markdown(&asking, &plan, None).await?;
+        print_markdown(&asking, &plan, &LiveArgs::default(), None).await?;
     } else if asking.terminal.is_table() {
         plan.show(&asking)?;
         show_movers(&asking, &plan).await;
@@ -250,6 +250,7 @@ fn without_review<T>(
 async fn print_markdown(
     asking: &Asking,
     plan: &Plan,
+    gate: &LiveArgs,
     failure: Option<&Failure>,
 ) -> Result<(), Failure> {
     let (mut review, refusal) = match plan.change_sets().preview(asking, true).await {
@@ -258,9 +259,13 @@ async fn print_markdown(
     };
     // The job that merges has its own token.
     review.warnings.retain(|one| !one.is(Code::Forbidden));
+    let live: Option<LiveReview> = result_field("live");
+    let passed = live.as_ref().filter(|_| failure.is_none());
+    let unjudged = passed.map_or_else(Vec::new, |live| gate.unjudged(live));
     asking.terminal.line(plan.markdown(
         &review,
-        result_field("live").as_ref(),
+        live.as_ref(),
+        unjudged,
         failure.or(refusal.as_ref()),
     ))
 }
@@ -314,7 +319,7 @@ async fn run(
         None => apply::write(asking, plan, options).await,
     };
     if options.markdown {
-        print_markdown(asking, plan, written.as_ref().err()).await?;
+        print_markdown(asking, plan, &options.live, written.as_ref().err()).await?;
     }
     // In JSON the plan comes last, because it lists the cancellations.
     if !is_table && writes_nothing {

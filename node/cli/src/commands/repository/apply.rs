@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_client::api::{PendingWritten, ops};
+use pennon_client::api::{LiveReview, PendingWritten, ops};
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{is_enabled, with_enabled};
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -16,11 +16,11 @@ use super::plan::{Difference, Plan};
 use super::{SETTLE, records};
 use crate::commands::change_sets::{ChangeSets, Posted, RecordChanges, Write};
 use crate::commands::live::LiveArgs;
-use crate::commands::write::consent::Question;
+use crate::commands::write::consent::{Question, lacks_approval};
 use crate::commands::write::{DRY_RUN, WriteArgs};
 use crate::commands::{delivery, pending};
 use crate::failure::{Exit, Failure};
-use crate::output::terminal::{SHOWN_MAX, shown, some_of};
+use crate::output::terminal::{SHOWN_MAX, result_field, shown, some_of};
 use crate::output::warnings;
 use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
@@ -186,6 +186,12 @@ async fn write_all(
     // Nothing waits any longer, whatever fails from here on.
     disables.written = None;
 
+    // `apply` keeps the exit codes that it was released with.
+    if let Some(request) = posted.as_ref().and_then(|one| one.pending.as_ref())
+        && plan.directory.is_some()
+    {
+        judge_request(asking, live, &request.pending).await?;
+    }
     if !why.is_deferred() {
         replace_requests(asking, plan, why).await?;
     }
@@ -194,6 +200,29 @@ async fn write_all(
     match posted.filter(|_| !is_empty) {
         Some(posted) => report(asking, plan, posted).await,
         None => Ok(()),
+    }
+}
+
+/// Where approval is required, an editor gets live counts only for a stored request. So the gate runs again on that.
+async fn judge_request(asking: &Asking, live: &LiveArgs, key: &str) -> Result<(), Failure> {
+    let review: Option<LiveReview> = result_field("live");
+    let mut environments = review.iter().flat_map(|review| &review.environments);
+    if !live.is_gate() || !environments.any(|one| one.state == "unavailable") {
+        return Ok(());
+    }
+    asking
+        .terminal
+        .note(shown(&format!("the gate now judges request {key}")));
+    match live.of_pending(asking, key, false).await {
+        Ok(()) => Ok(()),
+        Err(failure) if failure.exit() == Exit::CheckFailed => {
+            let cancel = ops::CancelPending::new(key).reason("it does not pass --max-moved");
+            asking.call(cancel).await?;
+            Err(failure.hint(format!("Request {key} is cancelled.")))
+        }
+        Err(failure) => Err(failure.hint(format!(
+            "Request {key} is pending, but the gate has not judged it. Run the command again."
+        ))),
     }
 }
 
@@ -353,6 +382,15 @@ async fn replace_requests(
     if open.is_empty() {
         return Ok(None);
     }
+    // The real run would be refused before it cancels anything.
+    if why.is_dry_run() && lacks_approval(why, &plan.change_sets().preview(asking, true).await?) {
+        return Ok(None);
+    }
+    let command = if plan.directory.is_some() {
+        "sync"
+    } else {
+        "apply"
+    };
     let differences = BTreeMap::from_iter(plan.differences.iter().map(|one| (&one.object, one)));
     let holder = asking.call(ops::GetSession::new()).await?.into_inner().id;
     let mut identical = None;
@@ -399,9 +437,9 @@ async fn replace_requests(
             continue;
         }
         let reason = match is_replaced {
-            true if !why.is_deferred() => "a later apply made its changes at once",
-            true => "replaced by a later apply",
-            false => "the files no longer have this change",
+            true if !why.is_deferred() => format!("a later {command} made its changes at once"),
+            true => format!("replaced by a later {command}"),
+            false => "the files no longer have this change".into(),
         };
         let what = format!("{} ({})", object.key, change.summary());
         // Someone else may have deferred it on purpose, from other files.
@@ -419,7 +457,7 @@ async fn replace_requests(
             (true, true) => format!("this would cancel {what}: {reason}"),
             (true, false) => {
                 asking
-                    .call(ops::CancelPending::new(&object.key).reason(reason))
+                    .call(ops::CancelPending::new(&object.key).reason(reason.as_str()))
                     .await?;
                 format!("cancelled {what}: {reason}")
             }

@@ -22,6 +22,7 @@ impl Plan {
         &self,
         review: &Preview,
         live: Option<&LiveReview>,
+        unjudged: Vec<String>,
         failure: Option<&Failure>,
     ) -> String {
         let mut heading = format!("## Pennon: {}", self.totals());
@@ -53,6 +54,7 @@ impl Plan {
             .filter(|one| one.pointer.is_empty())
             .map(describe);
         document.list("Warnings", general.chain(own));
+        document.list("Not judged by --max-moved", unjudged.into_iter());
         if let Some(review) = live {
             document.preformatted("Live traffic", &live::lines(review, false));
         }
