@@ -122,6 +122,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::attempts::{Limits, Pool, RawAnswer, Repeat};
+use self::call::Accepted;
 use crate::api::{Effect, Operation, ops};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
@@ -438,8 +439,7 @@ impl Admin {
         };
         let body = body.map(|body| body.to_string().into());
         let outgoing = self.outgoing(method, path, headers, body)?;
-        self.exchange(outgoing, effect, |raw| Ok(self.answer(raw)))
-            .await
+        Ok(self.answer(self.exchange(outgoing, effect).await?.raw))
     }
 
     /// Posts bytes once, with exactly these headers, and returns whatever a node answers. The timeout bounds silence.
@@ -473,12 +473,7 @@ impl Admin {
         Ok((raw.status, raw.headers, raw.body))
     }
 
-    async fn exchange<T>(
-        &self,
-        mut outgoing: Outgoing,
-        effect: Effect,
-        read: impl FnOnce(RawAnswer) -> Result<T, Error>,
-    ) -> Result<T, Error> {
+    async fn exchange(&self, mut outgoing: Outgoing, effect: Effect) -> Result<Accepted, Error> {
         let remembered = matches!(effect, Effect::Write | Effect::Action);
         let keyed = outgoing.headers.contains_key(HEADER_IDEMPOTENCY_KEY);
         if remembered && !keyed {
@@ -505,17 +500,11 @@ impl Admin {
             }
             result => result,
         };
-        let result = result.and_then(|raw| self.accepted(raw)).and_then(|raw| {
-            read(raw).map_err(|error| match repeat {
-                Repeat::Safe => error,
-                // I9: something was answered that is no refusal.
-                Repeat::Keyed | Repeat::Never => error.into_outcome_unknown(),
-            })
-        });
-        result.map_err(|error| match key {
-            Some(key) => error.for_write(key),
-            None => error,
-        })
+        match (result.and_then(|raw| self.accepted(raw)), key) {
+            (Ok(raw), key) => Ok(Accepted::new(raw, repeat, key)),
+            (Err(error), Some(key)) => Err(error.for_write(key)),
+            (Err(error), None) => Err(error),
+        }
     }
 
     /// A node has a part of the time, in case it is one that hangs. Where it did not see the end of what a write

@@ -10,6 +10,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::Instant;
 
+use super::attempts::{RawAnswer, Repeat};
 use super::{Admin, unexpected};
 use crate::api::{Effect, Operation, PendingWritten, Request};
 use crate::error::Error;
@@ -71,6 +72,35 @@ impl<T> Deref for Response<T> {
     }
 }
 
+/// A response that is no refusal, with what an error about its body must say.
+pub(super) struct Accepted {
+    pub(super) raw: RawAnswer,
+    repeat: Repeat,
+    idempotency_key: Option<String>,
+}
+
+impl Accepted {
+    pub(super) fn new(raw: RawAnswer, repeat: Repeat, idempotency_key: Option<&str>) -> Self {
+        Self {
+            raw,
+            repeat,
+            idempotency_key: idempotency_key.map(String::from),
+        }
+    }
+
+    fn unreadable(&self, error: Error) -> Error {
+        let error = match self.repeat {
+            Repeat::Safe => error,
+            // The write may have been applied, because the node did not refuse it. (I9)
+            Repeat::Keyed | Repeat::Never => error.into_outcome_unknown(),
+        };
+        match &self.idempotency_key {
+            Some(key) => error.for_write(key),
+            None => error,
+        }
+    }
+}
+
 impl Admin {
     /// Sends any operation of [`api::ops`](crate::api::ops), which has an example.
     ///
@@ -109,6 +139,17 @@ impl Admin {
         &self,
         request: &Request,
     ) -> Result<Response<T>, Error> {
+        let accepted = self.send_untyped(request).await?;
+        let typed = self.read(&accepted.raw);
+        Ok(Response {
+            typed: typed.map_err(|error| accepted.unreadable(error))?,
+            bytes: accepted.raw.body,
+            status: accepted.raw.status,
+        })
+    }
+
+    /// Not generic, so that it is compiled once instead of for each type of response.
+    async fn send_untyped(&self, request: &Request) -> Result<Accepted, Error> {
         let effect = request.spec.effect;
         let mut target = request.target();
         if let (Some(ack), Effect::Write) = (self.ack, effect) {
@@ -123,14 +164,7 @@ impl Admin {
         loop {
             let method = request.spec.method.into();
             let outgoing = self.outgoing(method, &target, headers.clone(), request.body.clone())?;
-            let sent = self.exchange(outgoing, effect, |raw| {
-                Ok(Response {
-                    typed: self.read(&raw)?,
-                    bytes: raw.body,
-                    status: raw.status,
-                })
-            });
-            match sent.await {
+            match self.exchange(outgoing, effect).await {
                 // A 429 after an attempt that may have arrived is an unknown outcome, and a new key would write twice. (I9)
                 Err(error)
                     if self.retries_rate_limits

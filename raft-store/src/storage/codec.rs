@@ -63,16 +63,25 @@ pub fn encode<T: Serialize>(format: u8, value: &T) -> Result<Bytes, Unreadable> 
     let body_len = bincode_options(BODY_LEN_MAX)
         .serialized_size(value)
         .map_err(|_| Unreadable::Body)? as usize;
+    let mut out = header(format, body_len);
+    bincode_options(BODY_LEN_MAX)
+        .serialize_into(&mut out, value)
+        .map_err(|_| Unreadable::Body)?;
+    Ok(with_checksum(out))
+}
+
+fn header(format: u8, body_len: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(HEADER_LEN + body_len);
     out.push(format);
     out.extend_from_slice(&(body_len as u32).to_le_bytes());
     out.extend_from_slice(&[0; 4]);
-    bincode_options(BODY_LEN_MAX)
-        .serialize_into(&mut out, value)
-        .map_err(|_| Unreadable::Body)?;
+    out
+}
+
+fn with_checksum(mut out: Vec<u8>) -> Bytes {
     let crc = crc32fast::hash(&out[HEADER_LEN..]);
     out[5..9].copy_from_slice(&crc.to_le_bytes());
-    Ok(Bytes::from(out))
+    Bytes::from(out)
 }
 
 /// Unwraps a value of exactly this format.
@@ -116,6 +125,14 @@ pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(
     format: u8,
     bytes: &'a [u8],
 ) -> Result<T, Unreadable> {
+    let body = checked_body(format, bytes)?;
+    bincode_options(body.len())
+        .deserialize(body)
+        .map_err(|_| Unreadable::Body)
+}
+
+/// Not generic, so that it is compiled once instead of for each stored type.
+fn checked_body(format: u8, bytes: &[u8]) -> Result<&[u8], Unreadable> {
     let Some((header, body)) = bytes.split_at_checked(HEADER_LEN) else {
         return Err(Unreadable::CutOff {
             found: bytes.len(),
@@ -139,9 +156,7 @@ pub(crate) fn decode_borrowed<'a, T: Deserialize<'a>>(
     if crc32fast::hash(body) != crc {
         return Err(Unreadable::Crc);
     }
-    bincode_options(body.len())
-        .deserialize(body)
-        .map_err(|_| Unreadable::Body)
+    Ok(body)
 }
 
 #[cfg(test)]
