@@ -163,6 +163,14 @@ const TARGETS: &[Target] = &[
         cases: 0,
     },
     Target {
+        name: "applied_file",
+        form: Form::Bytes(0),
+        run: values::applied_file,
+        seeds: values::applied_files,
+        answers: &[],
+        cases: 0,
+    },
+    Target {
         name: "value_schema",
         form: Form::Json,
         run: values::value_schema,

@@ -4,14 +4,14 @@ use std::fmt::Debug;
 use std::sync::LazyLock;
 
 use pennon_raft_store::codec;
-use pennon_raft_store::command::{Command, ObjectId, Verdict};
+use pennon_raft_store::command::{Command, Kind, ObjectId, Verdict};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
 use pennon_raft_store::plan::{ChangeRequest, Draft, Planned};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::{
-    AlertRecord, Erasure, ExperimentConfig, KillSwitch, PauseRecord, Predecessor, StoredValue,
-    Watermark,
+    AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange,
+    Predecessor, StoredValue, Watermark,
 };
 use serde::Serialize;
 
@@ -29,6 +29,7 @@ pub(crate) fn stored_value(bytes: &[u8], seen: &mut Seen) {
     round_trip::<KillSwitch>(&json, seen);
     round_trip::<PauseRecord>(&json, seen);
     round_trip::<Predecessor>(&json, seen);
+    round_trip::<PendingChange>(&json, seen);
 }
 
 fn round_trip<T: StoredValue + Serialize + PartialEq + Debug>(json: &str, seen: &mut Seen) {
@@ -50,8 +51,46 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
         r#"{"pauses":[{"since_ms":1,"until_ms":2,"cause":"off"},{"since_ms":3,"cause":"off"}]}"#,
         r#"{"version":7,"replaced":true,"peers":["n1:7850"]}"#,
         r#"{"version":7,"replaced":true,"lost_kill_switches":[{"environment":"e","flag":"f","record":"","hold":true,"reported_at":9}]}"#,
+        r#"{"state":"active","needs_approval":true,"from_files":true,"directory":"shop","keeps_attribute":true,
+            "writes":[{"kind":"policy","environment":"e","key":"f","op":"put","value":{"enabled":true},"only_targets":true}],
+            "applied_files":[{"kind":"applied-file","key":"shop policy e f","op":"put","value":{"exported_version":3}}]}"#,
     ];
     accepted(&seeds, stored_value, "value")
+}
+
+/// The first line is the key of a record, and the rest its value. Both read the same after they were stored.
+pub(crate) fn applied_file(bytes: &[u8], seen: &mut Seen) {
+    let text = String::from_utf8_lossy(bytes);
+    let (key, json) = text.split_once('\n').unwrap_or((&text, ""));
+    let Ok(id) = ObjectId::of_kind(Kind::AppliedFile, None, key) else {
+        return seen.note("invalid key");
+    };
+    let (directory, object) = AppliedFile::subject(&id).unwrap();
+    assert_eq!(AppliedFile::id(directory, &object), id);
+    let Ok(record) = READING_JSON.bounds_reading(json.len(), || AppliedFile::parse(json)) else {
+        return seen.note("invalid value");
+    };
+    seen.note("record");
+    let stored = record.to_text();
+    assert_eq!(AppliedFile::parse(&stored).unwrap().to_text(), stored);
+}
+
+pub(crate) fn applied_files() -> Vec<Vec<u8>> {
+    let seeds = [
+        ("- flag f", r#"{"is_removed":true}"#),
+        ("shop segment e s", r#"{"is_released":true,"value":{}}"#),
+        ("shop environment e", r#"{"object_version":4}"#),
+        (
+            "shop policy e f",
+            r#"{"cluster":"1","exported_version":3,"value":{"enabled":true}}"#,
+        ),
+    ];
+    let seeds = seeds.map(|(key, value)| format!("{key}\n{value}"));
+    accepted(
+        &seeds.each_ref().map(String::as_str),
+        applied_file,
+        "record",
+    )
 }
 
 fn accepted(seeds: &[&str], target: fn(&[u8], &mut Seen), answer: &str) -> Vec<Vec<u8>> {

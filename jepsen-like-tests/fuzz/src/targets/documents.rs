@@ -138,6 +138,7 @@ pub(crate) fn environment_texts() -> Vec<Vec<u8>> {
         whole,
         json!({}),
         json!({"staleness_bound_ms": 600_000}),
+        json!({"preview": true}),
     ])
 }
 

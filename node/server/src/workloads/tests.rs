@@ -191,6 +191,21 @@ async fn a_refusal_says_which_check_failed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_jwt_that_is_cut_or_changed_at_any_byte_is_refused() {
+    let (_machine, signer, workloads) = one_cluster().await;
+    let jwt = signer.sign(json!({}));
+    assert_eq!(outcome(&workloads, &jwt).await, "shoptoken");
+    for at in 0..jwt.len() {
+        let (before, after) = (&jwt[..at], &jwt[at + 1..]);
+        let changed = ["A", "_", ".", "é"].map(|text| format!("{before}{text}{after}"));
+        for damaged in changed.iter().map(String::as_str).chain([before]) {
+            let is_accepted = outcome(&workloads, damaged).await == "shoptoken";
+            assert_eq!(is_accepted, damaged == jwt, "{damaged}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_verdict_ends_with_its_jwt() {
     let (_machine, signer, workloads) = one_cluster().await;
     let jwt = signer.sign(json!({}));
