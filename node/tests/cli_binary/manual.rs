@@ -205,7 +205,11 @@ impl Page {
         if std::env::var_os("PENNON_FREEZE").is_some() {
             return std::fs::write(docs().join(name), actual).unwrap();
         }
-        assert!(actual == self.text, "{name} should be:\n{actual}");
+        assert!(
+            actual == self.text,
+            "docs/{name} differs from the real output:\n{}\nTo update it, run this test with PENNON_FREEZE=1.",
+            similar::TextDiff::from_lines(&self.text, &actual).unified_diff()
+        );
     }
 }
 
