@@ -8,7 +8,8 @@ use pennon_cli::input::values::AttributeArgs;
 use pennon_server::settings::Additional;
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
-const REGENERATE: &str = "PENNON_FREEZE=1 cargo test --lib -p pennon-node -p pennon-shared-build cli::reference";
+const REGENERATE: &str =
+    "PENNON_FREEZE=1 cargo test --lib -p pennon-node -p pennon-shared-build cli::reference";
 
 const INTRODUCTION: &str = "\
 The options of [`pennon serve`](#pennon-serve) are the [node settings](settings.md).
