@@ -85,6 +85,8 @@ class TestAlerts:
         texts = [rule["expr"] for rule in RULES] + [d.read_text() for d in documents]
         # No relay runs here; test_relay.py checks its metric.
         names = metrics_in(" ".join(texts)) - {"pennon_relay_info"}
+        # It has a series only for a broken workload. The CLI's tests read that through `doctor`.
+        names.remove("pennon_workload_problem")
         # The documents name a histogram without the suffixes of its series.
         queries = {f"{name} or {name}_bucket" for name in names} | {
             expression.replace("$job", "pennon").replace("$__rate_interval", "1m")
