@@ -50,7 +50,9 @@ pub(crate) struct Node {
     piece: usize,
     /// Requests that were no receipts.
     asked: Arc<AtomicUsize>,
-    /// Told when there is a second one: the first answer is over.
+    /// How many of them get the bytes.
+    answers: usize,
+    /// Told when there is one more.
     again: Arc<Notify>,
 }
 
@@ -61,11 +63,17 @@ impl Node {
             bytes: Arc::new(bytes),
             piece: piece.max(1),
             asked: Arc::default(),
+            answers: 1,
             again: Arc::default(),
         }
     }
 
-    /// Waits until the first answer is over and another one is asked for.
+    /// The same, but it also answers the second request.
+    pub(crate) fn twice(self) -> Node {
+        Node { answers: 2, ..self }
+    }
+
+    /// Waits until the last answer is over and another one is asked for.
     pub(crate) async fn left(&self) {
         self.again.notified().await;
     }
@@ -86,7 +94,7 @@ impl Node {
         // The client says what it has applied, whenever it likes.
         if holds(&request, b"/receipts HTTP/1.1\r\n") {
             server.write_all(RECEIVED).await?;
-        } else if self.asked.fetch_add(1, Ordering::Relaxed) > 0 {
+        } else if self.asked.fetch_add(1, Ordering::Relaxed) >= self.answers {
             self.again.notify_one();
             return std::future::pending().await;
         } else {

@@ -25,7 +25,8 @@ pub(crate) fn stream(input: &[u8], seen: &mut Seen) {
         bytes = [head().as_bytes(), &bytes].concat();
     }
     let len = bytes.len();
-    let node = Node::new(bytes, 1 + usize::from(*piece) * 4);
+    // If a proxy refuses the upgrade, the client asks again without one, and only that can fail.
+    let node = Node::new(bytes, 1 + usize::from(*piece) * 4).twice();
     USING_PATTERNS.bounds(len, || runtime().block_on(follow(node, seen)));
 }
 
