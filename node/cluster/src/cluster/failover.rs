@@ -1,7 +1,7 @@
 //! The voters replace a leader that does not serve them (I16).
 //!
 //! Raft replaces only a leader that has fallen silent. Each voter therefore also watches for a leader whose process has
-//! ended, or that sends heartbeats and [does no work](service). If a majority of all voters finds either, one of them
+//! ended, or that sends heartbeats and does no work (see `service`). If a majority of all voters finds either, one of them
 //! starts an election as if the leader had handed over.
 //!
 //! Safety does not depend on any of this. It is an ordinary election, and reads use no lease (I1).

@@ -51,7 +51,7 @@ fn clause(clause: &Clause) -> String {
     text
 }
 
-/// Reads a clause as [`of`] writes it, and returns its values separated by commas. `None` if it has no such verb.
+/// Reads a clause as `of` writes it, and returns its values separated by commas. `None` if it has no such verb.
 pub fn read(text: &str) -> Option<Result<(Clause, String), &'static str>> {
     let text = text.trim();
     let (attribute, rest) = match text.strip_prefix("the subject ") {

@@ -208,7 +208,7 @@ impl Editor {
 
     /// The live reviews of a request, or of the start of the pending change that it creates. Fails as the request would.
     ///
-    /// The warnings quote the kill switches that it lifts. For `counts_future`, see [`PlannedChange`].
+    /// The warnings quote the kill switches that it lifts. For `counts_future`, see `PlannedChange`.
     pub fn live(
         &self,
         request: Request,
