@@ -91,7 +91,17 @@ async fn nodes_reach_each_other_and_are_reached_through_the_proxies_alone() {
     }
     world.between_nodes(Mode::Pass);
     world.is_whole().await;
-    assert_eq!(world.write(1, "after", "60s").await, 200);
+    // The held messages can still start an election, which leaves the outcome of a write unknown.
+    until("a write that is acknowledged", DEADLINE, async || {
+        match world.write(1, "after", "60s").await {
+            // 412: an earlier attempt was applied.
+            200 | 412 => Ok(()),
+            504 => Err("its outcome is unknown".to_owned()),
+            status => panic!("{status}"),
+        }
+    })
+    .await
+    .unwrap();
     for from in world.fleet.members() {
         let others = world.fleet.members().iter();
         for to in others.filter(|to| to.name != from.name) {
