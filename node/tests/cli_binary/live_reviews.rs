@@ -259,7 +259,7 @@ fn the_gate_of_an_editors_sync_judges_its_request() {
     let mut policies = std::fs::read_dir(format!("{files}/environments/prod/policies")).unwrap();
     let path = policies.next().unwrap().unwrap().path();
     let text = std::fs::read_to_string(&path).unwrap();
-    std::fs::write(path, text.replace("DE", "CH")).unwrap();
+    std::fs::write(&path, text.replace("DE", "CH")).unwrap();
     let sync = |options| {
         node.run(&format!(
             "sync -f {files} --token {editor} --request-approval --evidence --live 9s {options}"
@@ -277,5 +277,16 @@ fn the_gate_of_an_editors_sync_judges_its_request() {
         .complains("is cancelled");
     assert_eq!(open(), 0);
     sync("--max-moved 100% --yes").exits(0);
+    assert_eq!(open(), 1);
+
+    // A refusal leaves the earlier request, whether the files repeat it or replace it. (S3)
+    sync("--max-moved 5% --yes").exits(7);
+    assert_eq!(open(), 1);
+    std::fs::write(&path, text.replace("DE", "PL")).unwrap();
+    sync("--max-moved 5% --yes").exits(7);
+    assert_eq!(open(), 1);
+    sync("--max-moved 100% --yes")
+        .exits(0)
+        .complains("replaced by a later sync");
     assert_eq!(open(), 1);
 }

@@ -149,7 +149,7 @@ async fn write_all(
         .await;
     agreed.map_err(|failure| plan.explained(failure))?;
     if why.is_dry_run() {
-        replace_requests(asking, plan, why).await?;
+        replace_requests(asking, plan, why, true).await?;
         if !plan.is_empty() {
             asking.terminal.note(DRY_RUN);
         }
@@ -174,10 +174,15 @@ async fn write_all(
             .map_err(|failure| plan.explained(failure))?,
         false => why.clone(),
     };
+    // `apply` keeps the exit codes that it was released with.
+    let judges_request = plan.directory.is_some() && live.is_gate() && lacks_live_counts();
+    // A refusal must leave the earlier requests, so they are cancelled only once the gate has passed. (S3)
+    let cancels_first = why.is_deferred() && !judges_request;
     let existing = match why.is_deferred() {
-        true => replace_requests(asking, plan, why).await?,
+        true => replace_requests(asking, plan, why, cancels_first).await?,
         false => None,
     };
+    let is_new = existing.is_none();
     if existing.is_some() {
         posted = existing;
     } else if !plan.is_empty() {
@@ -186,14 +191,11 @@ async fn write_all(
     // Nothing waits any longer, whatever fails from here on.
     disables.written = None;
 
-    // `apply` keeps the exit codes that it was released with.
-    if let Some(request) = posted.as_ref().and_then(|one| one.pending.as_ref())
-        && plan.directory.is_some()
-    {
-        judge_request(asking, live, &request.pending).await?;
+    if judges_request && let Some(request) = posted.as_ref().and_then(|one| one.pending.as_ref()) {
+        judge_request(asking, live, &request.pending, is_new).await?;
     }
-    if !why.is_deferred() {
-        replace_requests(asking, plan, why).await?;
+    if !cancels_first {
+        replace_requests(asking, plan, why, true).await?;
     }
     seed(asking, plan).await?;
     plan.adopted.record(asking).await;
@@ -203,18 +205,27 @@ async fn write_all(
     }
 }
 
-/// Where approval is required, an editor gets live counts only for a stored request. So the gate runs again on that.
-async fn judge_request(asking: &Asking, live: &LiveArgs, key: &str) -> Result<(), Failure> {
+fn lacks_live_counts() -> bool {
     let review: Option<LiveReview> = result_field("live");
     let mut environments = review.iter().flat_map(|review| &review.environments);
-    if !live.is_gate() || !environments.any(|one| one.state == "unavailable") {
-        return Ok(());
-    }
+    environments.any(|one| one.state == "unavailable")
+}
+
+/// Where approval is required, an editor gets live counts only for a stored request. So the gate runs again on that.
+async fn judge_request(
+    asking: &Asking,
+    live: &LiveArgs,
+    key: &str,
+    is_new: bool,
+) -> Result<(), Failure> {
     asking
         .terminal
         .note(shown(&format!("the gate now judges request {key}")));
     match live.of_pending(asking, key, false).await {
         Ok(()) => Ok(()),
+        Err(failure) if failure.exit() == Exit::CheckFailed && !is_new => Err(failure.hint(
+            format!("Request {key} is from an earlier run, and stays pending."),
+        )),
         Err(failure) if failure.exit() == Exit::CheckFailed => {
             let cancel = ops::CancelPending::new(key).reason("it does not pass --max-moved");
             asking.call(cancel).await?;
@@ -365,10 +376,12 @@ async fn switch_off(
 }
 
 /// Cancels the open changes of earlier applies that the files have overtaken. Returns one that is identical to the plan.
+/// Without `may_cancel`, it only looks for that one.
 async fn replace_requests(
     asking: &Asking,
     plan: &mut Plan,
     why: &WriteArgs,
+    may_cancel: bool,
 ) -> Result<Option<Posted>, Failure> {
     let is_applied = |change: &PendingChange| {
         change
@@ -418,6 +431,9 @@ async fn replace_requests(
                 json: json!(written),
                 pending: Some(written),
             });
+            continue;
+        }
+        if !may_cancel {
             continue;
         }
         let is_own = change
