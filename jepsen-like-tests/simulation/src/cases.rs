@@ -34,7 +34,8 @@ impl Control {
                     Fault::FrozenVolume,
                 ],
             ),
-            Control::HastyElections => leader_fails(2_000, [Fault::Filter(Filter::Outbound)]),
+            // With syncs of two seconds, one of the hasty elections can succeed by chance within the bound.
+            Control::HastyElections => leader_fails(3_000, [Fault::Filter(Filter::Outbound)]),
             Control::Pending(_) => Parameters {
                 seconds: 25,
                 pause: Duration::from_millis(400),
