@@ -25,6 +25,8 @@ pub(crate) struct Course<'a> {
     pub(crate) has_own_salt: bool,
     /// See [`PendingChange::keeps_attribute`](super::values::PendingChange::keeps_attribute).
     pub(crate) keeps_attribute: bool,
+    /// See [`PendingChange::names_last_step`](super::values::PendingChange::names_last_step).
+    pub(crate) names_last_step: bool,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
@@ -439,6 +441,10 @@ impl Course<'_> {
                 return (None, Some(self.finished(step)));
             };
             rule.serve = self.finished(step);
+            // Editors know a managed rule by its name. An edit would end the rollout while its guards still watch.
+            if self.names_last_step {
+                rule.id = Some(self.name.clone());
+            }
             return (Some(rule), None);
         }
         let when = targeted.map(|rule| rule.when.clone()).unwrap_or_default();

@@ -68,6 +68,9 @@ pub(crate) const GATED_APPROVERS: u32 = 15;
 /// The level from which a new rollout keeps its attribute at 100%. An older leader would expect one variant there.
 pub(crate) const KEPT_ATTRIBUTES: u32 = 15;
 
+/// The level from which a new rollout's rule keeps its name at 100%. An older leader would expect the rule's old name.
+pub(crate) const NAMED_LAST_STEPS: u32 = 15;
+
 /// The level from which the approval of a new edit of targets binds only that edit.
 pub(crate) const TARGET_APPROVALS: u32 = 15;
 

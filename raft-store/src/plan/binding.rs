@@ -67,6 +67,7 @@ impl<'a> Binding<'a> {
             grows_in_place: change.grows_in_place,
             has_own_salt: change.has_own_salt,
             keeps_attribute: change.keeps_attribute,
+            names_last_step: change.names_last_step,
             at_ms: change.at_ms,
             step: change.step,
             timeline: change.timeline.iter().take(1).cloned().collect(),

@@ -201,6 +201,7 @@ impl<'a> Forecast<'a> {
                 grows_in_place: change.grows_in_place,
                 has_own_salt: change.has_own_salt,
                 keeps_attribute: change.keeps_attribute,
+                names_last_step: change.names_last_step,
                 hosts: &[],
                 canary_experiment: None,
             };

@@ -52,7 +52,7 @@ pub(crate) fn stored_values() -> Vec<Vec<u8>> {
         r#"{"version":7,"replaced":true,"peers":["n1:7850"]}"#,
         r#"{"version":7,"replaced":true,"lost_kill_switches":[{"environment":"e","flag":"f","record":"","hold":true,"reported_at":9}]}"#,
         r#"{"state":"active","authors":[{"id":"a","actor":"ada"}],"environments":["e"],"step":0,"due_ms":5,"timeline":[],
-            "needs_approval":true,"from_files":true,"directory":"shop","keeps_attribute":true,
+            "needs_approval":true,"from_files":true,"directory":"shop","keeps_attribute":true,"names_last_step":true,
             "writes":[{"kind":"policy","environment":"e","key":"f","op":"put","value":{"enabled":true},"only_targets":true}],
             "applied_files":[{"kind":"applied-file","key":"shop policy e f","op":"put","value":{"exported_version":3}}]}"#,
     ];

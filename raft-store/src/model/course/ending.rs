@@ -45,7 +45,7 @@ impl Course<'_> {
         let control = Serve::Variant(self.ramp.control.clone());
         let named = self.position(policy).map(|at| policy.rules[at].clone());
         let has_lost_default = named.is_some() && policy.default != control;
-        // At 100%, a rule has its old name again.
+        // Without `names_last_step`, a rule has its old name again at 100%.
         let rule = named.or_else(|| self.owned(self.ramp.steps.len() - 1).0);
         replace_rule(policy, rule.as_ref(), self.replaced().cloned());
         if !self.owns_default() || has_lost_default {

@@ -65,6 +65,11 @@ pub struct PendingChange {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub keeps_attribute: bool,
+    /// Whether a rule that its rollout has borrowed stays managed at 100%, until the rollout ends. The cluster sets it from
+    /// feature level 15.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[doc(hidden)]
+    pub names_last_step: bool,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
@@ -404,6 +409,7 @@ impl PendingChange {
             grows_in_place: self.grows_in_place,
             has_own_salt: self.has_own_salt,
             keeps_attribute: self.keeps_attribute,
+            names_last_step: self.names_last_step,
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }

@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use super::{Decision, Transition, invalid, members, salts};
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
-use crate::model::level::{GUARDS, KEPT_ATTRIBUTES, ROLLOUTS_IN_PLACE, TARGET_APPROVALS};
+use crate::model::level::{
+    GUARDS, KEPT_ATTRIBUTES, NAMED_LAST_STEPS, ROLLOUTS_IN_PLACE, TARGET_APPROVALS,
+};
 use crate::model::request::Rejection;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
@@ -52,6 +54,7 @@ impl Transition<'_> {
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
             self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
             self.change.keeps_attribute = machine.level() >= KEPT_ATTRIBUTES;
+            self.change.names_last_step = machine.level() >= NAMED_LAST_STEPS;
             // With inherited buckets, whatever an earlier attempt did to its subjects would count against this one.
             let is_comparison = !ramp.metrics().is_empty();
             self.change.has_own_salt = self.change.grows_in_place

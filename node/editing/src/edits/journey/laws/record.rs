@@ -91,8 +91,8 @@ struct EnvironmentRecord {
     history: Vec<Entry>,
     waiting: Option<Entry>,
     is_held: bool,
-    /// Whether splits came from another time or environment, with the buckets that they had there.
-    has_stored_salts: bool,
+    /// Whether splits may have different buckets: they came from another time or environment, or a guard chose new ones.
+    has_several_salts: bool,
 }
 
 /// What a user learns from the node without looking at the policy.
@@ -234,7 +234,8 @@ impl Situation {
                 .iter()
                 .filter(|rule| !start.rules.contains(rule));
             let mut targets = asked.targets.iter().zip(start.targets);
-            let is_targeted = rules.any(|rule| rule.shares != only(Variant::Off))
+            let is_targeted = asked.experiment.is_some() && start.experiment.is_none()
+                || rules.any(|rule| rule.shares != only(Variant::Off))
                 || targets
                     .any(|(now, then)| *now != then && now.is_some_and(|one| one != Variant::Off));
             asked.is_on &= (is_wanted_on || is_targeted) && asked.default == only(Variant::Off);
@@ -254,10 +255,7 @@ impl Situation {
 
     /// A new rule comes last, but before the rule of a rollout.
     fn new_rule_position(&self) -> usize {
-        let rollout = self
-            .rollout
-            .as_ref()
-            .filter(|one| one.plan.steps[one.step] < 100);
+        let rollout = self.rollout.as_ref();
         let borrowed = rollout.and_then(|one| self.asked.position(one.plan.rule?));
         borrowed.unwrap_or(self.asked.rules.len())
     }
@@ -345,7 +343,7 @@ impl Record {
             history: Vec::new(),
             waiting: None,
             is_held: false,
-            has_stored_salts: false,
+            has_several_salts: false,
         };
         Self {
             variants,
@@ -368,8 +366,8 @@ impl Record {
         &self.environments[1 - self.here].now
     }
 
-    pub(super) fn has_stored_salts(&self) -> bool {
-        self.environment().has_stored_salts
+    pub(super) fn has_several_salts(&self) -> bool {
+        self.environment().has_several_salts
     }
 
     fn entry(&self, back: usize) -> &Entry {
@@ -386,14 +384,20 @@ impl Record {
             now,
             history,
             waiting,
-            has_stored_salts,
+            has_several_salts,
             ..
         } = self.environment();
         let entries = history.iter().rev().take(2).chain(waiting);
         let entries = Vec::from_iter(
             entries.map(|one| (one.command, &one.before, &one.after, one.is_undisturbed())),
         );
-        xxh3_64(format!("{now:?} {entries:?} {has_stored_salts} {:?}", self.rollouts).as_bytes())
+        xxh3_64(
+            format!(
+                "{now:?} {entries:?} {has_several_salts} {:?}",
+                self.rollouts
+            )
+            .as_bytes(),
+        )
     }
 
     pub(super) fn makes_sense(&self, command: Command) -> bool {
@@ -685,11 +689,17 @@ impl EnvironmentRecord {
             Command::Enable => self.is_held = false,
             Command::Land => {
                 let landed = self.waiting.take().unwrap();
-                self.has_stored_salts |= !landed.is_undisturbed()
+                self.has_several_salts |= !landed.is_undisturbed()
                     || matches!(landed.command, Command::Later(Delay::Draft, _));
             }
+            // A metric guard compares subjects that no earlier split has chosen, unless it continues a percentage.
+            Command::StartRollout(plan) if plan.is_guarded => {
+                let mut start = entry.before.asked.clone();
+                let continues = start.is_on && start.shares(plan.rule)[plan.variant as usize] > 0.0;
+                self.has_several_salts |= !continues && !start.rules.is_empty();
+            }
             Command::Promote | Command::Undo(_) | Command::UndoSince(_) | Command::UndoTo(_) => {
-                self.has_stored_salts = true;
+                self.has_several_salts = true;
             }
             _ => {}
         }

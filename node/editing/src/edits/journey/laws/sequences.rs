@@ -7,7 +7,7 @@ use super::Audience::{Germany, Pro};
 use super::Command::*;
 use super::Variant::{Alt, On};
 use super::Wish::*;
-use super::{Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT, Stop};
+use super::{Audience, Command, Delay, Journey, Plan, ROLLOUT, RULE_ROLLOUT, Stop};
 use crate::edits::journey::world::{FLAG, World, policy_id, put};
 
 const UNGUARDED: Plan = Plan {
@@ -315,4 +315,62 @@ fn a_rollout_does_not_inherit_the_salt_of_a_segment_that_precedes_it() {
     // 40% of the half outside the segment.
     let served = world.getting("staging", "on").len();
     assert!((150..250).contains(&served), "{served}");
+}
+
+/// A guarded rollout within a rule, at 100% and still watched.
+fn watched_in_full(start: Journey, rule: Audience) -> Journey {
+    let plan = Plan {
+        rule: Some(rule),
+        ..ROLLOUT
+    };
+    continue_with(
+        start,
+        &[
+            Edit(AddRule(rule, On, 20)),
+            Enable,
+            StartRollout(plan),
+            Advance,
+            Advance,
+        ],
+    )
+}
+
+#[test]
+fn a_rollout_manages_its_rule_while_it_watches_the_last_step() {
+    for (start, rule) in [(Journey::new(2), Germany), (Journey::new(2).by_org(), Pro)] {
+        let watched = watched_in_full(start, rule);
+        for wish in [Widen(rule), Percent(Some(rule), On, 60), RemoveRule(rule)] {
+            let result = watched.after(Edit(wish));
+            assert!(matches!(result, Err(Stop::Skipped)), "{wish:?}");
+        }
+        continue_with(watched.clone(), &[RollBack, Edit(Widen(rule))]);
+        continue_with(watched.clone(), &[Keep, Edit(Widen(rule))]);
+        continue_with(watched, &[Advance, Edit(Widen(rule))]);
+    }
+}
+
+#[test]
+fn a_rollout_from_before_the_upgrade_ends_in_every_way_at_its_last_step() {
+    let mut watched = watched_in_full(Journey::on(World::at_level(14), 2), Germany);
+    let policy = watched.cluster.world.policy("staging").unwrap();
+    assert_eq!(policy.rules[0].id.as_deref(), Some("de"));
+    watched.cluster.world.upgrade();
+    for end in [Advance, Keep, RollBack] {
+        continue_with(watched.clone(), &[end, Edit(Widen(Germany))]);
+    }
+}
+
+#[test]
+fn an_experiment_that_came_back_keeps_the_flag_on_after_a_rollout() {
+    check(
+        2,
+        &[
+            StartExperiment(100),
+            Edit(AddRule(Germany, On, 100)),
+            Undo(2),
+            StartRollout(UNGUARDED),
+            Undo(2),
+            Cancel,
+        ],
+    );
 }

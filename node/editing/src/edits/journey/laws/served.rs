@@ -204,7 +204,7 @@ fn check_raise(command: Command, before: &Journey, after: &Journey) -> Result<()
     if old.experiment.or(new.experiment).is_some() || command == Command::SwitchEnvironment {
         return Ok(());
     }
-    let has_one_order = variants == 2 && !after.record.has_stored_salts();
+    let has_one_order = variants == 2 && !after.record.has_several_salts();
     let [was, is] = [before, after].map(|journey| results(journey, FLAG));
     for (at, group) in GROUPS.iter().enumerate() {
         let is_in_both = group.is_in(Audience::Germany, true) && group.is_in(Audience::Pro, true);
