@@ -80,7 +80,7 @@ fn of_flag(entry: &FlagMovers, versions: &Versions<'_>, is_new: bool) -> (String
         }
         if old.is_none() {
             let text =
-                format!("It is off, so it serves {served} in place of the default in the code.");
+                format!("It is off, so everyone gets {served}, whatever the default in the code.");
             return (text, false);
         }
     }

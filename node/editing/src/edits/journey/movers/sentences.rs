@@ -153,7 +153,7 @@ fn the_first_targeting_of_a_flag_says_what_happens_now_and_once_it_is_enabled() 
     let movers = review(&world(vec![]), own(first), WORK_MAX);
     assert_eq!(
         movers.sentence.unwrap(),
-        "It is off, so it serves false in place of the default in the code. \
+        "It is off, so everyone gets false, whatever the default in the code. \
          Only once it is enabled: Goes from 0% to 25% of users. No loss was found."
     );
 }
