@@ -53,6 +53,7 @@ class TestValues:
         values = "relays.tokenSecret=relay,relays.upstream=https://flags.example.com"
         rendered = cli(f"helm template eu {SOURCE} --set {REQUIRED},{values}")
         assert re.findall(r"^kind: (\w+)", rendered, re.MULTILINE) == [
+            "PodDisruptionBudget",
             "Service",
             "StatefulSet",
         ]
