@@ -4,6 +4,7 @@ use pennon_client::api;
 use pennon_evaluator::document::{Document, Flag, Policy, Rule};
 use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
+use pennon_raft_store::merge::merge;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::Ramp;
 use serde_json::{Value, json};
@@ -169,22 +170,25 @@ impl Editor {
             // The policy of this draft was deleted.
             return Err(EditError::Conflict(object, super::CHANGED_MEANWHILE));
         }
-        self.check_borrowed_default(&object, &current, [&base, &value])?;
+        if self.conflicts_with_borrowed(&object, [&base, &value, &written])? {
+            return Err(EditError::Conflict(object, super::CHANGED_MEANWHILE));
+        }
         let value = self.merged(&object, &base, &value)?;
         notes.extend(self.check_policy(&object, &written, &value)?);
         let values = vec![(object, value)];
         Ok(Edited { values, notes })
     }
 
-    /// A rollout has the control as its default, which can hide that the default was edited after a draft began.
-    fn check_borrowed_default(
+    /// Whether an edit conflicts with what a later rollout has borrowed.
+    ///
+    /// A rollout renames its rule and has the control as its default, which can hide from a merge that they were edited.
+    pub(super) fn conflicts_with_borrowed(
         &self,
         object: &ObjectId,
-        current: &Policy,
-        sides: [&Value; 2],
-    ) -> Result<(), EditError> {
-        let [Ok(base), Ok(draft)] = sides.map(Policy::from_json) else {
-            return Ok(());
+        sides: [&Value; 3],
+    ) -> Result<bool, EditError> {
+        let [Ok(base), Ok(edited), Ok(current)] = sides.map(Policy::from_json) else {
+            return Ok(false);
         };
         let newer = current
             .rules
@@ -194,15 +198,8 @@ impl Editor {
         for rollout in newer.filter_map(|rule| rollouts::of_rule(&self.view, object, rule)) {
             rollout.return_split(&mut returned, &self.flag_of(object)?, true);
         }
-        match base.default == draft.default
-            || [base.default, draft.default].contains(&returned.default)
-        {
-            true => Ok(()),
-            false => Err(EditError::Conflict(
-                object.clone(),
-                super::CHANGED_MEANWHILE,
-            )),
-        }
+        Ok(returned != current
+            && merge(&base.to_json(), &edited.to_json(), &returned.to_json()).is_none())
     }
 
     /// Gives a draft the switch, the rollout and the experiments of the current policy.

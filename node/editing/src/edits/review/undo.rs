@@ -228,6 +228,9 @@ impl Editor {
                 is_altered.then_some(&owner),
             )?;
         }
+        if self.conflicts_with_borrowed(object, [&written, &before, current])? {
+            return Ok(None);
+        }
         Ok(merged)
     }
 

@@ -374,3 +374,19 @@ fn an_experiment_that_came_back_keeps_the_flag_on_after_a_rollout() {
         ],
     );
 }
+
+#[test]
+fn an_older_removal_conflicts_with_an_edited_rule_that_a_rollout_has_borrowed() {
+    let add = Edit(AddRule(Germany, On, 20));
+    let start = continue_with(Journey::new(2), &[Edit(Percent(None, On, 20)), Enable, add]);
+    let draft = Later(Delay::Draft, RemoveRule(Germany));
+    let borrowed = continue_with(
+        start,
+        &[draft, Edit(Widen(Germany)), StartRollout(RULE_ROLLOUT)],
+    );
+    let results = [Undo(3), Land].map(|removal| borrowed.after(removal).map(drop));
+    assert!(
+        matches!(results, [Err(Stop::Skipped), Err(Stop::Skipped)]),
+        "{results:?}"
+    );
+}
