@@ -93,8 +93,7 @@ def results(server):
 @pytest.fixture(scope="module")
 def release():
     if not all((RELEASE / program).exists() for program in PROGRAMS.values()):
-        # This part builds the releases.
-        run(ROOT / "scripts/compat", "stored")
+        run(ROOT / "scripts/compat", "clients")
     return RELEASE
 
 
