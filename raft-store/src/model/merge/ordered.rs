@@ -71,7 +71,9 @@ impl<'a> Item<'a> {
         };
         let is_tested = |a: &Clause| was.when.iter().any(|b| a.attribute == b.attribute);
         let is_related = match self.id().and(old.id()) {
-            Some(_) => new.when == was.when,
+            Some(_) if new.when == was.when => true,
+            // A rollout renames the rule that it borrows, so its name does not show that this is another rule.
+            Some(_) => [new, was].into_iter().any(Ramp::has_written) && share_values(new, was),
             None => new.when.is_empty() || was.when.is_empty() || new.when.iter().any(is_tested),
         };
         !self.is_identified && is_related
@@ -82,29 +84,29 @@ impl<'a> Item<'a> {
             .is_some_and(|(one, other)| one.when == other.when)
     }
 
-    /// Whether they serve the same, and share a value for every attribute that both test. A rule for another country
-    /// may be a new rule, which must not get a percentage that was meant for the old one.
     fn has_similar_conditions(&self, other: &Self) -> bool {
-        let Some((one, other)) = self.comparable(other) else {
-            return false;
-        };
-        let overlaps = |a: &Clause, b: &Clause| {
-            let values = foldhash::HashSet::from_iter(&a.values);
-            a == b
-                || (a.op, a.negate) == (b.op, b.negate)
-                    && b.values.iter().any(|value| values.contains(value))
-        };
-        let on_attribute =
-            |a: &Clause| Vec::from_iter(other.when.iter().filter(|b| a.attribute == b.attribute));
-        let mut shared = one
-            .when
-            .iter()
-            .filter(|a| !on_attribute(a).is_empty())
-            .peekable();
-        one.serve == other.serve
-            && shared.peek().is_some()
-            && shared.all(|a| on_attribute(a).iter().any(|b| overlaps(a, b)))
+        self.comparable(other)
+            .is_some_and(|(one, other)| one.serve == other.serve && share_values(one, other))
     }
+}
+
+/// Whether two rules share a value for every attribute that both test. A rule for another country may be a new rule,
+/// which must not get a percentage that was meant for the old one.
+fn share_values(one: &Rule, other: &Rule) -> bool {
+    let overlaps = |a: &Clause, b: &Clause| {
+        let values = foldhash::HashSet::from_iter(&a.values);
+        a == b
+            || (a.op, a.negate) == (b.op, b.negate)
+                && b.values.iter().any(|value| values.contains(value))
+    };
+    let on_attribute =
+        |a: &Clause| Vec::from_iter(other.when.iter().filter(|b| a.attribute == b.attribute));
+    let mut shared = one
+        .when
+        .iter()
+        .filter(|a| !on_attribute(a).is_empty())
+        .peekable();
+    shared.peek().is_some() && shared.all(|a| on_attribute(a).iter().any(|b| overlaps(a, b)))
 }
 
 /// A rule's id, or a prerequisite's flag.

@@ -68,6 +68,12 @@ fn edits_of_different_rules_apply_in_either_order() {
         ["DE=a#x", "FR=a#x", "DE=b#x", "FR=b#x"],
         ["DE=a", "DE=a#x", "DE=b", "DE=b#x"],
         ["DE=a", "DE=a FR=a", "DE=b FR=a", "DE=b FR=a"],
+        [
+            "DE=a#x FR=a#y",
+            "FR=a#y",
+            "FR=a#rollout-7",
+            "FR=a#rollout-7",
+        ],
     ] {
         let [base, one, other, both] = case.map(rules);
         assert_eq!(
@@ -93,6 +99,9 @@ fn ambiguous_or_overlapping_edits_of_rules_conflict() {
         ["DE=a FR=a", "FR=a IT=b", "FR=a"],
         ["DE,AT=a", "DE=a AT=a", "DE,AT=b"],
         ["DE=a", "DE=a#rollout-7", "DE,AT=a"],
+        ["DE=a#x", "DE=a#rollout-7", ""],
+        ["DE=a#x", "DE,AT=a#rollout-7", ""],
+        ["DE=a#rollout-7", "DE,AT=a#x", ""],
         ["", "DE=a#x", "FR=a#x"],
     ] {
         let [base, one, other] = case.map(rules);

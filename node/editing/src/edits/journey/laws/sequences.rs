@@ -390,3 +390,22 @@ fn an_older_removal_conflicts_with_an_edited_rule_that_a_rollout_has_borrowed() 
         "{results:?}"
     );
 }
+
+#[test]
+fn a_pending_removal_does_not_land_on_an_edited_rule_that_a_rollout_has_borrowed() {
+    for delay in [Delay::Schedule, Delay::Approval] {
+        let commands = [
+            Enable,
+            Edit(AddRule(Germany, On, 20)),
+            Later(delay, RemoveRule(Germany)),
+            Edit(Widen(Germany)),
+            StartRollout(RULE_ROLLOUT),
+        ];
+        let result = continue_with(Journey::new(2), &commands).after(Land);
+        let result = result.map(drop);
+        assert!(
+            matches!(result, Err(Stop::Skipped)),
+            "{delay:?}: {result:?}"
+        );
+    }
+}
