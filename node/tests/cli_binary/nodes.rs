@@ -301,23 +301,30 @@ fn without_a_majority_people_hear_why_and_can_still_read() {
     let unknown = refused.err.contains("the outcome is unknown");
     assert!(!unknown || !refused.err.contains("nothing was changed"));
     refused.exits(if unknown { 9 } else { 5 });
-    by("flag list --env prod --timeout 6s")
-        .exits(5)
-        .complains(waiting)
-        .complains("error: no leader with a quorum could be reached")
-        .complains("only reads can use --stale");
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("flags.backup");
     let file = file.display();
-    let no_quorum = "error: no leader with a quorum could be reached";
-    by(&format!("backup {file} --timeout 6s"))
-        .exits(5)
-        .complains(no_quorum)
-        .complains("--stale");
     by(&format!("backup {file} --stale")).exits(0);
-    by(&format!("restore {file} --yes --timeout 6s"))
-        .exits(5)
-        .complains(no_quorum);
+    let no_quorum = "error: no leader with a quorum could be reached";
+    // Each of these waits for its timeout.
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            by("flag list --env prod --timeout 6s")
+                .exits(5)
+                .complains(waiting)
+                .complains(no_quorum)
+                .complains("only reads can use --stale");
+        });
+        scope.spawn(|| {
+            by(&format!("backup {file}.new --timeout 6s"))
+                .exits(5)
+                .complains(no_quorum)
+                .complains("--stale");
+        });
+        by(&format!("restore {file} --yes --timeout 6s"))
+            .exits(5)
+            .complains(no_quorum);
+    });
     by("flag list --env prod --stale")
         .exits(0)
         .prints("f ")
