@@ -14,12 +14,14 @@ pytestmark = pytest.mark.chaos
 RECYCLES = ("--max-requests", "100")
 APP = """
 import os, time, uuid, pennon
+master = os.getppid()
 flags = pennon.Client.from_env(connect_timeout=90)
 def app(environ, respond):
     if flags.is_enabled("risky", uuid.uuid4().hex) and os.environ["OTEL_SERVICE_NAME"] == "shop":
         with open("harmed", "a") as file:
             print(os.environ["PENNON_HOST"], file=file)
-        time.sleep(3600 * os.path.exists("hangs"))
+        while os.path.exists("hangs") and os.getppid() == master:
+            time.sleep(1)
         os._exit(1)
     respond("200 OK", [])
     return []
