@@ -29,6 +29,15 @@ impl Course<'_> {
         self.replaced().is_none_or(|rule| rule.when.is_empty())
     }
 
+    /// Puts the rule that it replaced in the place of its own.
+    fn return_rule(&self, policy: &mut Policy, own: Option<&Rule>) {
+        let mut replaced = self.replaced().cloned();
+        if let Some(rule) = &mut replaced {
+            rule.id = free_id(policy, own, rule);
+        }
+        replace_rule(policy, own, replaced);
+    }
+
     /// Removes its rule, if that is unchanged. It is all that is left of a rollout whose default was replaced.
     pub(crate) fn remove_rule(&self, policy: &mut Policy, step: usize) {
         if let Some(rule) = self
@@ -36,7 +45,7 @@ impl Course<'_> {
             .0
             .filter(|rule| policy.rules.contains(rule))
         {
-            replace_rule(policy, Some(&rule), self.replaced().cloned());
+            self.return_rule(policy, Some(&rule));
         }
     }
 
@@ -47,7 +56,7 @@ impl Course<'_> {
         let has_lost_default = named.is_some() && policy.default != control;
         // Without `names_last_step`, a rule has its old name again at 100%.
         let rule = named.or_else(|| self.owned(self.ramp.steps.len() - 1).0);
-        replace_rule(policy, rule.as_ref(), self.replaced().cloned());
+        self.return_rule(policy, rule.as_ref());
         if !self.owns_default() || has_lost_default {
             return;
         }
@@ -80,24 +89,36 @@ impl Course<'_> {
     pub(crate) fn keep(&self, policy: &mut Policy) {
         if let Some(at) = self.position(policy) {
             let own = self.replaced().filter(|rule| !Ramp::has_written(rule));
-            release_rule(policy, at, own.and_then(|rule| rule.id.clone()));
+            let id = own.and_then(|rule| free_id(policy, policy.rules.get(at), rule));
+            release_rule(policy, at, id);
         }
     }
 
     /// Serves the control wherever the rollout served anything, for when the earlier policy is no longer valid.
     pub(crate) fn fall_back(&self, policy: &mut Policy) {
         let control = Serve::Variant(self.ramp.control.clone());
-        let restored = self.replaced();
-        for rule in policy
-            .rules
-            .iter_mut()
-            .filter(|rule| Some(&**rule) == restored)
-        {
+        let is_restored = |rule: &&mut Rule| {
+            self.replaced().is_some_and(|old| {
+                (rule.id.is_none() || rule.id == old.id)
+                    && (&rule.when, &rule.serve) == (&old.when, &old.serve)
+            })
+        };
+        for rule in policy.rules.iter_mut().filter(is_restored) {
             rule.serve = control.clone();
         }
         if self.owns_default() {
             policy.default = control;
         }
+    }
+}
+
+/// The id of a borrowed rule that takes the place of `own`. `None` if another rule has got that id meanwhile.
+fn free_id(policy: &Policy, own: Option<&Rule>, borrowed: &Rule) -> Option<String> {
+    // A duplicate id makes the policy invalid, which would block the rollback.
+    let mut others = policy.rules.iter().filter(|rule| Some(*rule) != own);
+    match others.any(|rule| rule.id == borrowed.id) {
+        true => None,
+        false => borrowed.id.clone(),
     }
 }
 
