@@ -64,16 +64,20 @@ impl<'a> Item<'a> {
     }
 
     /// Whether it may be an edit of an item of the base that was not recognized. A rule that tests other attributes, or
-    /// has another id and other conditions, is a new one.
-    fn may_rewrite(&self, old: &Self) -> bool {
+    /// has another id and other values, is a new one.
+    fn may_rewrite(&self, old: &Self, base: &[Self]) -> bool {
         let Some((new, was)) = self.rule.as_ref().zip(old.rule.as_ref()) else {
             return !self.is_identified;
         };
         let is_tested = |a: &Clause| was.when.iter().any(|b| a.attribute == b.attribute);
         let is_related = match self.id().and(old.id()) {
             Some(_) if new.when == was.when => true,
-            // A rollout renames the rule that it borrows, so its name does not show that this is another rule.
-            Some(_) => [new, was].into_iter().any(Ramp::has_written) && share_values(new, was),
+            // A rollout renames the rule that it borrows, so only the conditions of another rule show that it is that one.
+            Some(_) if is_borrowed(new) || is_borrowed(was) => {
+                let mut others = base.iter().filter_map(|item| item.rule.as_ref());
+                others.all(|other| other.when != new.when)
+            }
+            Some(_) => share_values(new, was),
             None => new.when.is_empty() || was.when.is_empty() || new.when.iter().any(is_tested),
         };
         !self.is_identified && is_related
@@ -88,6 +92,11 @@ impl<'a> Item<'a> {
         self.comparable(other)
             .is_some_and(|(one, other)| one.serve == other.serve && share_values(one, other))
     }
+}
+
+/// Whether it is the rule of a rollout within one audience.
+fn is_borrowed(rule: &Rule) -> bool {
+    Ramp::has_written(rule) && !rule.when.is_empty()
 }
 
 /// Whether two rules share a value for every attribute that both test. A rule for another country may be a new rule,
@@ -163,13 +172,15 @@ fn align<'a>(base: &[Item<'a>], values: &'a [Value]) -> Vec<Item<'a>> {
 /// A new rule that stands in the place of one that the other side removes is an addition, and no conflict.
 fn release_places(base: &[Item<'_>], side: &mut [Item<'_>], other: &[Item<'_>]) {
     for item in side.iter_mut().filter(|item| !item.is_identified) {
-        let stays = |at: &usize| item.may_rewrite(&base[*at]) || position(other, *at).is_some();
+        let stays =
+            |at: &usize| item.may_rewrite(&base[*at], base) || position(other, *at).is_some();
         item.origin = item.origin.filter(stays);
     }
 }
 
 /// What becomes of an item of the base; null if it is removed. `None` on a conflict.
-fn merge_item(old: &Item<'_>, origin: usize, sides: [&[Item<'_>]; 2]) -> Option<Value> {
+fn merge_item(base: &[Item<'_>], origin: usize, sides: [&[Item<'_>]; 2]) -> Option<Value> {
+    let old = &base[origin];
     let items = sides.map(|side| position(side, origin).map(|at| &side[at]));
     let [edited, current] = items.map(|item| item.map_or(&Value::Null, |item| item.value));
     match items {
@@ -178,7 +189,7 @@ fn merge_item(old: &Item<'_>, origin: usize, sides: [&[Item<'_>]; 2]) -> Option<
             if sides
                 .into_iter()
                 .flatten()
-                .any(|item| item.may_rewrite(old)) =>
+                .any(|item| item.may_rewrite(old, base)) =>
         {
             None
         }
@@ -199,10 +210,7 @@ pub(super) fn merge(base: &[Value], edited: &[Value], current: &[Value]) -> Opti
     let [mut edited, mut current] = [edited, current].map(|side| align(&base, side));
     release_places(&base, &mut edited, &current);
     release_places(&base, &mut current, &edited);
-    let values = base
-        .iter()
-        .enumerate()
-        .map(|(origin, old)| merge_item(old, origin, [&edited, &current]));
+    let values = (0..base.len()).map(|origin| merge_item(&base, origin, [&edited, &current]));
     let values: Vec<Value> = values.collect::<Option<_>>()?;
 
     for side in [&mut edited, &mut current] {
