@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use pennon_evaluator::document::{Document, Policy, Rule, Serve};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::values::{PendingChange, PendingOp};
+use pennon_raft_store::values::{PendingChange, PendingOp, Ramp};
 
 use crate::present::{title, words};
 use crate::shell::{argument, target_command};
@@ -134,10 +134,12 @@ fn of_rules(view: &Machine, object: &ObjectId, before: &[Rule], after: &[Rule]) 
         .or_else(|| {
             (current.len() == before.len() && current[at].serve == edited.serve).then_some(at)
         })?;
-    let name = current[position]
-        .id
-        .clone()
-        .unwrap_or((position + 1).to_string());
+    // The command can run only after a rollout of the rule, which then has its own name again.
+    let own = match Ramp::has_written(&current[position]) {
+        true => edited,
+        false => &current[position],
+    };
+    let name = own.id.clone().unwrap_or((position + 1).to_string());
     let (flag, name) = (object.key(), argument(&name));
     if after[at..] == before[at + 1..] {
         return Some(format!("pennon rule remove {flag} {name}"));

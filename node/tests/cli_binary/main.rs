@@ -14,6 +14,7 @@
 )]
 
 mod backups;
+mod borrowed_rules;
 mod commands;
 mod connections;
 mod deleted_policies;

@@ -16,7 +16,7 @@ pub(super) fn source(view: &Machine, object: ObjectId, name: &str) -> Result<Rul
     let Some(Policy { mut rules, .. }) = stored::document(view, &object) else {
         return Err(EditError::Missing(object));
     };
-    let at = find_rule(&rules, name)?;
+    let at = find_rule(&rules, name).map_err(|why| why.in_policy(view, &object))?;
     // As a plain split, it would cover the subjects outside its experiment, or freeze one step of its rollout.
     let owners = Owners::of(view, &object, &rules);
     refuse(

@@ -248,7 +248,8 @@ impl PolicyEdits {
         for edit in edits {
             let shares = RuleShare::stored(view, object, &targeting.policy);
             if let Some((edited, environment)) = targeting
-                .edit_share(&shares, &edit)?
+                .edit_share(&shares, &edit)
+                .map_err(|why| why.in_policy(view, object))?
                 .zip(object.environment())
             {
                 let segment = ObjectId::segment(environment.clone(), edited.key);
@@ -266,7 +267,7 @@ impl PolicyEdits {
             notes.extend(
                 targeting
                     .apply(edit)
-                    .map_err(|why| why.in_field("percentages"))?,
+                    .map_err(|why| why.in_field("percentages").in_policy(view, object))?,
             );
             if let Some(place) = targeting.new_split.take() {
                 notes.extend(layout.inherit(&before, &mut targeting.policy, place));

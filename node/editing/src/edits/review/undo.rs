@@ -166,7 +166,7 @@ impl Editor {
             Kind::Policy => self.undone_policy(change, [&written, before, &current], notes)?,
             _ => merge(&written, before, &current),
         };
-        let why = "has a later change to the same part, which must be undone first";
+        let why = "has a later change to the same part, which its history shows; undo that first";
         let mut merged = merged.ok_or_else(|| EditError::Conflict(object.clone(), why))?;
         crate::secrets::redact(object.stored_kind(), &mut merged);
         Ok(merged)
