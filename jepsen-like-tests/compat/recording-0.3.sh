@@ -62,6 +62,8 @@ store_approvals() {
 
 store_membership() {
     local peer member
+    # A restarted node is ready before the cluster has its new ports.
+    eventually holds cluster ".members[0].api | endswith(\"${PENNON_URL#http://}\")"
     peer=$(api cluster | jq -er '.members[0].peer')
     "$release/bin/pennon" serve --name "$1" --data "member-$1" --listen 127.0.0.1:0 --peer-listen 127.0.0.1:0 \
         --learner --join "$peer" --admin-token-file operator.token 2>"member-$1.log" &
