@@ -305,21 +305,40 @@ async fn await_level(cluster: &Cluster, expected: u64) -> Result<()> {
 async fn await_items(cluster: &Cluster, path: &str, expected: &[Value]) -> Result<()> {
     for at in 0..NODES {
         until(&format!("{path} on n{}", at + 1), STEP_MAX, async || {
-            let page = send(cluster, at, Call::get(path)).await;
-            let page = page.map_err(|why| why.to_string())?;
-            let items = page["items"].as_array().ok_or("no items")?;
+            let items = read_items(cluster, at, path).await;
+            let items = items.map_err(|why| why.to_string())?;
+            let shown = json!(items);
             let is_listed = |one: &Value| items.iter().any(|item| has_fields(item, one));
             if let Some(missing) = expected.iter().find(|one| !is_listed(one)) {
-                return Err(format!("{missing} is missing from {page}"));
+                return Err(format!("{missing} is missing from {shown}"));
             }
             if items.len() != expected.len() {
-                return Err(format!("expected {} items in {page}", expected.len()));
+                return Err(format!("expected {} items in {shown}", expected.len()));
             }
             Ok(())
         })
         .await?;
     }
     Ok(())
+}
+
+async fn read_items(cluster: &Cluster, at: usize, path: &str) -> Result<Vec<Value>> {
+    let mut items = Vec::new();
+    let mut page_path = path.to_owned();
+    loop {
+        let page = send(cluster, at, Call::get(&page_path)).await?;
+        let Some(listed) = page["items"].as_array() else {
+            return Err(Failure::during("no items", page));
+        };
+        items.extend_from_slice(listed);
+        // A page of the audit log covers 10,000 changes, and the load makes more on a fast machine.
+        match page["next"].as_str() {
+            Some(next) if path.starts_with("/v1/audit?") => {
+                page_path = format!("{path}&before={next}")
+            }
+            _ => return Ok(items),
+        }
+    }
 }
 
 fn has_fields(item: &Value, fields: &Value) -> bool {
