@@ -57,6 +57,24 @@ fn a_rollout_ends_although_another_rule_has_taken_the_name() {
 }
 
 #[test]
+fn a_rollout_ends_although_another_rule_has_the_name_of_its_position() {
+    for end in ["cancel f", "cancel f --keep", "advance f"] {
+        let node = node();
+        borrow(&node);
+        add_pilot(&node, "off", "country in US");
+        node.run_with(
+            "rule add f -e a --id rule-3 --serve on --when",
+            &["plan in pro"],
+        )
+        .exits(0);
+        node.run(&format!("rollout {end} -e a")).exits(0);
+        eventually(end, || (!is_borrowed(&node)).then_some(()));
+        let ids = Vec::from_iter(rules(&node).iter().map(|rule| rule["id"].clone()));
+        assert_eq!(ids, ["pilot", "rule-3", "rule-3-2"], "{end}");
+    }
+}
+
+#[test]
 fn an_edit_by_the_old_name_says_what_became_of_it() {
     let node = node();
     borrow(&node);

@@ -98,10 +98,9 @@ impl Course<'_> {
     pub(crate) fn fall_back(&self, policy: &mut Policy) {
         let control = Serve::Variant(self.ramp.control.clone());
         let is_restored = |rule: &&mut Rule| {
-            self.replaced().is_some_and(|old| {
-                (rule.id.is_none() || rule.id == old.id)
-                    && (&rule.when, &rule.serve) == (&old.when, &old.serve)
-            })
+            // It can have come back under another id.
+            self.replaced()
+                .is_some_and(|old| rule.when == old.when && rule.serve == old.serve)
         };
         for rule in policy.rules.iter_mut().filter(is_restored) {
             rule.serve = control.clone();
@@ -112,14 +111,20 @@ impl Course<'_> {
     }
 }
 
-/// The id of a borrowed rule that takes the place of `own`. `None` if another rule has got that id meanwhile.
+/// The id of a borrowed rule that takes the place of `own`: its old one, or else none, or else a new one.
 fn free_id(policy: &Policy, own: Option<&Rule>, borrowed: &Rule) -> Option<String> {
-    // A duplicate id makes the policy invalid, which would block the rollback.
-    let mut others = policy.rules.iter().filter(|rule| Some(*rule) != own);
-    match others.any(|rule| rule.id == borrowed.id) {
-        true => None,
-        false => borrowed.id.clone(),
-    }
+    // A duplicate name makes the policy invalid, which would block the rollback. A rule without an id is named by its position.
+    let rules = &policy.rules;
+    let at = rules.iter().position(|rule| Some(rule) == own);
+    let at = at.unwrap_or(rules.len());
+    let positional = format!("rule-{}", at + 1);
+    let is_free = |id: &Option<String>| {
+        let name = id.as_ref().unwrap_or(&positional);
+        (0..rules.len()).all(|other| other == at || rules[other].name(other) != *name)
+    };
+    let numbered = (2..).map(|number| Some(format!("{positional}-{number}")));
+    let mut ids = [borrowed.id.clone(), None].into_iter().chain(numbered);
+    ids.find(is_free).flatten()
 }
 
 /// Turns the rule of a rollout into a plain rule with this id, or into the default. No subject moves.
