@@ -5,7 +5,7 @@
   <parent>
     <groupId>pennon</groupId>
     <artifactId>pennon-parent</artifactId>
-    <version>0.7.0</version>
+    <version>0.8.0</version>
   </parent>
 
   <artifactId>pennon-client</artifactId>

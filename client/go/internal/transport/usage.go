@@ -17,7 +17,7 @@ import (
 const (
 	headerUsage      = "Pennon-Usage"
 	usageLevelCounts = 2
-	userAgent        = "pennon-go/0.7.0"
+	userAgent        = "pennon-go/0.8.0"
 )
 
 // usageHeader has the headers of streams, polls and usage reports.

@@ -23,7 +23,7 @@ final class Requests {
   static final int USAGE_LEVEL = 2;
 
   private static final String STATE_FORMAT = "3";
-  private static final String USER_AGENT = "pennon-java/0.7.0";
+  private static final String USER_AGENT = "pennon-java/0.8.0";
 
   private final Config config;
   private final String instance = UUID.randomUUID().toString();
