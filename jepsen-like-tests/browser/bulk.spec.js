@@ -11,7 +11,10 @@ const keysOf = (page) => page.locator('tbody td:first-child a');
 
 test('tag, move and archive many flags, each in one change set', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('flag', 'pay', { ...BOOLEAN, owner: 'ada' }), put('flag', 'rank', BOOLEAN));
+  await cluster.write(
+    put('flag', 'pay', { ...BOOLEAN, owner: 'ada' }),
+    put('flag', 'rank', BOOLEAN),
+  );
   await ui.open('flags');
   await ui.click('Select all 3');
   await ui.fill('Tag name', 'shop');
@@ -20,7 +23,10 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await ui.sees('Add the tag shop to 2 flags (no change is needed for 1 more)');
   await ui.confirm('Add tag');
   const { items } = await cluster.call('audit?limit=1');
-  expect(items.map(({ key, after }) => [key, after.tags]).sort()).toEqual([['pay', ['shop']], ['rank', ['shop']]]);
+  expect(items.map(({ key, after }) => [key, after.tags]).sort()).toEqual([
+    ['pay', ['shop']],
+    ['rank', ['shop']],
+  ]);
 
   await ui.field('Select pay').check();
   await ui.fill('Search', 'rank');
@@ -30,7 +36,9 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await ui.fill('To project', 'store');
   await ui.click('Review');
   await ui.sees('Move 2 flags to the project store');
-  await cluster.write(put('flag', 'rank', { ...BOOLEAN, description: 'Changed during the review' }));
+  await cluster.write(
+    put('flag', 'rank', { ...BOOLEAN, description: 'Changed during the review' }),
+  );
   await ui.click('Move');
   await ui.sees('Nothing was saved');
   expect((await valueOf(cluster, 'pay')).project).toBeUndefined();
@@ -38,7 +46,11 @@ test('tag, move and archive many flags, each in one change set', async ({ page, 
   await expect(page.locator('[aria-busy]')).toHaveCount(0);
   await ui.click('Review');
   await ui.confirm('Move');
-  expect(await valueOf(cluster, 'pay')).toMatchObject({ project: 'store', owner: 'ada', tags: ['shop'] });
+  expect(await valueOf(cluster, 'pay')).toMatchObject({
+    project: 'store',
+    owner: 'ada',
+    tags: ['shop'],
+  });
 
   await ui.fill('Search', '');
   await ui.choose('Project', 'store');
@@ -69,22 +81,29 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
   const on = { enabled: true, default: { variant: 'on' } };
   await cluster.write(
     put('flag', 'late', { ...BOOLEAN, project: 'shop', remove_by: '2020-01-31' }),
-    put('flag', 'done', BOOLEAN), put('policy', 'done', on), put('policy', 'done', on, 'production'),
+    put('flag', 'done', BOOLEAN),
+    put('policy', 'done', on),
+    put('policy', 'done', on, 'production'),
     put('flag', 'base', BOOLEAN),
     put('policy', 'checkout', { ...on, prerequisites: [{ flag: 'base', variants: ['on'] }] }),
   );
   await ui.open('cleanup');
   await ui.sees('Usage is unknown');
-  await expect(page.locator('tbody tr')).toHaveText([/late.*Overdue.*unknown.*may still be in use/]);
+  await expect(page.locator('tbody tr')).toHaveText([
+    /late.*Overdue.*unknown.*may still be in use/,
+  ]);
   await expect(page.getByRole('checkbox')).toHaveCount(0);
   await ui.open('cleanup?period=soon');
   await expect(page.getByRole('alert')).toContainText('soon');
 
-  const archivable = async () => (await cluster.call('cleanup?period=1s')).items.filter((item) => item.can_archive);
+  const archivable = async () =>
+    (await cluster.call('cleanup?period=1s')).items.filter((item) => item.can_archive);
   await expect.poll(archivable).toHaveLength(3);
   await ui.open('cleanup?period=1s');
   await expect(keysOf(page)).toHaveText(['base', 'checkout', 'done', 'late']);
-  await expect(page.getByRole('row', { name: 'base' })).toContainText('Still needed by flag checkout in staging');
+  await expect(page.getByRole('row', { name: 'base' })).toContainText(
+    'Still needed by flag checkout in staging',
+  );
   await expect(ui.field('Select base')).toHaveCount(0);
   await ui.click('Select all 3');
   await ui.inspect('cleanup');
@@ -107,7 +126,9 @@ test('the clean-up page archives only what is unused everywhere', async ({ page,
 
 async function createToken(cluster, id, token) {
   const secret = `pn_${token.kind}_${id}_${'c'.repeat(64)}`;
-  await cluster.write(put('token', id, { ...token, sha256: createHash('sha256').update(secret).digest('hex') }));
+  await cluster.write(
+    put('token', id, { ...token, sha256: createHash('sha256').update(secret).digest('hex') }),
+  );
   return secret;
 }
 
@@ -115,7 +136,11 @@ test('a review that the role does not allow cannot be saved', async ({ page, ui,
   await cluster.furnish();
   await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'shop' }));
   cluster.token = await createToken(cluster, '00000000000a', { kind: 'admin' });
-  const secret = await createToken(cluster, '00000000000b', { kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] } });
+  const secret = await createToken(cluster, '00000000000b', {
+    kind: 'writer',
+    environments: ['*'],
+    limited_roles: { staging: ['editor:shop'] },
+  });
   await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
   await ui.open('flags/pay/targeting');
   await page.route(/dry_run=true/, async (route) => {
@@ -127,7 +152,11 @@ test('a review that the role does not allow cannot be saved', async ({ page, ui,
   await expect(page.getByRole('button', { name: 'Turn on' })).toBeDisabled();
 });
 
-test('a project\'s editor creates and selects only the flags of that project', async ({ page, ui, cluster }) => {
+test("a project's editor creates and selects only the flags of that project", async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(
     put('flag', 'live', { ...BOOLEAN, project: 'shop' }),
@@ -135,7 +164,9 @@ test('a project\'s editor creates and selects only the flags of that project', a
   );
   cluster.token = await createToken(cluster, '00000000000a', { kind: 'admin' });
   const secret = await createToken(cluster, '00000000000b', {
-    kind: 'writer', environments: ['*'], limited_roles: { staging: ['editor:shop'] },
+    kind: 'writer',
+    environments: ['*'],
+    limited_roles: { staging: ['editor:shop'] },
   });
   await page.addInitScript((token) => sessionStorage.setItem('pennon-token', token), secret);
   await ui.open('flags/+');
@@ -175,7 +206,10 @@ test('a project\'s editor creates and selects only the flags of that project', a
   await ui.click('Review');
   await ui.confirm('Add tag');
   expect(await valueOf(cluster, 'pay')).toMatchObject({ ...labels, tags: ['mine'] });
-  for (const [key, undos] of [['pay', 1], ['checkout', 0]]) {
+  for (const [key, undos] of [
+    ['pay', 1],
+    ['checkout', 0],
+  ]) {
     await ui.open(`history?key=${key}`);
     await page.locator('.changes summary').first().click();
     await expect(page.locator('.changes table')).toBeVisible();

@@ -37,19 +37,25 @@ withProvider('a draft survives the replacement of a token', async ({ page, ui, c
   expect(await cluster.variant('u')).toBe('on');
 });
 
-withProvider('a draft survives a new sign-in at the identity provider', async ({ page, ui, cluster }) => {
-  await cluster.furnish();
-  await signIn(page, cluster, 'alice');
-  await draftAndReview(ui);
-  await ui.click('Cancel');
-  const { items } = await cluster.call('tokens');
-  await cluster.write({ op: 'delete', kind: 'token', key: items[0].key });
-  await ui.sees('Your unsaved edits are kept');
-  const [tab] = await Promise.all([page.context().waitForEvent('page'), ui.click('Sign in with SSO')]);
-  await expect.poll(() => tab.isClosed()).toBe(true);
-  await ui.save();
-  expect(await cluster.variant('u')).toBe('on');
-});
+withProvider(
+  'a draft survives a new sign-in at the identity provider',
+  async ({ page, ui, cluster }) => {
+    await cluster.furnish();
+    await signIn(page, cluster, 'alice');
+    await draftAndReview(ui);
+    await ui.click('Cancel');
+    const { items } = await cluster.call('tokens');
+    await cluster.write({ op: 'delete', kind: 'token', key: items[0].key });
+    await ui.sees('Your unsaved edits are kept');
+    const [tab] = await Promise.all([
+      page.context().waitForEvent('page'),
+      ui.click('Sign in with SSO'),
+    ]);
+    await expect.poll(() => tab.isClosed()).toBe(true);
+    await ui.save();
+    expect(await cluster.variant('u')).toBe('on');
+  },
+);
 
 async function openKillSwitch(page, ui, cluster) {
   await cluster.furnish();
@@ -65,7 +71,11 @@ test('a dialog closes with its page', async ({ page, ui, cluster }) => {
   await expect(page.getByRole('dialog')).toHaveCount(0);
 });
 
-test('leaving the page does not abandon a change that is being saved', async ({ page, ui, cluster }) => {
+test('leaving the page does not abandon a change that is being saved', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await openKillSwitch(page, ui, cluster);
   await page.route(/:disable$/, (route) => route.abort());
   await ui.click('Turn off');
@@ -79,14 +89,21 @@ test('leaving the page does not abandon a change that is being saved', async ({ 
 test('one banner has the hold and what is scheduled', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.call('environments/staging/flags/checkout:disable?hold=true', {});
-  await cluster.call('changes?at=2999-01-05T09:00:00Z', [put('policy', 'checkout', { enabled: false, default: { variant: 'on' } })]);
+  await cluster.call('changes?at=2999-01-05T09:00:00Z', [
+    put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }),
+  ]);
   await ui.open('flags/checkout/targeting');
-  await expect(page.locator('main .notice')).toHaveText([/Turned off and held.*is off in staging.*Scheduled/]);
+  await expect(page.locator('main .notice')).toHaveText([
+    /Turned off and held.*is off in staging.*Scheduled/,
+  ]);
   await ui.click('More actions');
   await ui.inspect('banner-and-menu');
 });
 
-test('an archived flag says that it stays hidden, and offers to restore it', async ({ ui, cluster }) => {
+test('an archived flag says that it stays hidden, and offers to restore it', async ({
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, archived: true }));
   await ui.open('flags/checkout');

@@ -4,23 +4,45 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-test('a variant is renamed, and a flag deleted, together with the policies', async ({ page, ui, cluster }) => {
+test('a variant is renamed, and a flag deleted, together with the policies', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
-  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 1 }];
+  const weights = [
+    { variant: 'on', weight: 1 },
+    { variant: 'off', weight: 1 },
+  ];
   await cluster.call('changes?reason=test', [
-    put('policy', 'checkout', { enabled: true, targets: [{ variant: 'on', subjects: ['ada'] }], default: { rollout: { weights } } }),
+    put('policy', 'checkout', {
+      enabled: true,
+      targets: [{ variant: 'on', subjects: ['ada'] }],
+      default: { rollout: { weights } },
+    }),
     put('policy', 'checkout', { enabled: true, default: { variant: 'on' } }, 'production'),
     put('flag', 'wallet', BOOLEAN),
-    put('policy', 'wallet', { enabled: true, prerequisites: [{ flag: 'checkout', variants: ['on'] }], default: { variant: 'on' } }),
+    put('policy', 'wallet', {
+      enabled: true,
+      prerequisites: [{ flag: 'checkout', variants: ['on'] }],
+      default: { variant: 'on' },
+    }),
   ]);
   const keys = ['ada', ...Array.from({ length: 20 }, (_, n) => `u${n}`)];
-  const values = () => Promise.all(['checkout', 'wallet'].flatMap((flag) => keys.map(async (key) => (await cluster.evaluate(key, {}, flag)).value)));
+  const values = () =>
+    Promise.all(
+      ['checkout', 'wallet'].flatMap((flag) =>
+        keys.map(async (key) => (await cluster.evaluate(key, {}, flag)).value),
+      ),
+    );
   const before = await values();
   const dialog = page.getByRole('dialog');
   await ui.open('flags/checkout/variants');
   await page.getByLabel('Remove variant').first().click();
   await ui.click('Review and save');
-  await ui.sees('The variant on cannot be removed: the targeting of checkout in production, checkout in staging, wallet in staging');
+  await ui.sees(
+    'The variant on cannot be removed: the targeting of checkout in production, checkout in staging, wallet in staging',
+  );
   await ui.click('Discard');
   await expect(page.getByRole('alert')).toHaveCount(0);
   // Two names can be swapped.
@@ -64,7 +86,10 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
 
   await ui.open('history?key=checkout');
   await page.locator('.changes summary').first().click();
-  await page.getByRole('row', { name: /policy checkout in staging/ }).getByRole('button', { name: 'Undo' }).click();
+  await page
+    .getByRole('row', { name: /policy checkout in staging/ })
+    .getByRole('button', { name: 'Undo' })
+    .click();
   await ui.fill('Reason', 'too early');
   await ui.confirm('Undo');
   expect(await cluster.variant('u', {}, 'checkout', 'production')).toBe('enabled');
@@ -72,7 +97,10 @@ test('a variant is renamed, and a flag deleted, together with the policies', asy
 
 test('pasted members and invalid drafts survive a tab change', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('segment', 'beta', { project: 'shop' }), put('flag', 'limits', { type: 'object', variants: { none: {} }, off_variant: 'none' }));
+  await cluster.write(
+    put('segment', 'beta', { project: 'shop' }),
+    put('flag', 'limits', { type: 'object', variants: { none: {} }, off_variant: 'none' }),
+  );
   await cluster.write(put('policy', 'limits', { enabled: true, default: { variant: 'none' } }));
   const leaveAndReturn = async (other, tab) => {
     for (const name of [other, tab]) {
@@ -85,7 +113,10 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.fill('Subject keys', 'ada\nbob');
   await leaveAndReturn('Usage', 'Members');
   await ui.save();
-  expect((await cluster.call('environments/staging/segments/beta')).value).toEqual({ project: 'shop', excluded: ['ada', 'bob'] });
+  expect((await cluster.call('environments/staging/segments/beta')).value).toEqual({
+    project: 'shop',
+    excluded: ['ada', 'bob'],
+  });
   await expect(ui.field('Subject keys')).toHaveValue('');
 
   await ui.open('flags/checkout/targeting');
@@ -94,9 +125,19 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await leaveAndReturn('Explain', 'Targeting');
   await expect(page.locator('textarea:invalid')).toHaveValue('{"enabled": tr');
   await ui.sees('Unsaved changes');
-  await ui.fill('JSON', JSON.stringify({ enabled: true, rules: [{ when: [], serve: { variant: 'gone' } }], default: { variant: 'gone' } }));
+  await ui.fill(
+    'JSON',
+    JSON.stringify({
+      enabled: true,
+      rules: [{ when: [], serve: { variant: 'gone' } }],
+      default: { variant: 'gone' },
+    }),
+  );
   await ui.click('Review and save');
-  await expect(page.locator('.problem :is(p, li)')).toHaveText([/^Rule 1: .*"gone"/, /^Default rule: /]);
+  await expect(page.locator('.problem :is(p, li)')).toHaveText([
+    /^Rule 1: .*"gone"/,
+    /^Default rule: /,
+  ]);
   await ui.click('Discard');
   await expect(ui.field('JSON')).toHaveValue(/"enabled": true/);
 
@@ -117,15 +158,26 @@ test('pasted members and invalid drafts survive a tab change', async ({ page, ui
   await ui.click('Review and save');
   await ui.unfold('Test one subject');
   await ui.click('Evaluate');
-  await expect(page.locator('dialog table', { hasText: 'limits in staging' }).locator('td')).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
+  await expect(
+    page.locator('dialog table', { hasText: 'limits in staging' }).locator('td'),
+  ).toHaveText(['', 'limits in staging', 'none {}', 'small {"seats":3}']);
   await ui.confirm();
-  expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({ variant: 'small', value: { seats: 3 } });
+  expect(await cluster.evaluate('u', {}, 'limits')).toMatchObject({
+    variant: 'small',
+    value: { seats: 3 },
+  });
 
   // The policy cannot go back to a name that its flag no longer has.
   await ui.open('history?key=limits');
   await page.locator('.changes summary').first().click();
-  await page.getByRole('row', { name: /policy limits in staging/ }).getByRole('button', { name: 'Undo' }).click();
-  await expect(page.locator('dialog h3').filter({ hasText: 'limits' })).toHaveText(['policy limits in staging', 'flag limits']);
+  await page
+    .getByRole('row', { name: /policy limits in staging/ })
+    .getByRole('button', { name: 'Undo' })
+    .click();
+  await expect(page.locator('dialog h3').filter({ hasText: 'limits' })).toHaveText([
+    'policy limits in staging',
+    'flag limits',
+  ]);
 });
 
 test('a link to something that does not exist says so', async ({ page, ui, cluster }) => {
@@ -137,8 +189,10 @@ test('a link to something that does not exist says so', async ({ page, ui, clust
   await page.getByRole('link', { name: 'Open this page in production' }).click();
   await expect(page.locator('[data-label=production] .switch-in')).toHaveText(['OffNot set up']);
   for (const [place, text] of [
-    ['segments/gone', 'This segment does not exist in staging.'], ['metrics/gone', 'This metric does not exist.'],
-    ['flags/checkout/clients', 'no tab named clients'], ['flag', 'no page named flag'],
+    ['segments/gone', 'This segment does not exist in staging.'],
+    ['metrics/gone', 'This metric does not exist.'],
+    ['flags/checkout/clients', 'no tab named clients'],
+    ['flag', 'no page named flag'],
   ]) {
     await ui.open(place);
     await ui.sees(text);

@@ -5,19 +5,35 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-test('a ratio by organization, with a breakdown, a plan and a stop', async ({ page, ui, cluster }) => {
+test('a ratio by organization, with a breakdown, a plan and a stop', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(put('metric', 'requests', { kind: 'count' }));
   await ui.open('metrics/+');
   await ui.choose('Kind', 'count');
   await ui.unfold('More options');
-  for (const [label, text] of [['Key', 'error-rate'], ['Event', 'error'], ['Denominator', 'requests']]) await ui.fill(label, text);
+  for (const [label, text] of [
+    ['Key', 'error-rate'],
+    ['Event', 'error'],
+    ['Denominator', 'requests'],
+  ])
+    await ui.fill(label, text);
   await ui.inspect('create-metric');
   await ui.save();
   await ui.open('experiments/+');
   await ui.unfold('Analysis options');
   await ui.choose('Primary metric', 'error-rate');
-  for (const [label, text] of [['Key', 'retry'], ['Flag', 'checkout'], ['Split by', 'org'], ['Breakdowns', 'plan'], ['Target effect %', '5']]) await ui.fill(label, text);
+  for (const [label, text] of [
+    ['Key', 'retry'],
+    ['Flag', 'checkout'],
+    ['Split by', 'org'],
+    ['Breakdowns', 'plan'],
+    ['Target effect %', '5'],
+  ])
+    await ui.fill(label, text);
   await ui.fill('Weight of true', '2');
   await ui.leaveAndReturn();
   await expect(ui.field('Weight of true')).toHaveValue('2');
@@ -28,9 +44,23 @@ test('a ratio by organization, with a breakdown, a plan and a stop', async ({ pa
     const events = Array.from({ length: 200 }, (_, at) => {
       const n = 200 * part + at;
       const subject = { id: `u${n}`, subject_key: `u${n}` };
-      const context = { unit: `org-${n % 800}`, attributes: { plan: n % 800 < 400 ? '<b>free</b>' : 'pro' } };
-      const exposure = { ...subject, ...context, flag: 'checkout', variant: n % 2 ? 'on' : 'off', experiment: 'retry' };
-      return [exposure, ...['requests', 'error'].slice(0, n % 10 < 4 ? 2 : 1).map((metric) => ({ ...subject, metric }))];
+      const context = {
+        unit: `org-${n % 800}`,
+        attributes: { plan: n % 800 < 400 ? '<b>free</b>' : 'pro' },
+      };
+      const exposure = {
+        ...subject,
+        ...context,
+        flag: 'checkout',
+        variant: n % 2 ? 'on' : 'off',
+        experiment: 'retry',
+      };
+      return [
+        exposure,
+        ...['requests', 'error']
+          .slice(0, n % 10 < 4 ? 2 : 1)
+          .map((metric) => ({ ...subject, metric })),
+      ];
     });
     await cluster.call('environments/staging/events', { events: events.flat() });
   }
@@ -49,12 +79,21 @@ const EXPERIMENT = 'environments/staging/experiments/layout';
 
 async function furnish(cluster) {
   await cluster.furnish();
-  await cluster.write(put('metric', 'orders', { kind: 'conversion', window_seconds: 3600 }), put('metric', 'visits', { kind: 'count' }), put('flag', 'another', BOOLEAN));
+  await cluster.write(
+    put('metric', 'orders', { kind: 'conversion', window_seconds: 3600 }),
+    put('metric', 'visits', { kind: 'count' }),
+    put('flag', 'another', BOOLEAN),
+  );
 }
 
-const start = (cluster) => cluster.call(`${EXPERIMENT}:start`, { flag: 'checkout', control: 'off', metrics: ['orders'] });
+const start = (cluster) =>
+  cluster.call(`${EXPERIMENT}:start`, { flag: 'checkout', control: 'off', metrics: ['orders'] });
 
-test('a test starts from its flag, for an audience and until a set time', async ({ page, ui, cluster }) => {
+test('a test starts from its flag, for an audience and until a set time', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await ui.open('flags/checkout');
   await page.getByRole('link', { name: 'Run a test' }).click();
@@ -64,7 +103,9 @@ test('a test starts from its flag, for an audience and until a set time', async 
   await ui.fill('Attribute', 'country');
   await ui.fill('Values', 'DE, AT');
   await ui.choose('The test ends', 'At a set time');
-  expect(Math.round((new Date(await ui.field('End').inputValue()) - Date.now()) / 86_400_000)).toBe(14);
+  expect(Math.round((new Date(await ui.field('End').inputValue()) - Date.now()) / 86_400_000)).toBe(
+    14,
+  );
   await ui.choose('Primary metric', 'orders');
   await ui.leaveAndReturn();
   await ui.inspect('experiment-audience');
@@ -75,7 +116,11 @@ test('a test starts from its flag, for an audience and until a set time', async 
   expect((await cluster.evaluate('u', { country: 'US' })).experiment).toBeUndefined();
 });
 
-test('the form chooses neither a flag nor one of several metrics', async ({ page, ui, cluster }) => {
+test('the form chooses neither a flag nor one of several metrics', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await ui.open('experiments/+');
   await ui.fill('Key', 'layout');
@@ -87,7 +132,11 @@ test('the form chooses neither a flag nor one of several metrics', async ({ page
   await expect(page.getByRole('dialog')).toHaveCount(0);
 });
 
-test('results show earlier phases and other metrics, and download as CSV', async ({ page, ui, cluster }) => {
+test('results show earlier phases and other metrics, and download as CSV', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await start(cluster);
   const { value: policy } = await cluster.call('environments/staging/policies/checkout');
@@ -107,7 +156,11 @@ test('results show earlier phases and other metrics, and download as CSV', async
 test('older results stay in view while newer ones are computed', async ({ page, ui, cluster }) => {
   await furnish(cluster);
   await start(cluster);
-  const json = { ...await cluster.call(`${EXPERIMENT}/results`), age_seconds: 600, computing: { seconds: 3, expected_seconds: 20 } };
+  const json = {
+    ...(await cluster.call(`${EXPERIMENT}/results`)),
+    age_seconds: 600,
+    computing: { seconds: 3, expected_seconds: 20 },
+  };
   await page.route('**/results?*', (route) => route.fulfill({ json }));
   await ui.open('experiments/layout');
   await ui.sees('Computing newer results: 3 s of about 20 s');
@@ -117,7 +170,11 @@ test('older results stay in view while newer ones are computed', async ({ page, 
   await ui.sees('Computed at');
 });
 
-test('the list says that an experiment is paused, and its page which variant was shipped', async ({ page, ui, cluster }) => {
+test('the list says that an experiment is paused, and its page which variant was shipped', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await start(cluster);
   await ui.open('experiments');
@@ -129,7 +186,11 @@ test('the list says that an experiment is paused, and its page which variant was
   await ui.sees('The variant true was shipped.');
 });
 
-test('the form offers one exposure per subject, and keeps the rest of the retention', async ({ page, ui, cluster }) => {
+test('the form offers one exposure per subject, and keeps the rest of the retention', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await cluster.write({ op: 'put', kind: 'retention', key: 'staging', value: { days: 120 } });
   await ui.open('experiments/+');

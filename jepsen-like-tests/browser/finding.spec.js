@@ -14,10 +14,20 @@ const suggestionsOf = async (input) => {
   return input.evaluate(({ list }) => [...list.options].map(({ value }) => value));
 };
 
-test('the flag list keeps its filters, order and page in the address', async ({ page, ui, cluster }) => {
+test('the flag list keeps its filters, order and page in the address', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(
-    put('flag', 'cart', { ...BOOLEAN, project: 'shop', owner: OWNER, remove_by: '2020-01-31', tags: ['shop'] }),
+    put('flag', 'cart', {
+      ...BOOLEAN,
+      project: 'shop',
+      owner: OWNER,
+      remove_by: '2020-01-31',
+      tags: ['shop'],
+    }),
     put('flag', 'pay', { ...BOOLEAN, project: 'shop', owner: 'ada', remove_by: '2999-01-31' }),
     put('flag', 'rank', { ...BOOLEAN, project: 'search', owner: '(none)' }),
     put('policy', 'pay', { enabled: true, default: { variant: 'on' } }),
@@ -75,7 +85,9 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
   await page.goBack();
   await expect(keysOf(page)).toHaveText(['cart', 'pay']);
 
-  const more = Array.from({ length: 50 }, (_, n) => put('flag', `more-${n}`, { ...BOOLEAN, project: 'shop' }));
+  const more = Array.from({ length: 50 }, (_, n) =>
+    put('flag', `more-${n}`, { ...BOOLEAN, project: 'shop' }),
+  );
   await cluster.write(...more);
   await ui.click('Next');
   await page.getByRole('link', { name: 'pay', exact: true }).click();
@@ -86,13 +98,21 @@ test('the flag list keeps its filters, order and page in the address', async ({ 
 
 test('the palette, pickers and suggestions find what exists', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  const rule = (attribute, values) => ({ when: [{ attribute, op: 'in', values }], serve: { variant: 'on' } });
+  const rule = (attribute, values) => ({
+    when: [{ attribute, op: 'in', values }],
+    serve: { variant: 'on' },
+  });
   const policy = (...rules) => ({ enabled: true, rules, default: { variant: 'off' } });
   await cluster.write(
     ...Array.from({ length: 60 }, (_, n) => put('flag', `team/flag-${n}`, BOOLEAN)),
-    put('policy', 'team/flag-1', policy(rule('city', ['Paris', 'Washington, DC', '10115']), rule('plan', ['pro']))),
+    put(
+      'policy',
+      'team/flag-1',
+      policy(rule('city', ['Paris', 'Washington, DC', '10115']), rule('plan', ['pro'])),
+    ),
     put('policy', 'team/flag-2', policy(rule('city', ['Paris']))),
-    put('segment', 'beta', { included: ['ada'] }), put('segment', 'staff', { included: ['bob'] }),
+    put('segment', 'beta', { included: ['ada'] }),
+    put('segment', 'staff', { included: ['bob'] }),
   );
   await ui.open('subject');
   for (const [text, keys, title] of [
@@ -115,9 +135,18 @@ test('the palette, pickers and suggestions find what exists', async ({ page, ui,
 
   await ui.open('flags/checkout/targeting');
   await ui.click('Add rule');
-  expect(await suggestionsOf(ui.field('Attribute'))).toEqual(['city', 'plan', 'subject_key', '$now']);
+  expect(await suggestionsOf(ui.field('Attribute'))).toEqual([
+    'city',
+    'plan',
+    'subject_key',
+    '$now',
+  ]);
   await ui.fill('Attribute', 'city');
-  await expect(page.locator('.suggested button')).toHaveText(['Paris', '"10115"', '"Washington, DC"']);
+  await expect(page.locator('.suggested button')).toHaveText([
+    'Paris',
+    '"10115"',
+    '"Washington, DC"',
+  ]);
   await ui.inspect('suggestions');
   await ui.fill('Values', 'pa');
   await ui.click('Add Paris');
@@ -129,31 +158,64 @@ test('the palette, pickers and suggestions find what exists', async ({ page, ui,
   expect(await suggestionsOf(ui.field('Required flag'))).toHaveLength(50);
   await ui.fill('Required flag', 'flag-59');
   expect(await suggestionsOf(ui.field('Required flag'))).toEqual(['team/flag-59']);
-  expect(await ui.field('Required flag').evaluate((input) => input.validationMessage)).toContain('does not exist');
+  expect(await ui.field('Required flag').evaluate((input) => input.validationMessage)).toContain(
+    'does not exist',
+  );
   await ui.click('Remove prerequisite');
   await ui.save();
   for (const [key, city, variant] of [
-    ['bob', 'Washington, DC', 'on'], ['bob', 'Paris', 'on'], ['bob', 'pa', 'off'], ['ada', 'Paris', 'off'],
+    ['bob', 'Washington, DC', 'on'],
+    ['bob', 'Paris', 'on'],
+    ['bob', 'pa', 'off'],
+    ['ada', 'Paris', 'off'],
   ]) {
     expect(await cluster.variant(key, { city }), `${key} in ${city}`).toBe(variant);
   }
 });
 
-test('the subject page evaluates all flags without counting as use', async ({ page, ui, cluster }) => {
+test('the subject page evaluates all flags without counting as use', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   const when = [{ attribute: 'country', op: 'in', values: ['DE'] }];
-  await cluster.write(put('flag', 'pay', BOOLEAN), put('policy', 'pay', {
-    enabled: true, rules: [{ id: 'blocked', when: [{ ...when[0], values: ['XX'] }], serve: { variant: 'off' } }, { when, serve: { variant: 'on' } }], default: { variant: 'off' },
-  }));
-  const limits = { type: 'object', variants: { all: { regions: Array.from({ length: 12 }, (_, n) => `region_${n}`) } }, off_variant: 'all' };
-  await cluster.write(put('flag', 'quota', limits), put('policy', 'quota', { enabled: true, default: { variant: 'all' } }), put('flag', 'new', BOOLEAN));
+  await cluster.write(
+    put('flag', 'pay', BOOLEAN),
+    put('policy', 'pay', {
+      enabled: true,
+      rules: [
+        { id: 'blocked', when: [{ ...when[0], values: ['XX'] }], serve: { variant: 'off' } },
+        { when, serve: { variant: 'on' } },
+      ],
+      default: { variant: 'off' },
+    }),
+  );
+  const limits = {
+    type: 'object',
+    variants: { all: { regions: Array.from({ length: 12 }, (_, n) => `region_${n}`) } },
+    off_variant: 'all',
+  };
+  await cluster.write(
+    put('flag', 'quota', limits),
+    put('policy', 'quota', { enabled: true, default: { variant: 'all' } }),
+    put('flag', 'new', BOOLEAN),
+  );
   await ui.open('subject');
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'country=DE');
   await ui.click('Evaluate');
-  await expect(page.locator('[data-label=Gets]')).toHaveText(['false', 'The default in the code', 'true', /region_11/]);
+  await expect(page.locator('[data-label=Gets]')).toHaveText([
+    'false',
+    'The default in the code',
+    'true',
+    /region_11/,
+  ]);
   await expect(page.locator('[data-label=Why]')).toHaveText([
-    'Same for everyone', 'Not served hereThe flag has no targeting in staging.', 'Matches a ruleIf country is DE, serve true', 'Same for everyone',
+    'Same for everyone',
+    'Not served hereThe flag has no targeting in staging.',
+    'Matches a ruleIf country is DE, serve true',
+    'Same for everyone',
   ]);
   await ui.inspect('subject');
   await ui.choose('Gets', 'false');
@@ -171,11 +233,14 @@ test('the subject page evaluates all flags without counting as use', async ({ pa
   await ui.sees('Serves true');
 });
 
-test('the history is searched by text, actor, key and time, and says how far', async ({ page, ui, cluster }) => {
+test('the history is searched by text, actor, key and time, and says how far', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
-  const write = (actor, reason, ...changes) => (
-    cluster.call(`changes?reason=${reason}`, changes, { 'pennon-actor': actor })
-  );
+  const write = (actor, reason, ...changes) =>
+    cluster.call(`changes?reason=${reason}`, changes, { 'pennon-actor': actor });
   await write('ada', 'Ticket-7', put('flag', 'pay', BOOLEAN), put('flag', 'cart', BOOLEAN));
   await write('bob', 'tidy', put('flag', 'pay', { ...BOOLEAN, owner: 'bob' }));
   const entries = page.locator('.changes summary');
@@ -204,7 +269,11 @@ test('the history is searched by text, actor, key and time, and says how far', a
   await ui.open('history?from=yesterday');
   await ui.sees('invalid time "yesterday"');
 
-  await write('eve', 'import', ...Array.from({ length: 50 }, (_, n) => put('flag', `pay-${n}`, BOOLEAN)));
+  await write(
+    'eve',
+    'import',
+    ...Array.from({ length: 50 }, (_, n) => put('flag', `pay-${n}`, BOOLEAN)),
+  );
   await ui.open('history?search=pay');
   await ui.sees(/1 matching change so far. The history before version \d+ has not been searched/);
   await ui.click('Search older changes');

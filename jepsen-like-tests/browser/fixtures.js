@@ -8,10 +8,12 @@ import { Cluster } from './cluster.js';
 const { SHOTS, LIVE_ASSETS } = process.env;
 
 /** With LIVE_ASSETS, the working tree's files replace those in the node. */
-const serveAssets = (context) => LIVE_ASSETS && context.route(/\.(js|css)$/, (route) => {
-  const path = `.${new URL(route.request().url()).pathname}`;
-  return existsSync(path) ? route.fulfill({ path }) : route.continue();
-});
+const serveAssets = (context) =>
+  LIVE_ASSETS &&
+  context.route(/\.(js|css)$/, (route) => {
+    const path = `.${new URL(route.request().url()).pathname}`;
+    return existsSync(path) ? route.fulfill({ path }) : route.continue();
+  });
 
 /** A page in another person's browser. */
 export async function newPage(browser) {
@@ -21,15 +23,23 @@ export async function newPage(browser) {
 }
 
 /** Runs in the page. Finds the code, links and dialog buttons that a user would have to scroll to. */
-const clipped = () => [...document.querySelectorAll('main code, .side a, dialog .actions button')].filter((one) => {
-  const { right, bottom } = one.getBoundingClientRect();
-  return right > innerWidth || (one.matches('button') && bottom > innerHeight);
-}).map((one) => one.outerHTML);
+const clipped = () =>
+  [...document.querySelectorAll('main code, .side a, dialog .actions button')]
+    .filter((one) => {
+      const { right, bottom } = one.getBoundingClientRect();
+      return right > innerWidth || (one.matches('button') && bottom > innerHeight);
+    })
+    .map((one) => one.outerHTML);
 
 /** Sending axe's source to the page, and describing the elements that pass, take most of its time. */
 async function violationsOf(page) {
-  const axeSource = await page.evaluate(() => 'axe' in window) ? 'undefined' : undefined;
-  return (await new AxeBuilder({ page, axeSource }).options({ resultTypes: ['violations'] }).setLegacyMode().analyze()).violations;
+  const axeSource = (await page.evaluate(() => 'axe' in window)) ? 'undefined' : undefined;
+  return (
+    await new AxeBuilder({ page, axeSource })
+      .options({ resultTypes: ['violations'] })
+      .setLegacyMode()
+      .analyze()
+  ).violations;
 }
 
 export function user(page, cluster) {
@@ -49,7 +59,7 @@ export function user(page, cluster) {
     async openRules() {
       await page.locator('.savebar').waitFor();
       const closed = page.locator('.rule > details:not([open]) > summary');
-      while (await closed.count() > 0) await closed.first().click();
+      while ((await closed.count()) > 0) await closed.first().click();
     },
     sees: (text) => expect(page.getByText(text).first()).toBeVisible(),
     async open(place) {
@@ -86,13 +96,26 @@ export function user(page, cluster) {
     },
     /** Checks accessibility, overflow and that a dialog's buttons are in view: dark at 375 px, then light on a desktop. */
     async inspect(name) {
-      for (const [colorScheme, width] of [['dark', 375], ['light', 1280]]) {
+      for (const [colorScheme, width] of [
+        ['dark', 375],
+        ['light', 1280],
+      ]) {
         await page.emulateMedia({ colorScheme });
         await page.setViewportSize({ width, height: 860 });
-        if (SHOTS) await page.screenshot({ path: `${SHOTS}/${colorScheme}-${name}.png`, fullPage: true });
-        const serious = (await violationsOf(page)).filter(({ impact }) => ['serious', 'critical'].includes(impact));
-        expect.soft(serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), name).toEqual([]);
-        expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), name).toBeLessThanOrEqual(width);
+        if (SHOTS)
+          await page.screenshot({ path: `${SHOTS}/${colorScheme}-${name}.png`, fullPage: true });
+        const serious = (await violationsOf(page)).filter(({ impact }) =>
+          ['serious', 'critical'].includes(impact),
+        );
+        expect
+          .soft(
+            serious.map(({ id, nodes }) => `${id}: ${nodes[0].html}`),
+            name,
+          )
+          .toEqual([]);
+        expect
+          .soft(await page.evaluate(() => document.documentElement.scrollWidth), name)
+          .toBeLessThanOrEqual(width);
         expect.soft(await page.evaluate(clipped), name).toEqual([]);
       }
     },
@@ -116,7 +139,10 @@ export const test = base.extend({
   async ui({ page, cluster }, use) {
     const errors = [];
     page.on('pageerror', (error) => errors.push(error.stack));
-    page.on('console', (line) => line.text().includes('Content Security Policy') && errors.push(line.text()));
+    page.on(
+      'console',
+      (line) => line.text().includes('Content Security Policy') && errors.push(line.text()),
+    );
     await serveAssets(page.context());
     await use(user(page, cluster));
     expect(errors).toEqual([]);

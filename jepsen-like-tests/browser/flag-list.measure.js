@@ -28,17 +28,23 @@ function watchFirstRow() {
 /** Runs in the page. Splits the time until the first row, and then times two uses of the list. */
 async function measure() {
   const total = await window.firstRow;
-  const calls = performance.getEntriesByType('resource')
+  const calls = performance
+    .getEntriesByType('resource')
     .filter(({ name, responseEnd }) => name.includes('/v1/') && responseEnd < total);
   const modules = Math.min(...calls.map(({ startTime }) => startTime));
   // Requests overlap, so each moment counts once.
   let node = 0;
   let covered = 0;
-  for (const { requestStart, responseEnd } of calls.toSorted((a, b) => a.requestStart - b.requestStart)) {
+  for (const { requestStart, responseEnd } of calls.toSorted(
+    (a, b) => a.requestStart - b.requestStart,
+  )) {
     node += Math.max(0, responseEnd - Math.max(requestStart, covered));
     covered = Math.max(covered, responseEnd);
   }
-  const painted = () => new Promise((done) => { requestAnimationFrame(() => setTimeout(done)); });
+  const painted = () =>
+    new Promise((done) => {
+      requestAnimationFrame(() => setTimeout(done));
+    });
   async function use(label, value, event) {
     const control = document.querySelector(`main [aria-label="${label}"]`);
     await painted();
@@ -51,22 +57,31 @@ async function measure() {
   return {
     'reload: until the first row is painted': total,
     '  loading the page and its modules': modules,
-    '  waiting for the node\'s API': node,
+    "  waiting for the node's API": node,
     '  parsing and drawing in the browser': total - modules - node,
     'sorting by owner': await use('Sort by', 'owner', 'change'),
-    'searching': await use('Search', 'flag-99', 'input'),
+    searching: await use('Search', 'flag-99', 'input'),
   };
 }
 
 test('the flag list at 10,000 flags', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   const keys = Array.from({ length: 9999 }, (_, n) => `flag-${n}`);
-  await cluster.write(...keys.map((key, n) => put('flag', key, {
-    ...BOOLEAN, description: `What ${key} is for`,
-    project: `team-${n % 30}`, owner: `user-${n % 200}`, tags: [`tag-${n % 50}`],
-  })));
+  await cluster.write(
+    ...keys.map((key, n) =>
+      put('flag', key, {
+        ...BOOLEAN,
+        description: `What ${key} is for`,
+        project: `team-${n % 30}`,
+        owner: `user-${n % 200}`,
+        tags: [`tag-${n % 50}`],
+      }),
+    ),
+  );
   for (const env of ['staging', 'production']) {
-    const policies = keys.map((key) => put('policy', key, { enabled: true, default: { variant: 'on' } }, env));
+    const policies = keys.map((key) =>
+      put('policy', key, { enabled: true, default: { variant: 'on' } }, env),
+    );
     await cluster.call('changes?ack=applied&reason=measurement', policies);
   }
   await page.addInitScript(watchFirstRow);
@@ -83,16 +98,21 @@ test('the flag list at 10,000 flags', async ({ page, ui, cluster }) => {
     const { metrics } = await devtools.send('Performance.getMetrics');
     const cpu = {
       'reload: CPU time of the node': cpuOf(cluster.nodes[0]) - cpuBefore,
-      'reload: CPU time of the page': metrics.find(({ name }) => name === 'TaskDuration').value * 1000,
+      'reload: CPU time of the page':
+        metrics.find(({ name }) => name === 'TaskDuration').value * 1000,
     };
     await devtools.send('Performance.disable');
     await page.waitForLoadState('networkidle');
-    rounds.push({ ...await page.evaluate(measure), ...cpu });
+    rounds.push({ ...(await page.evaluate(measure)), ...cpu });
     await expect(page.locator('main .heading .about')).toContainText('110 flags');
   }
-  console.log(`Milliseconds over ${ROUNDS} rounds: median (minimum to maximum). Load average: ${loadavg()[0]}`);
+  console.log(
+    `Milliseconds over ${ROUNDS} rounds: median (minimum to maximum). Load average: ${loadavg()[0]}`,
+  );
   for (const name of Object.keys(rounds[0])) {
     const times = rounds.map((round) => Math.round(round[name])).sort((a, b) => a - b);
-    console.log(`${name.padEnd(40)} ${String(times[ROUNDS >> 1]).padStart(5)} (${times[0]} to ${times.at(-1)})`);
+    console.log(
+      `${name.padEnd(40)} ${String(times[ROUNDS >> 1]).padStart(5)} (${times[0]} to ${times.at(-1)})`,
+    );
   }
 });

@@ -5,7 +5,9 @@ import { test } from './fixtures.js';
 
 test('a guard says what it lacks, and a stopped change says why', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.call('changes', [{ op: 'put', kind: 'metric', key: 'ok', value: { kind: 'conversion' } }]);
+  await cluster.call('changes', [
+    { op: 'put', kind: 'metric', key: 'ok', value: { kind: 'conversion' } },
+  ]);
   await ui.open('flags/checkout/releases');
   await ui.fill('Steps (%)', '10, 100');
   await ui.click('Add metric guard');
@@ -17,13 +19,23 @@ test('a guard says what it lacks, and a stopped change says why', async ({ page,
   await ui.confirm('Start');
   await ui.sees('no exposure has arrived at this step');
 
-  const [{ value: { timeline } }] = (await cluster.call('pending-changes')).items;
+  const [
+    {
+      value: { timeline },
+    },
+  ] = (await cluster.call('pending-changes')).items;
   const events = Array.from({ length: 2000 }, (_, n) => {
     const subject = { id: `u${n}`, subject_key: `u${n}` };
-    const exposure = { ...subject, flag: 'checkout', variant: n < 200 ? 'on' : 'off', experiment: `rollout-${timeline[0].version}` };
+    const exposure = {
+      ...subject,
+      flag: 'checkout',
+      variant: n < 200 ? 'on' : 'off',
+      experiment: `rollout-${timeline[0].version}`,
+    };
     return n % 2 ? [exposure, { ...subject, metric: 'ok' }] : [exposure];
   });
-  while (events.length > 0) await cluster.call('environments/staging/events', { events: events.splice(0, 500).flat() });
+  while (events.length > 0)
+    await cluster.call('environments/staging/events', { events: events.splice(0, 500).flat() });
   await cluster.call('environments/staging/flags/checkout:enable?at=2999-01-05T09:00:00Z', {});
   await page.reload();
   await ui.sees(/could still be .* worse, and a step to 100% allows 12%; about .* more subjects/);

@@ -4,9 +4,15 @@ import { expect } from '@playwright/test';
 import { put } from './cluster.js';
 import { test } from './fixtures.js';
 
-const flag = (defaultVariant, targeting = {}) => ({ state: 'ENABLED', variants: { a: 'Köln', b: 'B' }, defaultVariant, targeting });
+const flag = (defaultVariant, targeting = {}) => ({
+  state: 'ENABLED',
+  variants: { a: 'Köln', b: 'B' },
+  defaultVariant,
+  targeting,
+});
 
-const upload = (ui, buffer) => ui.field('File').setInputFiles({ name: 'flags.json', mimeType: 'application/json', buffer });
+const upload = (ui, buffer) =>
+  ui.field('File').setInputFiles({ name: 'flags.json', mimeType: 'application/json', buffer });
 
 /** As PowerShell saves it. */
 const utf16 = (flags) => Buffer.from(`\ufeff${JSON.stringify({ flags })}`, 'utf16le');

@@ -4,47 +4,74 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-test('create flags, target one while it is off, and roll it out', { tag: '@core' }, async ({ page, ui, cluster }) => {
-  await page.goto(cluster.url);
-  await ui.fill('Key', 'staging');
-  await ui.save();
-  await ui.open('flags');
-  await ui.sees('pennon.Connect');
-  await ui.inspect('empty');
-  for (const [type, value] of [['number', 2.5], ['object', { a: 1 }], ['json', [1]], ['boolean', true], ['string', 'c']]) {
-    await ui.open('flags/+');
-    await ui.fill('Key', `my/${type}`);
-    await ui.choose('Type', type);
-    await ui.click('Add variant');
-    await ui.fill('Name', 'third');
-    await ui.fill('Value', type === 'string' ? value : JSON.stringify(value));
-    if (type === 'string') await ui.inspect('create-flag');
+test(
+  'create flags, target one while it is off, and roll it out',
+  { tag: '@core' },
+  async ({ page, ui, cluster }) => {
+    await page.goto(cluster.url);
+    await ui.fill('Key', 'staging');
     await ui.save();
-    await ui.choose('Serve', 'third');
-    await ui.save();
-    expect((await cluster.evaluate('u', {}, `my/${type}`)).reason).toBe('DISABLED');
-    await page.getByRole('switch').click();
-    await ui.confirm('Turn on');
-    expect((await cluster.evaluate('u', {}, `my/${type}`)).value).toEqual(value);
-  }
-  await ui.choose('Serve', 'A percentage split');
-  const steps = [];
-  for (const shares of [{ control: 80, treatment: 10, third: 10 }, { control: 40, treatment: 30, third: 30 }]) {
-    for (const [name, share] of Object.entries(shares)) await ui.fill(`${name} %`, String(share));
-    await ui.save();
-    steps.push(await Promise.all(Array.from({ length: 200 }, (_, n) => cluster.variant(`u${n}`, {}, 'my/string'))));
-  }
-  const moved = steps[0].filter((variant, n) => variant !== steps[1][n]);
-  expect(new Set(moved)).toEqual(new Set(['control']));
-  expect(Math.abs(moved.length - 80)).toBeLessThan(20);
-});
+    await ui.open('flags');
+    await ui.sees('pennon.Connect');
+    await ui.inspect('empty');
+    for (const [type, value] of [
+      ['number', 2.5],
+      ['object', { a: 1 }],
+      ['json', [1]],
+      ['boolean', true],
+      ['string', 'c'],
+    ]) {
+      await ui.open('flags/+');
+      await ui.fill('Key', `my/${type}`);
+      await ui.choose('Type', type);
+      await ui.click('Add variant');
+      await ui.fill('Name', 'third');
+      await ui.fill('Value', type === 'string' ? value : JSON.stringify(value));
+      if (type === 'string') await ui.inspect('create-flag');
+      await ui.save();
+      await ui.choose('Serve', 'third');
+      await ui.save();
+      expect((await cluster.evaluate('u', {}, `my/${type}`)).reason).toBe('DISABLED');
+      await page.getByRole('switch').click();
+      await ui.confirm('Turn on');
+      expect((await cluster.evaluate('u', {}, `my/${type}`)).value).toEqual(value);
+    }
+    await ui.choose('Serve', 'A percentage split');
+    const steps = [];
+    for (const shares of [
+      { control: 80, treatment: 10, third: 10 },
+      { control: 40, treatment: 30, third: 30 },
+    ]) {
+      for (const [name, share] of Object.entries(shares)) await ui.fill(`${name} %`, String(share));
+      await ui.save();
+      steps.push(
+        await Promise.all(
+          Array.from({ length: 200 }, (_, n) => cluster.variant(`u${n}`, {}, 'my/string')),
+        ),
+      );
+    }
+    const moved = steps[0].filter((variant, n) => variant !== steps[1][n]);
+    expect(new Set(moved)).toEqual(new Set(['control']));
+    expect(Math.abs(moved.length - 80)).toBeLessThan(20);
+  },
+);
 
-for (const [wasOn, others] of [[false, 'off'], [true, 'on']]) {
-  test(`after a disable, a first rule leaves the others ${others} if the flag was ${wasOn ? 'on before' : 'never on'}`, async ({ page, ui, cluster }) => {
+for (const [wasOn, others] of [
+  [false, 'off'],
+  [true, 'on'],
+]) {
+  test(`after a disable, a first rule leaves the others ${others} if the flag was ${wasOn ? 'on before' : 'never on'}`, async ({
+    page,
+    ui,
+    cluster,
+  }) => {
     await cluster.write(put('environment', 'staging', {}), put('flag', 'checkout', BOOLEAN));
-    for (const verb of wasOn ? ['enable', 'disable'] : ['disable']) await cluster.call(`environments/staging/flags/checkout:${verb}?ack=applied`, {});
+    for (const verb of wasOn ? ['enable', 'disable'] : ['disable'])
+      await cluster.call(`environments/staging/flags/checkout:${verb}?ack=applied`, {});
     await ui.open('flags/checkout/targeting');
-    await ui.sees(wasOn ? 'Targeting applies once you turn it on' : 'Turning it on now gives them all true');
+    await ui.sees(
+      wasOn ? 'Targeting applies once you turn it on' : 'Turning it on now gives them all true',
+    );
     await expect(ui.field('Serve')).toHaveValue(others);
     if (!wasOn) await ui.inspect('early-disable');
     await ui.click('Add rule');
@@ -53,7 +80,9 @@ for (const [wasOn, others] of [[false, 'off'], [true, 'on']]) {
     await ui.save();
     await page.getByRole('switch').click();
     await ui.confirm('Turn on');
-    expect([await cluster.variant('ada', { plan: 'staff' }), await cluster.variant('bob')]).toEqual(['on', others]);
+    expect([await cluster.variant('ada', { plan: 'staff' }), await cluster.variant('bob')]).toEqual(
+      ['on', others],
+    );
   });
 }
 
@@ -70,14 +99,19 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await expect(ui.field('true %')).toHaveValue('1,5');
   expect(await ui.refusal('true %')).toBe('Enter a number, such as 2.5.');
   await ui.fill('false %', '90');
-  for (const [attribute, op, values] of [['email', 'ends_with', '@example.com'], ['os', 'semver_lt', '24.04']]) {
+  for (const [attribute, op, values] of [
+    ['email', 'ends_with', '@example.com'],
+    ['os', 'semver_lt', '24.04'],
+  ]) {
     await ui.click('Add rule');
     await ui.fill('Attribute', attribute);
     await ui.choose('Operator', op);
     await ui.fill('Values', values);
   }
   const { components } = await (await fetch(`${cluster.url}/openapi.json`)).json();
-  await expect(ui.field('Operator').locator('option')).toHaveCount(2 * components.schemas.Clause.properties.op.enum.length);
+  await expect(ui.field('Operator').locator('option')).toHaveCount(
+    2 * components.schemas.Clause.properties.op.enum.length,
+  );
   await page.getByRole('group', { name: 'Rule 2' }).getByLabel('Serve').selectOption('off');
   await ui.inspect('targeting');
   await ui.click('Review and save');
@@ -86,7 +120,12 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   await ui.fill('Subject key', 'ada');
   await ui.fill('Attributes', 'email=ada@example.com');
   await ui.click('Evaluate');
-  await expect(page.locator('dialog table', { hasText: 'ada email' }).locator('td')).toHaveText(['ada email="ada@example.com"', 'checkout in staging', 'false', 'true']);
+  await expect(page.locator('dialog table', { hasText: 'ada email' }).locator('td')).toHaveText([
+    'ada email="ada@example.com"',
+    'checkout in staging',
+    'false',
+    'true',
+  ]);
   await ui.inspect('review');
   expect(await ada()).toBe('off');
   await ui.confirm();
@@ -123,7 +162,11 @@ test('build rules, review them, and undo one change', async ({ page, ui, cluster
   expect((await cluster.evaluate('eve')).reason).toBe('PREREQUISITE_FAILED');
 });
 
-test('fill a segment, and promote it with its flag to a protected environment', async ({ page, ui, cluster }) => {
+test('fill a segment, and promote it with its flag to a protected environment', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await ui.open('segments/+');
   await ui.fill('Key', 'beta');
@@ -133,11 +176,17 @@ test('fill a segment, and promote it with its flag to a protected environment', 
   await ui.fill('Subject keys', 'bob');
   await ui.save();
   const buffer = Buffer.from('\ufeffName;Login\r\n"A; B";zoë\r\n', 'utf16le');
-  await page.locator('[type=file]').setInputFiles({ name: 'users.csv', mimeType: 'text/csv', buffer });
+  await page
+    .locator('[type=file]')
+    .setInputFiles({ name: 'users.csv', mimeType: 'text/csv', buffer });
   await expect(async () => {
     await ui.fill('Subject keys', '');
     await ui.field('CSV column').focus();
-    expect(await ui.field('CSV column').evaluate(({ list }) => [...list.options].map(({ value }) => value))).toEqual(['Name', 'Login']);
+    expect(
+      await ui
+        .field('CSV column')
+        .evaluate(({ list }) => [...list.options].map(({ value }) => value)),
+    ).toEqual(['Name', 'Login']);
   }).toPass();
   await ui.fill('CSV column', 'login');
   await ui.save();
@@ -158,8 +207,15 @@ test('fill a segment, and promote it with its flag to a protected environment', 
   await ui.fill('Reason', 'launch ✓');
   await ui.fill('Your name', 'Zoë');
   await ui.confirm('Promote to production');
-  expect(await Promise.all(['ada', 'bob', 'zoë'].map((key) => cluster.variant(key, {}, 'checkout', 'production')))).toEqual(['on', 'off', 'on']);
-  expect((await cluster.call('audit?limit=1')).items[0]).toMatchObject({ reason: 'launch ✓', updated_by: 'Zoë' });
+  expect(
+    await Promise.all(
+      ['ada', 'bob', 'zoë'].map((key) => cluster.variant(key, {}, 'checkout', 'production')),
+    ),
+  ).toEqual(['on', 'off', 'on']);
+  expect((await cluster.call('audit?limit=1')).items[0]).toMatchObject({
+    reason: 'launch ✓',
+    updated_by: 'Zoë',
+  });
 });
 
 test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
@@ -170,16 +226,29 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   await ui.save();
   await ui.open('experiments/+');
   await ui.unfold('Layer and holdout');
-  for (const [label, text] of [['Key', 'one-page'], ['Flag', 'checkout'], ['Traffic %', '60'], ['Layer', 'shop']]) await ui.fill(label, text);
+  for (const [label, text] of [
+    ['Key', 'one-page'],
+    ['Flag', 'checkout'],
+    ['Traffic %', '60'],
+    ['Layer', 'shop'],
+  ])
+    await ui.fill(label, text);
   await ui.fill('Holdout', 'holdout');
   await ui.inspect('create-experiment');
   await ui.click('Start experiment');
   await ui.confirm('Start');
   await ui.sees('not enough data');
-  for (const [variant, every, expected] of [['off', 10, 'Sample ratio mismatch.'], ['on', 5, /^better$/]]) {
+  for (const [variant, every, expected] of [
+    ['off', 10, 'Sample ratio mismatch.'],
+    ['on', 5, /^better$/],
+  ]) {
     for (let day = 1; day <= 6; day += 1) {
       const events = Array.from({ length: 400 }, (_, n) => {
-        const event = { id: `${variant}-${day}-${n}`, subject_key: `${variant}-${day}-${n}`, at: `2025-03-0${day}T10:00:00Z` };
+        const event = {
+          id: `${variant}-${day}-${n}`,
+          subject_key: `${variant}-${day}-${n}`,
+          at: `2025-03-0${day}T10:00:00Z`,
+        };
         const outcomes = n % every ? [] : [{ ...event, id: `${event.id}-p`, metric: 'purchase' }];
         return [{ ...event, flag: 'checkout', variant, experiment: 'one-page' }, ...outcomes];
       });
@@ -195,7 +264,9 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   await ui.inspect('experiment');
   await ui.open('flags/checkout/targeting');
   await ui.sees('in experiment one-page, except holdout holdout');
-  await expect(page.getByRole('group', { name: 'Rule 1' }).locator('a, input, select')).toHaveText(['experiment one-page']);
+  await expect(page.getByRole('group', { name: 'Rule 1' }).locator('a, input, select')).toHaveText([
+    'experiment one-page',
+  ]);
   await ui.open('experiments');
   await expect(page.locator('[data-label=Verdict]')).toHaveText(verdict);
   await ui.inspect('experiments');
@@ -205,33 +276,40 @@ test('run an experiment and ship the winner', async ({ page, ui, cluster }) => {
   expect(await cluster.evaluate('ada')).toMatchObject({ variant: 'on', reason: 'STATIC' });
 });
 
-test('follow a change to clients, and archive a flag that none uses', { tag: '@core' }, async ({ page, ui, cluster }) => {
-  await cluster.furnish();
-  await cluster.write(put('flag', 'search', BOOLEAN));
-  const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
-  await ui.open('flags');
-  await ui.inspect('flags');
-  await ui.field('checkout in staging').click();
-  await ui.click('Turn off');
-  await ui.sees('0 of 1 connected client up to date');
-  await ui.click('Close');
-  await ui.open('clients');
-  await ui.sees('has reached 0 of 1 client');
-  await cluster.call('environments/staging/receipts', { client: 'shop-1', version: (await cluster.evaluate('u')).snapshot_version });
-  await ui.sees('has reached 1 of 1 client');
-  await ui.inspect('clients');
-  await ui.open('flags/checkout/delivery');
-  await ui.inspect('delivery');
-  await cluster.call('environments/staging/usage', { flags: ['search'] });
-  await ui.open('cleanup');
-  await ui.sees('client shop-1 (unnamed caller) does not report counts');
-  await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
-  await ui.open('flags/checkout/targeting');
-  await ui.pick('Archive');
-  await ui.confirm('Archive');
-  expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
-  await stream.body.cancel();
-});
+test(
+  'follow a change to clients, and archive a flag that none uses',
+  { tag: '@core' },
+  async ({ page, ui, cluster }) => {
+    await cluster.furnish();
+    await cluster.write(put('flag', 'search', BOOLEAN));
+    const stream = await fetch(`${cluster.url}/v1/environments/staging/stream?client=shop-1`);
+    await ui.open('flags');
+    await ui.inspect('flags');
+    await ui.field('checkout in staging').click();
+    await ui.click('Turn off');
+    await ui.sees('0 of 1 connected client up to date');
+    await ui.click('Close');
+    await ui.open('clients');
+    await ui.sees('has reached 0 of 1 client');
+    await cluster.call('environments/staging/receipts', {
+      client: 'shop-1',
+      version: (await cluster.evaluate('u')).snapshot_version,
+    });
+    await ui.sees('has reached 1 of 1 client');
+    await ui.inspect('clients');
+    await ui.open('flags/checkout/delivery');
+    await ui.inspect('delivery');
+    await cluster.call('environments/staging/usage', { flags: ['search'] });
+    await ui.open('cleanup');
+    await ui.sees('client shop-1 (unnamed caller) does not report counts');
+    await expect(page.getByRole('button', { name: 'Archive' })).toHaveCount(0);
+    await ui.open('flags/checkout/targeting');
+    await ui.pick('Archive');
+    await ui.confirm('Archive');
+    expect((await cluster.evaluate('u')).detail).toBe('ARCHIVED');
+    await stream.body.cancel();
+  },
+);
 
 test('manage applications and tokens', async ({ page, ui, cluster }) => {
   await cluster.furnish();
@@ -240,7 +318,14 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
   await ui.fill('Tags', 'shop');
   await ui.save();
   expect((await cluster.call('environments/staging/snapshot?app=web')).states).toHaveLength(1);
-  for (const place of ['applications', 'environments', 'environments/production', 'metrics', 'cluster', 'tokens']) {
+  for (const place of [
+    'applications',
+    'environments',
+    'environments/production',
+    'metrics',
+    'cluster',
+    'tokens',
+  ]) {
     await ui.open(place);
     await ui.inspect(place.replace('/', '-'));
   }
@@ -251,8 +336,10 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
     secrets[role] = await page.locator('dialog pre').innerText();
     await ui.confirm('Create');
   }
-  const as = (role, ...request) => cluster.call(...request, { authorization: `Bearer ${secrets[role]}` });
-  const evaluate = () => as('browser', 'environments/staging/evaluate/checkout', { subject_key: 'u' });
+  const as = (role, ...request) =>
+    cluster.call(...request, { authorization: `Bearer ${secrets[role]}` });
+  const evaluate = () =>
+    as('browser', 'environments/staging/evaluate/checkout', { subject_key: 'u' });
   expect((await evaluate()).variant).toBe('off');
   await ui.pick('Revoke token', 'Actions for', page.getByRole('row', { name: /browser/ }));
   await ui.confirm('Revoke token');
@@ -260,12 +347,17 @@ test('manage applications and tokens', async ({ page, ui, cluster }) => {
   await ui.open('flags');
   await ui.click('Sign out');
   await ui.inspect('sign-in');
-  for (const [role, expected] of [['browser', 'invalid token'], ['editor', 'One-page checkout']]) {
+  for (const [role, expected] of [
+    ['browser', 'invalid token'],
+    ['editor', 'One-page checkout'],
+  ]) {
     await ui.fill('Token', secrets[role]);
     await ui.click('Sign in');
     await ui.sees(expected);
   }
-  await as('admin', 'changes', [{ op: 'delete', kind: 'token', key: secrets.editor.split('_')[2] }]);
+  await as('admin', 'changes', [
+    { op: 'delete', kind: 'token', key: secrets.editor.split('_')[2] },
+  ]);
   await ui.sees('invalid token');
   await expect(page.getByText('One-page checkout')).toHaveCount(0);
 });
@@ -274,7 +366,12 @@ test('roll out and turn off with the keyboard alone', async ({ page, ui, cluster
   await cluster.furnish();
   await ui.open('flags');
   const press = async (target, ...keys) => {
-    for (let n = 0; n < 60 && !await target.evaluate((one) => one === document.activeElement); n += 1) await page.keyboard.press('Tab');
+    for (
+      let n = 0;
+      n < 60 && !(await target.evaluate((one) => one === document.activeElement));
+      n += 1
+    )
+      await page.keyboard.press('Tab');
     await expect(target).toBeFocused();
     for (const key of keys) await page.keyboard.press(key);
   };

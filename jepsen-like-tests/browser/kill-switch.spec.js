@@ -6,48 +6,60 @@ import { test } from './fixtures.js';
 
 const ON = { enabled: true, default: { variant: 'on' } };
 
-const recordOf = async (cluster, flag) => (await cluster.call('environments/staging/describe', { flags: [flag] })).items[0].kill_switch;
+const recordOf = async (cluster, flag) =>
+  (await cluster.call('environments/staging/describe', { flags: [flag] })).items[0].kill_switch;
 
 const pendingChanges = async (cluster) => (await cluster.call('pending-changes')).items;
 
-const startRollout = (cluster) => cluster.call('environments/staging/flags/checkout:rollout', { variant: 'on', steps: [10, 35, 100], every_seconds: 3600 });
+const startRollout = (cluster) =>
+  cluster.call('environments/staging/flags/checkout:rollout', {
+    variant: 'on',
+    steps: [10, 35, 100],
+    every_seconds: 3600,
+  });
 
-test('a hold is quoted wherever the flag is shown, and only the switch lifts it', { tag: '@core' }, async ({ page, ui, cluster }) => {
-  await cluster.furnish();
-  await cluster.write(put('policy', 'checkout', ON));
-  const dialog = page.getByRole('dialog');
-  const record = /disabled and held by ana at .* \(version \d+\): <b>INC-7<\/b>/;
-  const shown = /^Turned off and held by ana on .*: <b>INC-7<\/b>$/;
-  await ui.open('flags/checkout/explain');
-  await page.getByRole('switch').click();
-  await ui.fill('Reason', '<b>INC-7</b>');
-  await ui.fill('Your name', 'ana');
-  await dialog.getByLabel('Hold').check();
-  await expect(dialog.locator('.lead')).toHaveText('Turns it off: everyone gets false.');
-  await expect(dialog.locator('table, .worded')).toHaveCount(0);
-  await ui.inspect('turn-off');
-  await ui.confirm('Turn off');
-  await ui.click('Evaluate');
-  await expect(page.locator('.kill-switch')).toHaveText([shown, shown]);
-  await ui.inspect('kill-switch');
+test(
+  'a hold is quoted wherever the flag is shown, and only the switch lifts it',
+  { tag: '@core' },
+  async ({ page, ui, cluster }) => {
+    await cluster.furnish();
+    await cluster.write(put('policy', 'checkout', ON));
+    const dialog = page.getByRole('dialog');
+    const record = /disabled and held by ana at .* \(version \d+\): <b>INC-7<\/b>/;
+    const shown = /^Turned off and held by ana on .*: <b>INC-7<\/b>$/;
+    await ui.open('flags/checkout/explain');
+    await page.getByRole('switch').click();
+    await ui.fill('Reason', '<b>INC-7</b>');
+    await ui.fill('Your name', 'ana');
+    await dialog.getByLabel('Hold').check();
+    await expect(dialog.locator('.lead')).toHaveText('Turns it off: everyone gets false.');
+    await expect(dialog.locator('table, .worded')).toHaveCount(0);
+    await ui.inspect('turn-off');
+    await ui.confirm('Turn off');
+    await ui.click('Evaluate');
+    await expect(page.locator('.kill-switch')).toHaveText([shown, shown]);
+    await ui.inspect('kill-switch');
 
-  await ui.open('history');
-  await expect(page.locator('main summary').first()).toContainText('checkout in staging: turn off');
-  await page.locator('main summary').first().click();
-  await ui.click('Undo');
-  await expect(page.getByRole('alert')).toContainText(record);
-  await ui.inspect('undo-held');
+    await ui.open('history');
+    await expect(page.locator('main summary').first()).toContainText(
+      'checkout in staging: turn off',
+    );
+    await page.locator('main summary').first().click();
+    await ui.click('Undo');
+    await expect(page.getByRole('alert')).toContainText(record);
+    await ui.inspect('undo-held');
 
-  await ui.open('flags');
-  await expect(page.locator('[data-code=turned_off]')).toHaveAttribute('title', shown);
-  await ui.inspect('kill-switch-list');
-  await page.getByRole('switch', { name: 'checkout in staging' }).click();
-  await expect(dialog.locator('.notice:visible')).toHaveText([record]);
-  await ui.inspect('turn-on');
-  await ui.confirm('Turn on');
-  await expect(page.locator('[data-code=turned_off]')).toHaveCount(0);
-  expect(await cluster.variant('u')).toBe('on');
-});
+    await ui.open('flags');
+    await expect(page.locator('[data-code=turned_off]')).toHaveAttribute('title', shown);
+    await ui.inspect('kill-switch-list');
+    await page.getByRole('switch', { name: 'checkout in staging' }).click();
+    await expect(dialog.locator('.notice:visible')).toHaveText([record]);
+    await ui.inspect('turn-on');
+    await ui.confirm('Turn on');
+    await expect(page.locator('[data-code=turned_off]')).toHaveCount(0);
+    expect(await cluster.variant('u')).toBe('on');
+  },
+);
 
 test('an environment can hold every disable', async ({ page, ui, cluster }) => {
   await cluster.furnish();
@@ -76,8 +88,11 @@ test('turning on waits for its review, and turning off does not', async ({ page,
 test('turning off many flags makes their records in one version', async ({ page, ui, cluster }) => {
   await cluster.furnish();
   await cluster.write(
-    put('flag', 'pay', BOOLEAN), put('policy', 'pay', ON),
-    put('flag', 'rank', BOOLEAN), put('policy', 'rank', { ...ON, enabled: false }), put('flag', 'unused', BOOLEAN),
+    put('flag', 'pay', BOOLEAN),
+    put('policy', 'pay', ON),
+    put('flag', 'rank', BOOLEAN),
+    put('policy', 'rank', { ...ON, enabled: false }),
+    put('flag', 'unused', BOOLEAN),
   );
   await ui.open('flags');
   await ui.click('Select all 4');
@@ -89,17 +104,28 @@ test('turning off many flags makes their records in one version', async ({ page,
   await page.getByRole('dialog').getByLabel('Hold').check();
   await ui.inspect('bulk-turn-off');
   await ui.confirm('Turn off');
-  const [first, ...others] = await Promise.all(['checkout', 'pay', 'rank', 'unused'].map((flag) => recordOf(cluster, flag)));
+  const [first, ...others] = await Promise.all(
+    ['checkout', 'pay', 'rank', 'unused'].map((flag) => recordOf(cluster, flag)),
+  );
   expect(first).toMatch(/disabled and held .* \(version \d+\): INC-8/);
   expect(others).toEqual([first, first, undefined]);
   await ui.open('history');
-  await expect(page.locator('main summary').first()).toContainText(/(checkout|pay) in staging: turn off \(and 2 other objects\)/);
+  await expect(page.locator('main summary').first()).toContainText(
+    /(checkout|pay) in staging: turn off \(and 2 other objects\)/,
+  );
 });
 
-test('turning off many flags stops the scheduled launch of one without a policy', async ({ page, ui, cluster }) => {
+test('turning off many flags stops the scheduled launch of one without a policy', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'launch', BOOLEAN), put('flag', 'unused', BOOLEAN));
-  const { pending } = await cluster.call('environments/staging/flags/launch:enable?at=2999-01-05T09:00:00Z', {});
+  const { pending } = await cluster.call(
+    'environments/staging/flags/launch:enable?at=2999-01-05T09:00:00Z',
+    {},
+  );
   await ui.open('flags');
   await ui.click('Select all 3');
   await ui.choose('Action', 'Turn off');
@@ -108,7 +134,9 @@ test('turning off many flags stops the scheduled launch of one without a policy'
   await expect(page.getByRole('dialog')).toContainText(pending);
   await ui.inspect('bulk-turn-off-launch');
   await ui.confirm('Turn off');
-  expect(await pendingChanges(cluster)).toMatchObject([{ key: pending, value: { state: 'suspended' } }]);
+  expect(await pendingChanges(cluster)).toMatchObject([
+    { key: pending, value: { state: 'suspended' } },
+  ]);
   expect(await recordOf(cluster, 'launch')).toContain('disabled');
   expect(await recordOf(cluster, 'unused')).toBeUndefined();
 });
@@ -127,12 +155,23 @@ test('an undo lifts no kill switch that came during its review', async ({ page, 
   expect(await recordOf(cluster, 'checkout')).toContain('INC-9');
 });
 
-test('a review follows "Apply later", and Resume shows what differs since', async ({ page, ui, cluster }) => {
+test('a review follows "Apply later", and Resume shows what differs since', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   const off = { ...ON, enabled: false };
   await cluster.write(put('policy', 'checkout', off));
-  const excluding = { ...off, rules: [{ when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'off' } }] };
-  const { pending: exclusion } = await cluster.call('changes?at=2999-01-01T09:00:00Z', [put('policy', 'checkout', excluding)]);
+  const excluding = {
+    ...off,
+    rules: [
+      { when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'off' } },
+    ],
+  };
+  const { pending: exclusion } = await cluster.call('changes?at=2999-01-01T09:00:00Z', [
+    put('policy', 'checkout', excluding),
+  ]);
   const dialog = page.getByRole('dialog');
   await ui.open('flags/checkout/targeting');
   await page.getByRole('switch').click();
@@ -145,7 +184,9 @@ test('a review follows "Apply later", and Resume shows what differs since', asyn
 
   await cluster.call(`pending-changes/${exclusion}:cancel`, {});
   await ui.click('Resume');
-  await expect(dialog.getByRole('region', { name: 'Differences' }).locator('del')).toContainText([/DE/]);
+  await expect(dialog.getByRole('region', { name: 'Differences' }).locator('del')).toContainText([
+    /DE/,
+  ]);
   await ui.inspect('resume-differences');
   await ui.confirm('Resume');
   await ui.sees('scheduled');
@@ -167,7 +208,10 @@ test('advance a rollout, and keep it at its percentage', async ({ page, ui, clus
   await ui.confirm('Keep at this percentage');
   await ui.sees('End the rollout at its current percentage');
   await expect(page.getByRole('button', { name: 'Advance' })).toHaveCount(0);
-  expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value).toMatchObject({ state: 'applied', step: 2 });
+  expect((await pendingChanges(cluster)).find(({ key }) => key === pending).value).toMatchObject({
+    state: 'applied',
+    step: 2,
+  });
 });
 
 test('advancing a rollout needs the usual approval', async ({ page, ui, cluster }) => {
@@ -185,8 +229,14 @@ test('advancing a rollout needs the usual approval', async ({ page, ui, cluster 
 
 test('a note is a hint, not a warning', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 3 }];
-  await cluster.write(put('metric', 'orders', { kind: 'conversion' }), put('policy', 'checkout', { enabled: true, default: { rollout: { weights } } }));
+  const weights = [
+    { variant: 'on', weight: 1 },
+    { variant: 'off', weight: 3 },
+  ];
+  await cluster.write(
+    put('metric', 'orders', { kind: 'conversion' }),
+    put('policy', 'checkout', { enabled: true, default: { rollout: { weights } } }),
+  );
   await ui.open('experiments/+');
   await ui.fill('Key', 'layout');
   await ui.fill('Flag', 'checkout');

@@ -4,9 +4,13 @@ import { expect } from '@playwright/test';
 import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
-const KEYS = Array.from({ length: 300 }, (_, n) => `billing.account-settings.invoice-download-${100 + n}`);
+const KEYS = Array.from(
+  { length: 300 },
+  (_, n) => `billing.account-settings.invoice-download-${100 + n}`,
+);
 const keysOf = (page) => page.locator('.flag-name a');
-const policy = (at, enabled, env) => put('policy', KEYS[at], { enabled, default: { variant: 'on' } }, env);
+const policy = (at, enabled, env) =>
+  put('policy', KEYS[at], { enabled, default: { variant: 'on' } }, env);
 
 async function actOn(ui, count, action) {
   for (const key of KEYS.slice(0, count)) await ui.field(`Select ${key}`).check();
@@ -17,30 +21,46 @@ test.use({ viewport: { width: 1366, height: 768 } });
 
 test.beforeEach(async ({ ui, cluster }) => {
   await cluster.write(
-    ...['dev', 'preview', 'production', 'production-eu', 'qa', 'staging'].map((key) => put('environment', key, {})),
-    ...KEYS.map((key) => put('flag', key, { ...BOOLEAN, project: 'billing' })), policy(0, false), policy(1, false), policy(250, true, 'qa'),
+    ...['dev', 'preview', 'production', 'production-eu', 'qa', 'staging'].map((key) =>
+      put('environment', key, {}),
+    ),
+    ...KEYS.map((key) => put('flag', key, { ...BOOLEAN, project: 'billing' })),
+    policy(0, false),
+    policy(1, false),
+    policy(250, true, 'qa'),
   );
   await ui.open('flags');
 });
 
 test('whole keys and all headers stay in view on a laptop', async ({ page }) => {
-  await keysOf(page).nth(40).evaluate((link) => link.scrollIntoView({ block: 'center' }));
+  await keysOf(page)
+    .nth(40)
+    .evaluate((link) => link.scrollIntoView({ block: 'center' }));
   await expect(keysOf(page).nth(40)).toBeInViewport({ ratio: 1 });
   await expect(page.locator('th')).toHaveCount(9);
-  for (const header of await page.locator('th button').all()) await expect(header).toBeInViewport({ ratio: 1 });
+  for (const header of await page.locator('th button').all())
+    await expect(header).toBeInViewport({ ratio: 1 });
 });
 
 test('a row has three tab stops', async ({ page, ui }) => {
   await expect(page.locator('tbody tr').first().locator('.status')).toHaveCount(6);
   await ui.field(`Select ${KEYS[0]}`).focus();
-  for (const stop of [keysOf(page).first(), page.getByRole('switch').first(), ui.field(`Select ${KEYS[1]}`)]) {
+  for (const stop of [
+    keysOf(page).first(),
+    page.getByRole('switch').first(),
+    ui.field(`Select ${KEYS[1]}`),
+  ]) {
     await page.keyboard.press('Tab');
     await expect(stop).toBeFocused();
   }
 });
 
 test('a header sorts all pages, and then reverses them', async ({ page, ui }) => {
-  for (const [header, first] of [['qa', 250], ['Flag', 0], ['Flag', 299]]) {
+  for (const [header, first] of [
+    ['qa', 250],
+    ['Flag', 0],
+    ['Flag', 299],
+  ]) {
     await ui.click(header);
     await expect(keysOf(page).first()).toHaveText(KEYS[first]);
   }
@@ -55,7 +75,16 @@ test('the choice and order of environments outlast a reload', async ({ page, ui 
   await expect(page.locator('th').nth(4)).toHaveText('staging');
   await ui.inspect('columns');
   await page.reload();
-  await expect(page.locator('th')).toHaveText(['Flag', 'dev', 'production', 'production-eu', 'staging', 'qa', 'Project', 'Reads']);
+  await expect(page.locator('th')).toHaveText([
+    'Flag',
+    'dev',
+    'production',
+    'production-eu',
+    'staging',
+    'qa',
+    'Project',
+    'Reads',
+  ]);
   await expect(ui.field('Environment').locator('option').last()).toHaveText('qa');
 });
 
@@ -75,7 +104,9 @@ test('several flags are turned on, except those without targeting', async ({ ui,
   await ui.click('Review');
   await ui.sees(`use their own switches: ${KEYS[2]}`);
   await ui.confirm('Turn on');
-  expect((await cluster.call('environments/staging/policies')).items.map(({ value }) => value.enabled)).toEqual([true, true]);
+  expect(
+    (await cluster.call('environments/staging/policies')).items.map(({ value }) => value.enabled),
+  ).toEqual([true, true]);
 });
 
 test('turning on several flags lifts no hold', async ({ page, ui, cluster }) => {
@@ -90,5 +121,9 @@ test('several flags get a new owner', async ({ ui, cluster }) => {
   await ui.fill('New owner', 'ada');
   await ui.click('Review');
   await ui.confirm('Set owner');
-  expect((await cluster.call('flags?limit=3')).items.map(({ value }) => value.owner)).toEqual(['ada', 'ada', undefined]);
+  expect((await cluster.call('flags?limit=3')).items.map(({ value }) => value.owner)).toEqual([
+    'ada',
+    'ada',
+    undefined,
+  ]);
 });

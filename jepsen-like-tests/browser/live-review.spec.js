@@ -13,8 +13,18 @@ class Demo extends Cluster {
   async start() {
     const [port, peerPort] = this.addresses.map((address) => address.split(':')[1]);
     const line = `dev --demo --nodes 1 --port ${port} --peer-port ${peerPort}`;
-    this.nodes[0] = spawn(process.env.PENNON_BIN, line.split(' '), { cwd: this.folder, stdio: 'ignore' });
-    await expect.poll(() => this.call('pending-changes').then(({ items }) => items.length, () => 0)).toBeGreaterThan(2);
+    this.nodes[0] = spawn(process.env.PENNON_BIN, line.split(' '), {
+      cwd: this.folder,
+      stdio: 'ignore',
+    });
+    await expect
+      .poll(() =>
+        this.call('pending-changes').then(
+          ({ items }) => items.length,
+          () => 0,
+        ),
+      )
+      .toBeGreaterThan(2);
   }
 
   async remove() {
@@ -38,7 +48,9 @@ const demo = base.extend({
 
 const test = base.extend({
   async cluster({ cluster }, use) {
-    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(13);
+    await expect
+      .poll(async () => (await cluster.call('cluster')).feature_level)
+      .toBeGreaterThanOrEqual(13);
     await cluster.furnish();
     await cluster.write(put('policy', 'checkout', { enabled: false, default: { variant: 'on' } }));
     await use(cluster);
@@ -47,7 +59,8 @@ const test = base.extend({
 
 const panel = (page) => page.getByRole('dialog').getByRole('region', { name: 'Live review' });
 const buttonBox = (page) => page.locator('dialog .actions button').last().boundingBox();
-const expectNoPolling = (page) => expect(page.waitForRequest(LIVE, { timeout: 2500 })).rejects.toThrow('Timeout');
+const expectNoPolling = (page) =>
+  expect(page.waitForRequest(LIVE, { timeout: 2500 })).rejects.toThrow('Timeout');
 
 async function openEnable(page, ui) {
   await ui.open('flags/checkout');
@@ -55,21 +68,28 @@ async function openEnable(page, ui) {
 }
 
 /** Reads a flag, or all flags, as a service until the review shows the text. */
-const readUntil = (page, cluster, service, flag, text) => expect(async () => {
-  const headers = { 'pennon-trial': 'false', 'pennon-service': encodeURIComponent(service) };
-  await cluster.call(`environments/staging/evaluate${flag ? `/${flag}` : ''}`, { subject_key: 'ada' }, headers);
-  await expect(panel(page)).toContainText(text, { timeout: 300 });
-}).toPass({ timeout: 30_000 });
+const readUntil = (page, cluster, service, flag, text) =>
+  expect(async () => {
+    const headers = { 'pennon-trial': 'false', 'pennon-service': encodeURIComponent(service) };
+    await cluster.call(
+      `environments/staging/evaluate${flag ? `/${flag}` : ''}`,
+      { subject_key: 'ada' },
+      headers,
+    );
+    await expect(panel(page)).toContainText(text, { timeout: 300 });
+  }).toPass({ timeout: 30_000 });
 
-demo('the demo\'s first screen has no id and no command', async ({ page, ui, cluster }) => {
+demo("the demo's first screen has no id and no command", async ({ page, ui, cluster }) => {
   await page.goto(`${cluster.url}/console/#/production`);
   await expect(page.locator('.attention')).toContainText(/payments.apple-pay.*ops.read_only/);
   await ui.sees('checkout.saved-cards: roll out true: 10%');
-  expect(await page.locator('main').innerText()).not.toMatch(/production-\d|rollout-\d|token\/|pennon (?!dev)|Version \d/);
+  expect(await page.locator('main').innerText()).not.toMatch(
+    /production-\d|rollout-\d|token\/|pennon (?!dev)|Version \d/,
+  );
   await ui.inspect('demo');
 });
 
-demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) => {
+demo("the demo's approval shows its mistyped attribute", async ({ page, ui }) => {
   await ui.open('releases');
   await expectNoPolling(page);
   await page.getByRole('link', { name: /payments.apple-pay/ }).click();
@@ -87,8 +107,17 @@ demo('the demo\'s approval shows its mistyped attribute', async ({ page, ui }) =
 });
 
 test('counts for 30 flags arrive without disturbing the user', async ({ page, ui, cluster }) => {
-  const dependent = { enabled: true, prerequisites: [{ flag: 'checkout', variants: ['on'] }], default: { variant: 'on' } };
-  await cluster.write(...Array.from({ length: 29 }, (_, n) => [put('flag', `step-${n}`, BOOLEAN), put('policy', `step-${n}`, dependent)]).flat());
+  const dependent = {
+    enabled: true,
+    prerequisites: [{ flag: 'checkout', variants: ['on'] }],
+    default: { variant: 'on' },
+  };
+  await cluster.write(
+    ...Array.from({ length: 29 }, (_, n) => [
+      put('flag', `step-${n}`, BOOLEAN),
+      put('policy', `step-${n}`, dependent),
+    ]).flat(),
+  );
   await openEnable(page, ui);
   await expect(panel(page)).toContainText('Unknown: no reads so far');
   await ui.fill('Reason', 'launch');
@@ -122,7 +151,10 @@ test('an undo and a rollout have a live review', async ({ page, ui, cluster }) =
 });
 
 test('the start of an experiment has a live review', async ({ page, ui, cluster }) => {
-  await cluster.write(put('metric', 'orders', { kind: 'count' }), put('policy', 'checkout', { enabled: true, default: { variant: 'off' } }));
+  await cluster.write(
+    put('metric', 'orders', { kind: 'count' }),
+    put('policy', 'checkout', { enabled: true, default: { variant: 'off' } }),
+  );
   await ui.open('experiments/+');
   await ui.fill('Key', 'one-page');
   await ui.fill('Flag', 'checkout');
@@ -152,10 +184,11 @@ test('saving does not wait, and a kill switch starts no live review', async ({ p
 });
 
 test('a failed request is retried, but not in a hidden tab', async ({ page, ui }) => {
-  const setHidden = (value) => page.evaluate((hidden) => {
-    Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
-    document.dispatchEvent(new Event('visibilitychange'));
-  }, value);
+  const setHidden = (value) =>
+    page.evaluate((hidden) => {
+      Object.defineProperty(document, 'hidden', { value: hidden, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'));
+    }, value);
   await page.route(LIVE, (route) => setHidden(true).then(() => route.abort()), { times: 1 });
   await openEnable(page, ui);
   await ui.sees('Retrying: n0 is unreachable');
@@ -166,8 +199,18 @@ test('a failed request is retried, but not in a hidden tab', async ({ page, ui }
 
 test('an ended review says what it could not count', async ({ page, ui }) => {
   const unread = { reads: 0, results: [], attributes: [] };
-  const services = [{ ...unread, service: 'billing', summary: 'unknown: no reads' }, { ...unread, service: 'search', not_covered: true, summary: 'not covered: go 0.4.0' }];
-  const ended = { environment: 'staging', state: 'ended', reason: 'it ended after 15 minutes', seconds: 900, missing_members: ['n2'], flags: [{ flag: 'checkout', services }] };
+  const services = [
+    { ...unread, service: 'billing', summary: 'unknown: no reads' },
+    { ...unread, service: 'search', not_covered: true, summary: 'not covered: go 0.4.0' },
+  ];
+  const ended = {
+    environment: 'staging',
+    state: 'ended',
+    reason: 'it ended after 15 minutes',
+    seconds: 900,
+    missing_members: ['n2'],
+    flags: [{ flag: 'checkout', services }],
+  };
   await page.route(LIVE, (route) => route.fulfill({ json: { live: { environments: [ended] } } }));
   await openEnable(page, ui);
   await expect(panel(page)).toContainText(/after 15 minutes.*no response from n2.*go 0.4.0/);
@@ -177,7 +220,9 @@ test('an ended review says what it could not count', async ({ page, ui }) => {
 });
 
 test('an empty review disappears without moving the buttons', async ({ page, ui }) => {
-  const requested = new Promise((resolve) => { page.route(LIVE, resolve); });
+  const requested = new Promise((resolve) => {
+    page.route(LIVE, resolve);
+  });
   await openEnable(page, ui);
   await ui.sees('Asking clients');
   const before = await buttonBox(page);

@@ -5,5 +5,9 @@ export default {
   reporter: 'list',
   timeout: 300_000,
   expect: { timeout: 30_000 },
-  use: { actionTimeout: 30_000, viewport: { width: 1280, height: 860 }, launchOptions: { executablePath: process.env.CHROMIUM } },
+  use: {
+    actionTimeout: 30_000,
+    viewport: { width: 1280, height: 860 },
+    launchOptions: { executablePath: process.env.CHROMIUM },
+  },
 };

@@ -5,41 +5,72 @@ import { BOOLEAN, put } from './cluster.js';
 import { newPage, test, user } from './fixtures.js';
 
 const KEYS = Array.from({ length: 40 }, (_, n) => `u${n}`);
-const rule = (attribute, values, variant = 'on') => ({ when: [{ attribute, op: 'in', values }], serve: { variant } });
+const rule = (attribute, values, variant = 'on') => ({
+  when: [{ attribute, op: 'in', values }],
+  serve: { variant },
+});
 const policy = (rules, more) => ({ enabled: true, rules, default: { variant: 'off' }, ...more });
-const savedPolicy = async (cluster) => (await cluster.call('environments/staging/policies/checkout')).value;
-const variantsOf = async (cluster, attributes) => new Set(await Promise.all(KEYS.map((key) => cluster.variant(key, attributes))));
+const savedPolicy = async (cluster) =>
+  (await cluster.call('environments/staging/policies/checkout')).value;
+const variantsOf = async (cluster, attributes) =>
+  new Set(await Promise.all(KEYS.map((key) => cluster.variant(key, attributes))));
 const ruleBox = (page, position) => page.getByRole('group', { name: `Rule ${position}` });
 
 async function startRollout(cluster, steps, more = { metric: 'errors' }) {
   await cluster.write(put('metric', 'errors', { kind: 'conversion', direction: 'decrease' }));
-  return (await cluster.call('environments/staging/flags/checkout:rollout', { steps, every_seconds: 3600, ...more })).pending;
+  return (
+    await cluster.call('environments/staging/flags/checkout:rollout', {
+      steps,
+      every_seconds: 3600,
+      ...more,
+    })
+  ).pending;
 }
 
 async function addRule(page, ui, attribute, values, variant) {
   await ui.click('Add rule');
-  const box = page.locator('.rule').filter({ has: page.getByLabel('Attribute') }).last();
+  const box = page
+    .locator('.rule')
+    .filter({ has: page.getByLabel('Attribute') })
+    .last();
   await box.getByLabel('Attribute').fill(attribute);
   await box.getByLabel('Values').fill(values);
   await box.getByLabel('Serve').selectOption(variant);
 }
 
-test('the list and the flag page follow rollouts, schedules, approvals and experiments', async ({ page, ui, cluster }) => {
+test('the list and the flag page follow rollouts, schedules, approvals and experiments', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'search', BOOLEAN), put('policy', 'search', policy([])));
   await ui.open('flags');
   const pending = await startRollout(cluster, [5, 100]);
-  await cluster.call('environments/staging/experiments/ranking:start', { flag: 'search', control: 'off', metrics: ['errors'] });
-  await cluster.call('environments/production/flags/search:enable?approval=request&reason=launch', {});
+  await cluster.call('environments/staging/experiments/ranking:start', {
+    flag: 'search',
+    control: 'off',
+    metrics: ['errors'],
+  });
+  await cluster.call(
+    'environments/production/flags/search:enable?approval=request&reason=launch',
+    {},
+  );
   const link = (name) => page.getByRole('link', { name });
   await expect(link('Rolling out true: 5%')).toHaveAttribute('href', '#/staging/flags/checkout');
-  await expect(link('Running experiment ranking')).toHaveAttribute('href', '#/staging/flags/search');
+  await expect(link('Running experiment ranking')).toHaveAttribute(
+    'href',
+    '#/staging/flags/search',
+  );
   await ui.inspect('flags-activity');
   await ui.choose('Environment', 'production');
-  await expect(page.locator('[data-label=production]').getByRole('img')).toHaveAccessibleName(/^Awaiting approval/);
+  await expect(page.locator('[data-label=production]').getByRole('img')).toHaveAccessibleName(
+    /^Awaiting approval/,
+  );
   await ui.open('flags/checkout/targeting');
   await cluster.call('environments/staging/flags/checkout:disable?at=2999-01-05T09:00:00Z', {});
-  for (const name of ['Rolling out true: 5%', /Scheduled: .* at Jan \d, 2999/]) await expect(link(name)).toBeVisible();
+  for (const name of ['Rolling out true: 5%', /Scheduled: .* at Jan \d, 2999/])
+    await expect(link(name)).toBeVisible();
   await ui.inspect('managed-rollout');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
   await expect(page.locator('.activity a')).toHaveText([/Scheduled/]);
@@ -90,7 +121,11 @@ test('an archived flag is not shown as on', async ({ page, ui, cluster }) => {
   await expect(page.getByRole('switch')).not.toBeChecked();
 });
 
-test('a flag stays server-only through other edits, and showing it is announced', async ({ page, ui, cluster }) => {
+test('a flag stays server-only through other edits, and showing it is announced', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   const isHidden = async () => (await cluster.call('flags/checkout')).value.server_only;
   const option = 'Server-only: hide from browser tokens';
   await cluster.furnish();
@@ -113,12 +148,19 @@ test('a flag stays server-only through other edits, and showing it is announced'
   expect(await isHidden()).toBeUndefined();
 });
 
-test('the rule and default of a rollout are read-only, and a new exclusion holds', async ({ page, ui, cluster }) => {
+test('the rule and default of a rollout are read-only, and a new exclusion holds', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   const pending = await startRollout(cluster, [40, 100]);
   await ui.open('flags/checkout/targeting');
   await expect(ruleBox(page, 1)).toContainText('Serve 40% true');
-  await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute('href', `#/staging/releases/${pending}`);
+  await expect(ruleBox(page, 1).getByRole('link')).toHaveAttribute(
+    'href',
+    `#/staging/releases/${pending}`,
+  );
   await expect(page.locator('.card').locator('input, select, textarea, .icon')).toHaveCount(0);
   await addRule(page, ui, 'country', 'DE', 'off');
   await ui.inspect('rule-during-rollout');
@@ -133,21 +175,43 @@ test('the rule and default of a rollout are read-only, and a new exclusion holds
   const saved = await savedPolicy(cluster);
   await ui.fill('JSON', JSON.stringify({ ...saved, rules: saved.rules.slice(0, 1) }));
   await ui.click('Review and save');
-  await expect(page.getByRole('dialog')).toContainText(`this removes the rule of rollout ${pending}`);
+  await expect(page.getByRole('dialog')).toContainText(
+    `this removes the rule of rollout ${pending}`,
+  );
 });
 
 test('a new rule goes before a rule without conditions', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), { when: [], serve: { variant: 'on' } }])));
+  await cluster.write(
+    put(
+      'policy',
+      'checkout',
+      policy([rule('plan', ['pro']), { when: [], serve: { variant: 'on' } }]),
+    ),
+  );
   await ui.open('flags/checkout/targeting');
   await addRule(page, ui, 'country', 'DE', 'off');
   await ui.save();
-  expect(await Promise.all([{ country: 'DE' }, { country: 'DE', plan: 'pro' }, {}].map((one) => cluster.variant('u', one)))).toEqual(['off', 'on', 'on']);
+  expect(
+    await Promise.all(
+      [{ country: 'DE' }, { country: 'DE', plan: 'pro' }, {}].map((one) =>
+        cluster.variant('u', one),
+      ),
+    ),
+  ).toEqual(['off', 'on', 'on']);
 });
 
-test('the node places a new rule unless the user moves it past a saved one', async ({ page, ui, cluster }) => {
+test('the node places a new rule unless the user moves it past a saved one', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
-  const [pro, ios, everyone] = [rule('plan', ['pro']), rule('os', ['ios']), { when: [], serve: { variant: 'on' } }];
+  const [pro, ios, everyone] = [
+    rule('plan', ['pro']),
+    rule('os', ['ios']),
+    { when: [], serve: { variant: 'on' } },
+  ];
   await cluster.write(put('policy', 'checkout', policy([pro, ios, everyone])));
   await ui.open('flags/checkout/targeting');
   for (const country of ['DE', 'AT', 'CH']) await addRule(page, ui, 'country', country, 'off');
@@ -160,7 +224,16 @@ test('the node places a new rule unless the user moves it past a saved one', asy
 test('two editors save different rules and customers', async ({ browser, page, ui, cluster }) => {
   await cluster.furnish();
   const customers = (...subjects) => ({ targets: [{ variant: 'on', subjects }] });
-  await cluster.write(put('policy', 'checkout', policy([rule('os', ['ios']), rule('plan', ['pro']), rule('country', ['DE'])], customers('acme', 'trial'))));
+  await cluster.write(
+    put(
+      'policy',
+      'checkout',
+      policy(
+        [rule('os', ['ios']), rule('plan', ['pro']), rule('country', ['DE'])],
+        customers('acme', 'trial'),
+      ),
+    ),
+  );
   const otherPage = await newPage(browser);
   const other = user(otherPage, cluster);
   for (const editor of [ui, other]) {
@@ -177,12 +250,21 @@ test('two editors save different rules and customers', async ({ browser, page, u
   await ui.save();
   await other.sees('The saved version has changed');
   await other.save();
-  const rules = [rule('plan', ['pro', 'team']), rule('country', ['DE', 'AT']), rule('role', ['staff']), rule('tier', ['gold'])];
+  const rules = [
+    rule('plan', ['pro', 'team']),
+    rule('country', ['DE', 'AT']),
+    rule('role', ['staff']),
+    rule('tier', ['gold']),
+  ];
   expect(await savedPolicy(cluster)).toEqual(policy(rules, customers('acme', 'zeta')));
   await otherPage.context().close();
 });
 
-test('a draft outlives the start, a step and the end of a rollout', async ({ page, ui, cluster }) => {
+test('a draft outlives the start, a step and the end of a rollout', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await ui.open('flags/checkout/targeting');
   await addRule(page, ui, 'country', 'DE', 'off');
@@ -193,17 +275,26 @@ test('a draft outlives the start, a step and the end of a rollout', async ({ pag
   await expect(ruleBox(page, 2)).toContainText('60% true');
   await cluster.call(`pending-changes/${pending}:pause`, {});
   await ui.save();
-  expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({ variant: 'on', weight: 6000 });
+  expect((await savedPolicy(cluster)).rules[2].serve.rollout.weights[0]).toEqual({
+    variant: 'on',
+    weight: 6000,
+  });
   await addRule(page, ui, 'country', 'CH', 'off');
   await cluster.call(`pending-changes/${pending}:cancel`, {});
   await expect(ruleBox(page, 3)).toContainText('has ended');
   await ui.save();
-  expect((await savedPolicy(cluster)).rules.map(({ when }) => when[0].values)).toEqual([['DE'], ['AT'], ['CH']]);
+  expect((await savedPolicy(cluster)).rules.map(({ when }) => when[0].values)).toEqual([
+    ['DE'],
+    ['AT'],
+    ['CH'],
+  ]);
 });
 
 test('a moved rule merges with the start of a rollout', async ({ ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])));
+  await cluster.write(
+    put('policy', 'checkout', policy([rule('plan', ['pro']), rule('country', ['DE'], 'off')])),
+  );
   await ui.open('flags/checkout/targeting');
   await ui.click('Move up');
   await startRollout(cluster, [5, 100]);
@@ -229,14 +320,22 @@ test('overwriting after a conflict spares a rollout', async ({ ui, cluster }) =>
   expect(await savedPolicy(cluster)).toEqual(policy([rule('country', ['AT'], 'off'), managed]));
 });
 
-test('a staff-only draft stays staff-only when the switch is pressed first', async ({ page, ui, cluster }) => {
+test('a staff-only draft stays staff-only when the switch is pressed first', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   await cluster.write(put('flag', 'search', BOOLEAN));
   await ui.open('flags/search/targeting');
-  await ui.sees('Turning it on now gives them all true. If you save targeting first, its default is false');
+  await ui.sees(
+    'Turning it on now gives them all true. If you save targeting first, its default is false',
+  );
   await addRule(page, ui, 'role', 'staff', 'on');
   await page.getByRole('switch').click();
-  await expect(page.locator('dialog .lead')).toContainText('Turns it on. Goes from 0% to 100% of users.');
+  await expect(page.locator('dialog .lead')).toContainText(
+    'Turns it on. Goes from 0% to 100% of users.',
+  );
   await expect(page.getByRole('dialog')).toContainText('You have unsaved changes to search');
   await ui.inspect('switch-with-draft');
   await ui.confirm('Turn on');
@@ -244,37 +343,68 @@ test('a staff-only draft stays staff-only when the switch is pressed first', asy
   await ui.click('Review and save');
   await expect(page.locator('dialog del')).toHaveText(['Default Serve true']);
   await ui.confirm();
-  expect(await cluster.evaluate('outsider', {}, 'search')).toMatchObject({ variant: 'off', reason: 'DEFAULT' });
+  expect(await cluster.evaluate('outsider', {}, 'search')).toMatchObject({
+    variant: 'off',
+    reason: 'DEFAULT',
+  });
   expect(await cluster.variant('ada', { role: 'staff' }, 'search')).toBe('on');
 });
 
-test('the Compare tab names what differs, and the review of a promotion shows it', async ({ page, ui, cluster }) => {
+test('the Compare tab names what differs, and the review of a promotion shows it', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.furnish();
   const countries = ['AT', 'BE', 'CH', 'DK', 'ES', 'FI', 'FR', 'GR'];
-  const weights = [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 1 }];
+  const weights = [
+    { variant: 'on', weight: 1 },
+    { variant: 'off', weight: 1 },
+  ];
   const beta = { when: [{ op: 'in_segment', values: ['beta'] }], serve: { variant: 'on' } };
   const [pro, ios] = [rule('plan', ['pro']), rule('os', ['ios'], 'off')];
-  const here = policy([beta, pro, ios, rule('country', [...countries, 'IT']), rule('team', ['<b>qa</b>'])], { default: { rollout: { weights, bucket_by: 'org' } } });
-  const there = policy([beta, ios, pro, rule('country', [...countries, 'PL'])], { default: { rollout: { weights } } });
+  const here = policy(
+    [beta, pro, ios, rule('country', [...countries, 'IT']), rule('team', ['<b>qa</b>'])],
+    { default: { rollout: { weights, bucket_by: 'org' } } },
+  );
+  const there = policy([beta, ios, pro, rule('country', [...countries, 'PL'])], {
+    default: { rollout: { weights } },
+  });
   const write = (...changes) => cluster.call('changes?reason=test', changes);
   await write(
-    put('segment', 'beta', { included: ['ada'] }), put('policy', 'checkout', here),
-    put('segment', 'beta', { included: ['bob'] }, 'production'), put('policy', 'checkout', there, 'production'),
+    put('segment', 'beta', { included: ['ada'] }),
+    put('policy', 'checkout', here),
+    put('segment', 'beta', { included: ['bob'] }, 'production'),
+    put('policy', 'checkout', there, 'production'),
   );
   await ui.open('flags/checkout/compare');
   await ui.sees('Differs from staging in its targeting and the segment beta.');
   await ui.inspect('compare-differences');
   await ui.click('Promote to production');
-  await expect(page.locator('ins')).toHaveText([/plan.*was rule 3/, /os.*was rule 2/, /IT/, /<b>qa<\/b>/, /split by org/, /Included.*ada/]);
+  await expect(page.locator('ins')).toHaveText([
+    /plan.*was rule 3/,
+    /os.*was rule 2/,
+    /IT/,
+    /<b>qa<\/b>/,
+    /split by org/,
+    /Included.*ada/,
+  ]);
   await expect(page.locator('del')).toHaveText([/PL/, /Default/, /Included.*bob/]);
   await ui.click('Cancel');
-  await write(put('segment', 'beta', { included: ['ada'] }, 'production'), put('policy', 'checkout', here, 'production'));
+  await write(
+    put('segment', 'beta', { included: ['ada'] }, 'production'),
+    put('policy', 'checkout', here, 'production'),
+  );
   await ui.sees('Same as staging.');
 });
 
-test('the Compare tab shows each environment\'s own state', async ({ page, ui, cluster }) => {
+test("the Compare tab shows each environment's own state", async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('environment', 'dev', {}), put('policy', 'checkout', policy([rule('plan', ['pro'])])), put('policy', 'checkout', policy([], { default: { variant: 'on' } }), 'production'));
+  await cluster.write(
+    put('environment', 'dev', {}),
+    put('policy', 'checkout', policy([rule('plan', ['pro'])])),
+    put('policy', 'checkout', policy([], { default: { variant: 'on' } }), 'production'),
+  );
   await ui.open('flags/checkout/compare');
   const column = (name) => page.getByRole('region', { name });
   await expect(page.locator('.card .status')).toHaveText(['Targeted', 'Not set up', 'Everyone']);
@@ -284,21 +414,36 @@ test('the Compare tab shows each environment\'s own state', async ({ page, ui, c
 });
 
 for (const [title, defer] of [
-  ['Approval requested', async (ui, cluster) => {
-    await cluster.write(put('environment', 'staging', { require_approval: true }));
-    await ui.click('Save');
-    await ui.click('Request approval');
-  }],
-  ['Scheduled', async (ui) => {
-    await ui.fill('Apply later', '2999-01-05T09:00');
-    await ui.click('Schedule change');
-  }],
+  [
+    'Approval requested',
+    async (ui, cluster) => {
+      await cluster.write(put('environment', 'staging', { require_approval: true }));
+      await ui.click('Save');
+      await ui.click('Request approval');
+    },
+  ],
+  [
+    'Scheduled',
+    async (ui) => {
+      await ui.fill('Apply later', '2999-01-05T09:00');
+      await ui.click('Schedule change');
+    },
+  ],
 ]) {
-  test(`a pending change shows its warnings and is not called saved: ${title}`, async ({ page, ui, cluster }) => {
+  test(`a pending change shows its warnings and is not called saved: ${title}`, async ({
+    page,
+    ui,
+    cluster,
+  }) => {
     await cluster.furnish();
     await cluster.write(put('policy', 'checkout', policy([])));
     await cluster.write(put('metric', 'errors', { kind: 'conversion' }));
-    await cluster.call('environments/staging/experiments/layout:start', { flag: 'checkout', control: 'off', metrics: ['errors'], traffic: 50 });
+    await cluster.call('environments/staging/experiments/layout:start', {
+      flag: 'checkout',
+      control: 'off',
+      metrics: ['errors'],
+      traffic: 50,
+    });
     const warning = 'the subjects that it matches leave the experiment';
     const dialog = page.getByRole('dialog');
     await ui.open('flags/checkout/targeting');
@@ -323,7 +468,10 @@ for (const [title, defer] of [
 
 test('starting an experiment shows the warnings of the node', async ({ page, ui, cluster }) => {
   await cluster.furnish();
-  await cluster.write(put('metric', 'errors', { kind: 'conversion' }), put('policy', 'checkout', policy([], { enabled: false })));
+  await cluster.write(
+    put('metric', 'errors', { kind: 'conversion' }),
+    put('policy', 'checkout', policy([], { enabled: false })),
+  );
   await ui.open('experiments/+');
   await ui.fill('Key', 'layout');
   await ui.fill('Flag', 'checkout');
@@ -331,10 +479,15 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   await expect(page.getByRole('dialog')).toContainText('flag checkout is disabled');
   await ui.click('Cancel');
   await cluster.write(put('flag', 'search', BOOLEAN));
-  await cluster.write(put('flag', 'pay', { ...BOOLEAN, project: 'billing' }), put('policy', 'pay', policy([], { prerequisites: [{ flag: 'search', variants: ['on'] }] })));
+  await cluster.write(
+    put('flag', 'pay', { ...BOOLEAN, project: 'billing' }),
+    put('policy', 'pay', policy([], { prerequisites: [{ flag: 'search', variants: ['on'] }] })),
+  );
   await ui.open('flags/search/targeting');
   await page.getByRole('switch').click();
-  await expect(page.getByRole('dialog')).toContainText('this affects project billing: pay uses the prerequisite search');
+  await expect(page.getByRole('dialog')).toContainText(
+    'this affects project billing: pay uses the prerequisite search',
+  );
   await ui.click('Cancel');
   await ui.open('experiments/+');
   await ui.fill('Flag', 'search');
@@ -351,5 +504,7 @@ test('starting an experiment shows the warnings of the node', async ({ page, ui,
   expect(warnings).not.toEqual([]);
   await ui.sees('Saved as version');
   // Each is shown once: in the review, or else in the notice.
-  expect([...reviewed, ...await page.locator('.saved .notice').allTextContents()]).toEqual(warnings.map(({ message }) => message));
+  expect([...reviewed, ...(await page.locator('.saved .notice').allTextContents())]).toEqual(
+    warnings.map(({ message }) => message),
+  );
 });

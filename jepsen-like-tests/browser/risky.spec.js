@@ -7,7 +7,9 @@ import { test as base } from './fixtures.js';
 
 const test = base.extend({
   async cluster({ cluster }, use) {
-    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(14);
+    await expect
+      .poll(async () => (await cluster.call('cluster')).feature_level)
+      .toBeGreaterThanOrEqual(14);
     await cluster.furnish();
     await use(cluster);
   },
@@ -28,7 +30,9 @@ test('a rollout with a canary says what it waits for', async ({ page, ui }) => {
 });
 
 test('a schema refuses a value that violates it', async ({ page, ui, cluster }) => {
-  await cluster.write(put('flag', 'pool', { type: 'object', variants: { std: { size: 200 } }, off_variant: 'std' }));
+  await cluster.write(
+    put('flag', 'pool', { type: 'object', variants: { std: { size: 200 } }, off_variant: 'std' }),
+  );
   await ui.open('flags/pool/variants');
   await page.getByText('Schema', { exact: true }).click();
   await ui.fill('JSON Schema', '{"properties": {"size": {"type": "integer"}}}');
@@ -44,5 +48,9 @@ test('the manifest can be downloaded', async ({ page, ui }) => {
   const download = page.waitForEvent('download');
   await ui.pick('Download OpenFeature manifest');
   const { flags } = JSON.parse(readFileSync(await (await download).path(), 'utf8'));
-  expect(flags.checkout).toEqual({ flagType: 'boolean', defaultValue: false, description: 'One-page checkout' });
+  expect(flags.checkout).toEqual({
+    flagType: 'boolean',
+    defaultValue: false,
+    description: 'One-page checkout',
+  });
 });

@@ -6,9 +6,21 @@ import { test } from './fixtures.js';
 
 const GERMANS = [{ attribute: 'country', op: 'in', values: ['DE'] }];
 const ON = { variant: 'on' };
-const split = (on, more) => ({ rollout: { weights: [{ variant: 'off', weight: 100 - on }, { variant: 'on', weight: on }], bucket_by: 'org', salt: 'pepper', ...more } });
-const policy = (rules, env) => put('policy', 'checkout', { enabled: true, rules, default: { variant: 'off' } }, env);
-const savedRules = async (cluster, env = 'staging') => (await cluster.call(`environments/${env}/policies/checkout`)).value.rules;
+const split = (on, more) => ({
+  rollout: {
+    weights: [
+      { variant: 'off', weight: 100 - on },
+      { variant: 'on', weight: on },
+    ],
+    bucket_by: 'org',
+    salt: 'pepper',
+    ...more,
+  },
+});
+const policy = (rules, env) =>
+  put('policy', 'checkout', { enabled: true, rules, default: { variant: 'off' } }, env);
+const savedRules = async (cluster, env = 'staging') =>
+  (await cluster.call(`environments/${env}/policies/checkout`)).value.rules;
 
 async function edit(ui, cluster, ...rules) {
   await cluster.write(policy(rules));
@@ -20,8 +32,13 @@ test.use({ timezoneId: 'Europe/Berlin', viewport: { width: 1366, height: 768 } }
 
 test.beforeEach(({ cluster }) => cluster.furnish());
 
-test('a rule reads the same in the editor, the review, the overview and the history', async ({ page, ui, cluster }) => {
-  const sentence = '<i>pilot</i>If country is DE and zip is not 01067 or 10115, serve 75% false and 25% true, split by org';
+test('a rule reads the same in the editor, the review, the overview and the history', async ({
+  page,
+  ui,
+  cluster,
+}) => {
+  const sentence =
+    '<i>pilot</i>If country is DE and zip is not 01067 or 10115, serve 75% false and 25% true, split by org';
   await edit(ui, cluster, { id: '<i>pilot</i>', when: GERMANS, serve: split(25) });
   await ui.click('Add condition');
   await ui.fill('Attribute', 'zip');
@@ -37,7 +54,11 @@ test('a rule reads the same in the editor, the review, the overview and the hist
   await expect(page.locator('ins')).toHaveText(`Rule 1 ${sentence}`);
 });
 
-test('a saved rule is a sentence until it is opened, and again once it is saved', async ({ page, ui, cluster }) => {
+test('a saved rule is a sentence until it is opened, and again once it is saved', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await cluster.write(policy([{ when: GERMANS, serve: ON }]));
   await ui.open('flags/checkout/targeting');
   await expect(page.locator('.sentence')).toHaveText('If country is DE, serve true');
@@ -61,27 +82,46 @@ test('a closed rule opens to show its invalid field', async ({ ui, cluster }) =>
 });
 
 test('a refusal recommends an operator by its name in the menu', async ({ page, ui, cluster }) => {
-  await edit(ui, cluster, { when: [{ attribute: 'app_version', op: 'gte', values: [2] }], serve: ON });
+  await edit(ui, cluster, {
+    when: [{ attribute: 'app_version', op: 'gte', values: [2] }],
+    serve: ON,
+  });
   await ui.fill('Values', '2.10.1');
   await ui.click('Review and save');
   await expect(page.locator('.problem')).toContainText('for versions use "is a version ≥"');
 });
 
 test('a subject that is added to an earlier list moves there', async ({ page, ui, cluster }) => {
-  const targets = [{ variant: 'on', subjects: ['ada'] }, { variant: 'off', subjects: ['acme', 'bob'] }];
-  await cluster.write(put('policy', 'checkout', { enabled: true, targets, default: { variant: 'off' } }));
+  const targets = [
+    { variant: 'on', subjects: ['ada'] },
+    { variant: 'off', subjects: ['acme', 'bob'] },
+  ];
+  await cluster.write(
+    put('policy', 'checkout', { enabled: true, targets, default: { variant: 'off' } }),
+  );
   await ui.open('flags/checkout/targeting');
   await page.getByLabel('Subject keys').first().fill('ada\nacme');
   await ui.save();
-  expect((await cluster.call('environments/staging/policies/checkout')).value.targets).toEqual([{ variant: 'on', subjects: ['ada', 'acme'] }, { variant: 'off', subjects: ['bob'] }]);
+  expect((await cluster.call('environments/staging/policies/checkout')).value.targets).toEqual([
+    { variant: 'on', subjects: ['ada', 'acme'] },
+    { variant: 'off', subjects: ['bob'] },
+  ]);
 });
 
-test('a growing share is reviewed in one sentence, without a table', async ({ page, ui, cluster }) => {
-  await cluster.write(put('policy', 'checkout', { enabled: true, default: split(10, { bucket_by: undefined }) }));
+test('a growing share is reviewed in one sentence, without a table', async ({
+  page,
+  ui,
+  cluster,
+}) => {
+  await cluster.write(
+    put('policy', 'checkout', { enabled: true, default: split(10, { bucket_by: undefined }) }),
+  );
   await ui.open('flags/checkout/targeting');
   await ui.fill('true %', '50');
   await ui.click('Review and save');
-  await expect(page.locator('dialog .lead')).toHaveText('Goes from 10% to 50% of users. Nobody loses it.');
+  await expect(page.locator('dialog .lead')).toHaveText(
+    'Goes from 10% to 50% of users. Nobody loses it.',
+  );
   await expect(page.locator('dialog table')).toHaveCount(0);
   await ui.inspect('one-sentence');
 });
@@ -98,10 +138,17 @@ test('a scheduled rule reads as a sentence', async ({ page, ui, cluster }) => {
   await expect(page.locator('main ins')).toHaveText('Rule 1 If country is AT, serve true');
 });
 
-test('a changed salt reads "reassigns subjects", and is named in the exact diff', async ({ page, ui, cluster }) => {
+test('a changed salt reads "reassigns subjects", and is named in the exact diff', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await edit(ui, cluster, { when: GERMANS, serve: split(25) });
   await ui.field('Edit as JSON').check();
-  await ui.fill('JSON', JSON.stringify(policy([{ when: GERMANS, serve: split(25, { salt: 'chili' }) }]).value));
+  await ui.fill(
+    'JSON',
+    JSON.stringify(policy([{ when: GERMANS, serve: split(25, { salt: 'chili' }) }]).value),
+  );
   await ui.click('Review and save');
   await expect(page.locator('ins')).toHaveText(/split by org reassigns subjects$/);
   await ui.unfold('Exact diff');
@@ -113,7 +160,8 @@ test('a review leads with who gains, and fits a laptop', async ({ page, ui, clus
   await ui.fill('Values', 'AT');
   await ui.click('Review and save');
   await expect(page.locator('dialog .reviewed p').first()).toHaveClass('lead');
-  for (const part of ['.gain', '.loss', 'ins', '[name=reason]', '.primary']) await expect(page.locator(`dialog ${part}`)).toBeInViewport({ ratio: 1 });
+  for (const part of ['.gain', '.loss', 'ins', '[name=reason]', '.primary'])
+    await expect(page.locator(`dialog ${part}`)).toBeInViewport({ ratio: 1 });
 });
 
 test('a slider and its number follow each other', async ({ ui, cluster }) => {
@@ -127,13 +175,28 @@ test('a slider and its number follow each other', async ({ ui, cluster }) => {
   await expect(ui.field('false %')).toHaveValue('99.5');
 });
 
-test('a typed time gets the offset of its day, and a saved one stays UTC', async ({ page, ui, cluster }) => {
-  await edit(ui, cluster, { when: [{ attribute: '$now', op: 'after', values: ['2031-01-01 12:00'], lenient: true }], serve: ON });
+test('a typed time gets the offset of its day, and a saved one stays UTC', async ({
+  page,
+  ui,
+  cluster,
+}) => {
+  await edit(ui, cluster, {
+    when: [{ attribute: '$now', op: 'after', values: ['2031-01-01 12:00'], lenient: true }],
+    serve: ON,
+  });
   await ui.fill('Values', `${await ui.field('Values').inputValue()}, 2030-11-26 9:00, 2030-07-01`);
   await ui.click('Review and save');
-  await expect(page.locator('dialog code', { hasText: 'UTC' })).toContainText(['2031-01-01 12:00 UTC', '2030-11-26 09:00 UTC+01:00', '2030-07-01 00:00 UTC+02:00']);
+  await expect(page.locator('dialog code', { hasText: 'UTC' })).toContainText([
+    '2031-01-01 12:00 UTC',
+    '2030-11-26 09:00 UTC+01:00',
+    '2030-07-01 00:00 UTC+02:00',
+  ]);
   await ui.confirm();
-  expect((await savedRules(cluster))[0].when[0].values).toEqual(['2031-01-01T12:00:00Z', '2030-11-26T09:00:00+01:00', '2030-07-01T00:00:00+02:00']);
+  expect((await savedRules(cluster))[0].when[0].values).toEqual([
+    '2031-01-01T12:00:00Z',
+    '2030-11-26T09:00:00+01:00',
+    '2030-07-01T00:00:00+02:00',
+  ]);
 });
 
 test('a condition on the time starts with "is after"', async ({ ui, cluster }) => {
@@ -144,7 +207,10 @@ test('a condition on the time starts with "is after"', async ({ ui, cluster }) =
 });
 
 test('a pilot that is widened to the default keeps its organizations', async ({ ui, cluster }) => {
-  const variants = () => Promise.all(Array.from({ length: 40 }, (_, n) => cluster.variant('u', { country: 'DE', org: `o${n}` })));
+  const variants = () =>
+    Promise.all(
+      Array.from({ length: 40 }, (_, n) => cluster.variant('u', { country: 'DE', org: `o${n}` })),
+    );
   await edit(ui, cluster, { when: GERMANS, serve: split(50) });
   const before = await variants();
   await ui.pick('Remove rule', 'Rule actions');
@@ -156,7 +222,11 @@ test('a pilot that is widened to the default keeps its organizations', async ({ 
   expect(after).toContain('off');
 });
 
-test('a blocking rule that comes too late is moved up from its review', async ({ page, ui, cluster }) => {
+test('a blocking rule that comes too late is moved up from its review', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   const paid = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: ON };
   await edit(ui, cluster, paid);
   await ui.click('Add rule');
@@ -175,7 +245,13 @@ test('a blocking rule that comes too late is moved up from its review', async ({
 
 test('a member who is scheduled to join can be scheduled to leave', async ({ ui, cluster }) => {
   await cluster.write(put('segment', 'trial', {}));
-  const join = { op: 'members', kind: 'segment', environment: 'staging', key: 'trial', value: { action: 'add', ids: ['acme'] } };
+  const join = {
+    op: 'members',
+    kind: 'segment',
+    environment: 'staging',
+    key: 'trial',
+    value: { action: 'add', ids: ['acme'] },
+  };
   await cluster.call('changes?at=2099-01-01T00:00:00Z', [join]);
   await ui.open('segments/trial');
   await ui.choose('Action', 'Remove');
@@ -188,9 +264,19 @@ test('a member who is scheduled to join can be scheduled to leave', async ({ ui,
   expect(items.map(({ value }) => value.writes[0].value.action).sort()).toEqual(['add', 'remove']);
 });
 
-for (const [name, own] of [['is added', []], ['replaces its counterpart', [{ when: GERMANS, serve: split(10, { salt: 'theirs' }) }]]]) {
-  test(`a copied rule ${name}, in the buckets of the other environment`, async ({ page, ui, cluster }) => {
-    const other = { when: [{ attribute: 'plan', op: 'in', values: ['pro'] }], serve: split(5, { salt: 'theirs' }) };
+for (const [name, own] of [
+  ['is added', []],
+  ['replaces its counterpart', [{ when: GERMANS, serve: split(10, { salt: 'theirs' }) }]],
+]) {
+  test(`a copied rule ${name}, in the buckets of the other environment`, async ({
+    page,
+    ui,
+    cluster,
+  }) => {
+    const other = {
+      when: [{ attribute: 'plan', op: 'in', values: ['pro'] }],
+      serve: split(5, { salt: 'theirs' }),
+    };
     await cluster.write(policy([other, ...own], 'production'));
     await edit(ui, cluster, { when: GERMANS, serve: split(50) });
     await ui.pick('Copy to production', 'Rule actions');
@@ -198,14 +284,25 @@ for (const [name, own] of [['is added', []], ['replaces its counterpart', [{ whe
     await expect(page.locator('dialog .lead')).toContainText(/Nobody loses it|No loss was found/);
     await ui.fill('Reason', 'launch');
     await ui.confirm('Copy rule');
-    expect(await savedRules(cluster, 'production')).toMatchObject([other, { when: GERMANS, serve: { rollout: { bucket_by: 'org', salt: 'theirs' } } }]);
+    expect(await savedRules(cluster, 'production')).toMatchObject([
+      other,
+      { when: GERMANS, serve: { rollout: { bucket_by: 'org', salt: 'theirs' } } },
+    ]);
   });
 }
 
 test('the overview links to dependent flags and to a ticket', async ({ page, ui, cluster }) => {
   await cluster.write(
-    put('flag', 'checkout', { ...BOOLEAN, description: 'See https://tickets.example/7. javascript:void(0)' }), put('flag', 'wallet', BOOLEAN),
-    put('policy', 'wallet', { enabled: true, prerequisites: [{ flag: 'checkout', variants: ['on'] }], default: ON }),
+    put('flag', 'checkout', {
+      ...BOOLEAN,
+      description: 'See https://tickets.example/7. javascript:void(0)',
+    }),
+    put('flag', 'wallet', BOOLEAN),
+    put('policy', 'wallet', {
+      enabled: true,
+      prerequisites: [{ flag: 'checkout', variants: ['on'] }],
+      default: ON,
+    }),
   );
   await ui.open('flags/checkout');
   await expect(page.locator('.dependents a')).toHaveText(['wallet']);
@@ -214,7 +311,11 @@ test('the overview links to dependent flags and to a ticket', async ({ page, ui,
 
 test('a guard is not listed as an experiment', async ({ page, ui, cluster }) => {
   await cluster.write(put('metric', 'errors', { kind: 'conversion' }));
-  await cluster.call('environments/staging/flags/checkout:rollout', { steps: [5, 100], every_seconds: 3600, metric: 'errors' });
+  await cluster.call('environments/staging/flags/checkout:rollout', {
+    steps: [5, 100],
+    every_seconds: 3600,
+    metric: 'errors',
+  });
   await ui.open('experiments');
   await ui.unfold('Measurements of rollout guards');
   await expect(page.locator('th:first-child')).toHaveText(['Guard']);

@@ -17,7 +17,14 @@ export const test = base.extend({
       cluster.token = 'a'.repeat(32);
       writeFileSync(`${cluster.folder}/admin`, cluster.token);
       writeFileSync(`${cluster.folder}/oidc.toml`, provider.settings);
-      cluster.options = ['--admin-token-file', 'admin', '--oidc-file', 'oidc.toml', '--webhook-allow', `${provider.issuer}/hooks`];
+      cluster.options = [
+        '--admin-token-file',
+        'admin',
+        '--oidc-file',
+        'oidc.toml',
+        '--webhook-allow',
+        `${provider.issuer}/hooks`,
+      ];
       provider.serve(`${cluster.url}/console/`, `http://${cluster.addresses[6]}/callback`);
     });
   },

@@ -5,34 +5,63 @@ import { BOOLEAN, put } from './cluster.js';
 import { test } from './fixtures.js';
 
 const EVERYONE = { enabled: true, default: { variant: 'on' } };
-const FOR_ACME = { enabled: true, default: { variant: 'off' }, rules: [{ when: [{ attribute: 'company', op: 'in', values: ['Acme'] }], serve: { variant: 'on' } }] };
+const FOR_ACME = {
+  enabled: true,
+  default: { variant: 'off' },
+  rules: [
+    { when: [{ attribute: 'company', op: 'in', values: ['Acme'] }], serve: { variant: 'on' } },
+  ],
+};
 
 const keysOf = (page) => page.locator('.flag-name a');
 
 async function furnish(cluster) {
   await cluster.furnish();
   await cluster.write(
-    put('flag', 'pilot', { ...BOOLEAN, description: 'A long description. '.repeat(10) }), put('policy', 'pilot', FOR_ACME),
-    put('flag', 'search', BOOLEAN), put('policy', 'search', EVERYONE), put('policy', 'search', EVERYONE, 'production'),
+    put('flag', 'pilot', { ...BOOLEAN, description: 'A long description. '.repeat(10) }),
+    put('policy', 'pilot', FOR_ACME),
+    put('flag', 'search', BOOLEAN),
+    put('policy', 'search', EVERYONE),
+    put('policy', 'search', EVERYONE, 'production'),
   );
 }
 
-test('the list has a compact row for each flag, and a status for each environment', async ({ page, ui, cluster }) => {
+test('the list has a compact row for each flag, and a status for each environment', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await ui.open('flags');
-  await expect(page.locator('[data-label=staging] .status')).toHaveText(['Nobody', 'Targeted', 'Everyone']);
-  await expect(page.locator('[data-label=production] .status')).toHaveText(['Not set up', 'Not set up', 'Everyone']);
-  for (const row of await page.locator('tbody tr').all()) expect((await row.boundingBox()).height).toBeLessThan(55);
+  await expect(page.locator('[data-label=staging] .status')).toHaveText([
+    'Nobody',
+    'Targeted',
+    'Everyone',
+  ]);
+  await expect(page.locator('[data-label=production] .status')).toHaveText([
+    'Not set up',
+    'Not set up',
+    'Everyone',
+  ]);
+  for (const row of await page.locator('tbody tr').all())
+    expect((await row.boundingBox()).height).toBeLessThan(55);
   await page.setViewportSize({ width: 375, height: 667 });
   await page.reload();
   await expect(keysOf(page).nth(1)).toBeInViewport();
   await ui.inspect('statuses');
 });
 
-test('the status of a flag follows its rollout, and titles omit what the page names', async ({ page, ui, cluster }) => {
+test('the status of a flag follows its rollout, and titles omit what the page names', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await ui.open('flags/checkout');
-  await cluster.call('environments/staging/flags/checkout:rollout', { steps: [25, 100], every_seconds: 3600 });
+  await cluster.call('environments/staging/flags/checkout:rollout', {
+    steps: [25, 100],
+    every_seconds: 3600,
+  });
   await expect(page.locator('.status')).toHaveText('25%');
   await expect(page.locator('.story summary').first()).toContainText('Roll out true: 25%');
   await expect(page.locator('.story')).not.toContainText(/checkout|in staging/);
@@ -42,13 +71,21 @@ test('the status of a flag follows its rollout, and titles omit what the page na
 
 test('a rejected request reads "rejected"', async ({ page, ui, cluster }) => {
   await furnish(cluster);
-  const { pending } = await cluster.call('changes?approval=request', [put('policy', 'checkout', EVERYONE)], { 'pennon-actor': 'ada' });
+  const { pending } = await cluster.call(
+    'changes?approval=request',
+    [put('policy', 'checkout', EVERYONE)],
+    { 'pennon-actor': 'ada' },
+  );
   await cluster.call(`pending-changes/${pending}:cancel`, {}, { 'pennon-actor': 'bob' });
   await ui.open('releases');
   await expect(page.locator('[data-label=State]')).toHaveText('rejected');
 });
 
-test('a disable needs attention for a day, unless it is held or a client lacks it', async ({ page, ui, cluster }) => {
+test('a disable needs attention for a day, unless it is held or a client lacks it', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await cluster.call('environments/staging/flags/checkout:disable?hold=true', {});
   const { version } = await cluster.call('environments/staging/flags/pilot:disable', {});
@@ -81,7 +118,11 @@ test('an empty cluster shows each next step', async ({ page, ui, cluster }) => {
   await expect(page.getByText('Next: create')).toHaveCount(0);
 });
 
-test('flags are found by a value in their rules, and by a difference between environments', async ({ page, ui, cluster }) => {
+test('flags are found by a value in their rules, and by a difference between environments', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
   await ui.open('flags');
   await ui.click('More filters');
@@ -105,12 +146,24 @@ test('a search without a match offers to search the targeting', async ({ page, u
   await expect(keysOf(page)).toHaveText(['pilot']);
 });
 
-test('a flag begins with its state, and only one without targeting asks what to do', async ({ page, ui, cluster }) => {
+test('a flag begins with its state, and only one without targeting asks what to do', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await furnish(cluster);
-  await cluster.call('environments/staging/flags/checkout:rollout', { steps: [25, 100], every_seconds: 3600 });
+  await cluster.call('environments/staging/flags/checkout:rollout', {
+    steps: [25, 100],
+    every_seconds: 3600,
+  });
   await page.setViewportSize({ width: 375, height: 812 });
   await ui.open('flags/checkout');
-  await expect(page.locator('main h2')).toHaveText(['Who gets what in staging', 'Current rollout', 'Traffic', 'History']);
+  await expect(page.locator('main h2')).toHaveText([
+    'Who gets what in staging',
+    'Current rollout',
+    'Traffic',
+    'History',
+  ]);
   await expect(page.getByText('next step')).toBeInViewport();
   await expect(page.getByRole('switch')).toHaveCSS('background-color', 'rgb(21, 128, 61)');
   await page.goto(`${cluster.url}/console/#/production/flags/checkout`);

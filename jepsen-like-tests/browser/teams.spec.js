@@ -9,10 +9,17 @@ const REMOVAL = `${new Date().getFullYear() + 1}-03-31`;
 const ON = { enabled: true, default: { variant: 'on' } };
 
 /** The controls of a page that a user could operate. */
-const controlsOf = (page) => page.locator('main :is(button, input, select, textarea):enabled:visible, main a.button');
-const namesOf = (controls) => controls.evaluateAll((all) => all.map((one) => one.ariaLabel ?? one.textContent));
+const controlsOf = (page) =>
+  page.locator('main :is(button, input, select, textarea):enabled:visible, main a.button');
+const namesOf = (controls) =>
+  controls.evaluateAll((all) => all.map((one) => one.ariaLabel ?? one.textContent));
 
-test('two teams edit their own flags, and are refused on each other\'s', async ({ page, ui, cluster, browser }) => {
+test("two teams edit their own flags, and are refused on each other's", async ({
+  page,
+  ui,
+  cluster,
+  browser,
+}) => {
   await cluster.furnish();
   const other = await newPage(browser);
   const searcher = user(other, cluster);
@@ -24,10 +31,22 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
     await signIn(own, cluster, `${project}-dev`);
     await person.sees(`editor of ${project} in`);
     await person.open('flags/+');
-    for (const [label, text] of [['Key', flag], ['Owner', `${project} team`], ['Tags', 'web'], ['Remove by', REMOVAL]]) await person.fill(label, text);
+    for (const [label, text] of [
+      ['Key', flag],
+      ['Owner', `${project} team`],
+      ['Tags', 'web'],
+      ['Remove by', REMOVAL],
+    ])
+      await person.fill(label, text);
     await person.save();
     await person.open(`flags/${flag}`);
-    await expect(own.locator('.facts dd')).toHaveText([project, `${project} team`, 'web', new RegExp(`by ${project}-dev@example.com`), REMOVAL]);
+    await expect(own.locator('.facts dd')).toHaveText([
+      project,
+      `${project} team`,
+      'web',
+      new RegExp(`by ${project}-dev@example.com`),
+      REMOVAL,
+    ]);
     await own.getByRole('switch').click();
     await person.confirm('Turn on');
     expect(await cluster.variant('u', {}, flag)).toBe('on');
@@ -50,13 +69,21 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   await ui.fill('Key', 'buyers');
   await ui.save();
   await ui.sees('Project: checkout');
-  await cluster.write(put('policy', 'ranking', { ...ON, rules: [{ when: [{ op: 'in_segment', values: ['buyers'] }], serve: { variant: 'off' } }] }));
+  await cluster.write(
+    put('policy', 'ranking', {
+      ...ON,
+      rules: [{ when: [{ op: 'in_segment', values: ['buyers'] }], serve: { variant: 'off' } }],
+    }),
+  );
   await ui.fill('Subject keys', 'ada');
   await ui.click('Review and save');
   await expect(page.locator('dialog .notice')).toContainText([/project search/]);
   await ui.inspect('other-project');
   await ui.confirm();
-  expect((await cluster.call('environments/staging/segments/buyers')).value).toEqual({ project: 'checkout', included: ['ada'] });
+  expect((await cluster.call('environments/staging/segments/buyers')).value).toEqual({
+    project: 'checkout',
+    included: ['ada'],
+  });
   await searcher.open('segments/buyers');
   await searcher.sees('Editing needs the editor role for project checkout in staging.');
 
@@ -65,16 +92,34 @@ test('two teams edit their own flags, and are refused on each other\'s', async (
   await page.getByRole('switch').click();
   await cluster.write(put('flag', 'one-page', { ...BOOLEAN, project: 'search' }));
   await ui.click('Turn off');
-  await expect(page.getByRole('dialog').getByRole('alert')).toContainText('needs the editor role for project search in staging');
+  await expect(page.getByRole('dialog').getByRole('alert')).toContainText(
+    'needs the editor role for project search in staging',
+  );
   expect(await cluster.variant('u', {}, 'one-page')).toBe('on');
   await other.context().close();
 });
 
-test('tokens get roles, and their holders see only the controls that work', async ({ page, ui, cluster, context }) => {
+test('tokens get roles, and their holders see only the controls that work', async ({
+  page,
+  ui,
+  cluster,
+  context,
+}) => {
   await cluster.furnish();
-  await cluster.write(put('segment', 'beta', { project: 'shop' }), put('metric', 'orders', { kind: 'conversion' }), put('flag', 'search', BOOLEAN));
-  await cluster.call('environments/staging/experiments/layout:start', { flag: 'checkout', control: 'off', metrics: ['orders'] });
-  const { pending } = await cluster.call('environments/staging/flags/search:enable?approval=request&reason=launch', {});
+  await cluster.write(
+    put('segment', 'beta', { project: 'shop' }),
+    put('metric', 'orders', { kind: 'conversion' }),
+    put('flag', 'search', BOOLEAN),
+  );
+  await cluster.call('environments/staging/experiments/layout:start', {
+    flag: 'checkout',
+    control: 'off',
+    metrics: ['orders'],
+  });
+  const { pending } = await cluster.call(
+    'environments/staging/flags/search:enable?approval=request&reason=launch',
+    {},
+  );
   await context.grantPermissions(['clipboard-read', 'clipboard-write']);
   const enter = async (token) => {
     await ui.fill('Token', token);
@@ -95,9 +140,12 @@ test('tokens get roles, and their holders see only the controls that work', asyn
     await ui.confirm('Create');
   }
   await ui.inspect('token-roles');
-  const sessionOf = (role) => cluster.call('session', undefined, { authorization: `Bearer ${secrets[role]}` });
+  const sessionOf = (role) =>
+    cluster.call('session', undefined, { authorization: `Bearer ${secrets[role]}` });
   expect((await sessionOf('viewer')).roles).toEqual({ staging: 'viewer' });
-  expect((await sessionOf('approver')).limited_roles).toEqual({ staging: ['approver:shop', 'approver:search'] });
+  expect((await sessionOf('approver')).limited_roles).toEqual({
+    staging: ['approver:shop', 'approver:search'],
+  });
 
   await ui.open('segments/beta/project');
   await ui.fill('Project', '');
@@ -122,12 +170,27 @@ test('tokens get roles, and their holders see only the controls that work', asyn
   await enter(secrets.viewer);
   const editor = 'needs the editor role';
   for (const [place, text, controls] of [
-    ['flags/checkout', editor, ['Period']], ['flags/checkout/targeting', editor, ['Show as JSON']], ['incident', editor, ['Since', 'Project', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day']],
-    ['flags/checkout/variants', editor, ['Show as JSON']], ['flags/checkout/releases', editor, []],
-    ['flags/+', editor, []], ['segments', editor, []], ['segments/beta', editor, ['Search']], ['experiments', editor, []],
-    ['experiments/layout', editor, ['Refresh', 'Download CSV']], ['metrics', editor, []], ['metrics/orders', editor, ['Show as JSON']],
-    ['environments/staging', editor, ['Show as JSON']], ['import', editor, []], [`releases/${pending}`, 'needs the approver role', []],
-    ['tokens', 'needs the admin role', []], ['webhooks', 'needs the admin role', []],
+    ['flags/checkout', editor, ['Period']],
+    ['flags/checkout/targeting', editor, ['Show as JSON']],
+    [
+      'incident',
+      editor,
+      ['Since', 'Project', 'Show changes', '15 minutes', '1 hour', '6 hours', '1 day'],
+    ],
+    ['flags/checkout/variants', editor, ['Show as JSON']],
+    ['flags/checkout/releases', editor, []],
+    ['flags/+', editor, []],
+    ['segments', editor, []],
+    ['segments/beta', editor, ['Search']],
+    ['experiments', editor, []],
+    ['experiments/layout', editor, ['Refresh', 'Download CSV']],
+    ['metrics', editor, []],
+    ['metrics/orders', editor, ['Show as JSON']],
+    ['environments/staging', editor, ['Show as JSON']],
+    ['import', editor, []],
+    [`releases/${pending}`, 'needs the approver role', []],
+    ['tokens', 'needs the admin role', []],
+    ['webhooks', 'needs the admin role', []],
   ]) {
     await ui.open(place);
     await ui.sees(text);

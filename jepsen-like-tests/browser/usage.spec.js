@@ -10,44 +10,69 @@ const DAY_MS = 86_400_000;
 
 const test = base.extend({
   async cluster({ cluster }, use) {
-    await expect.poll(async () => (await cluster.call('cluster')).feature_level).toBeGreaterThanOrEqual(12);
+    await expect
+      .poll(async () => (await cluster.call('cluster')).feature_level)
+      .toBeGreaterThanOrEqual(12);
     await cluster.furnish();
     await use(cluster);
   },
 });
 
 const headersOf = (service) => ({
-  'pennon-usage': '2', 'pennon-service': encodeURIComponent(service), 'pennon-host': 'web-7', 'user-agent': 'pennon-go/0.4.0',
+  'pennon-usage': '2',
+  'pennon-service': encodeURIComponent(service),
+  'pennon-host': 'web-7',
+  'user-agent': 'pennon-go/0.4.0',
 });
 
 const read = (result, name, count, flag = 'checkout') => ({ flag, result, name, count });
 
-const report = (cluster, service, counts, lost = 0) => cluster.call('environments/staging/usage', { flags: [], counts, lost }, headersOf(service));
+const report = (cluster, service, counts, lost = 0) =>
+  cluster.call('environments/staging/usage', { flags: [], counts, lost }, headersOf(service));
 
-const stream = (cluster, client, headers) => fetch(`${cluster.url}/v1/environments/staging/stream?client=${client}`, { headers });
+const stream = (cluster, client, headers) =>
+  fetch(`${cluster.url}/v1/environments/staging/stream?client=${client}`, { headers });
 
 const rowOf = (page, text) => page.getByRole('row').filter({ hasText: text });
 
 /** The change that creates a token, and its secret. */
 function token(id, value) {
   const secret = `pn_${value.kind}_${id}_${'a'.repeat(64)}`;
-  return { secret, change: put('token', id, { ...value, sha256: createHash('sha256').update(secret).digest('hex') }) };
+  return {
+    secret,
+    change: put('token', id, {
+      ...value,
+      sha256: createHash('sha256').update(secret).digest('hex'),
+    }),
+  };
 }
 
-test('a flag\'s usage shows variants, services, changes and gaps', async ({ page, ui, cluster }) => {
+test("a flag's usage shows variants, services, changes and gaps", async ({ page, ui, cluster }) => {
   await ui.open('flags/checkout');
   await ui.sees('No reads in this period');
   await ui.inspect('usage-empty');
-  await report(cluster, 'shop', [read('variant', 'on', 300), read('variant', 'off', 600), read('missing_attribute', 'email', 40)]);
+  await report(cluster, 'shop', [
+    read('variant', 'on', 300),
+    read('variant', 'off', 600),
+    read('missing_attribute', 'email', 40),
+  ]);
   await report(cluster, MARKUP, [read('wrong_type', undefined, 100)], 7);
-  await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([/^false60060.0%/, /^true30030.0%/, /wrong type10010.0%/, /Of these: Missing attribute email404.0%/]);
+  await expect(page.locator('.table:has(th:text-is("Result")) tbody tr')).toHaveText([
+    /^false60060.0%/,
+    /^true30030.0%/,
+    /wrong type10010.0%/,
+    /Of these: Missing attribute email404.0%/,
+  ]);
   await expect(rowOf(page, MARKUP)).toContainText('just now');
   await expect(page.locator('.marks line')).toHaveCount(1);
   await expect(page.locator('.events li')).toHaveText([/^1.*Turn on; serve false by default$/]);
   await expect(page.locator('.readout .series-off')).toHaveText('false: 600');
   await ui.sees('up to 7 evaluations');
   await ui.inspect('usage');
-  for (const [label, buckets] of [['1 day', 24], ['30 days', 720]]) {
+  for (const [label, buckets] of [
+    ['1 day', 24],
+    ['30 days', 720],
+  ]) {
     await ui.choose('Period', { label });
     await expect(page.getByRole('slider')).toHaveAttribute('aria-valuemax', String(buckets - 1));
     await expect(page.getByRole('slider')).toHaveAttribute('aria-valuetext', /true: 300/);
@@ -59,12 +84,32 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   const start = Date.UTC(2026, 9, 5, 9);
   const at = (minute) => new Date(start + minute * 60_000).toISOString();
   const series = (name, share) => {
-    const counts = Array.from({ length: 180 }, (_, minute) => Math.round((800 + 100 * Math.sin(minute / 15)) * share(minute)));
-    return { result: 'variant', name, counts, total: counts.reduce((a, b) => a + b), first_at: at(counts.findIndex(Boolean)) };
+    const counts = Array.from({ length: 180 }, (_, minute) =>
+      Math.round((800 + 100 * Math.sin(minute / 15)) * share(minute)),
+    );
+    return {
+      result: 'variant',
+      name,
+      counts,
+      total: counts.reduce((a, b) => a + b),
+      first_at: at(counts.findIndex(Boolean)),
+    };
   };
   const on = (minute) => [0, 0.1, 0.5][Math.floor(minute / 60)];
-  const changes = [60, 120].map((minute, n) => ({ kind: 'policy', version: 8 + n, updated_at: at(minute + 0.5), updated_by: 'ada' }));
-  const json = { start: at(0), step_seconds: 60, series: [series('off', (minute) => 1 - on(minute)), series('on', on)], readers: [], changes, gaps: [] };
+  const changes = [60, 120].map((minute, n) => ({
+    kind: 'policy',
+    version: 8 + n,
+    updated_at: at(minute + 0.5),
+    updated_by: 'ada',
+  }));
+  const json = {
+    start: at(0),
+    step_seconds: 60,
+    series: [series('off', (minute) => 1 - on(minute)), series('on', on)],
+    readers: [],
+    changes,
+    gaps: [],
+  };
   await page.route('**/usage?*', (route) => route.fulfill({ json }));
   await ui.open('flags/checkout');
   await ui.choose('Period', { label: '3 hours' });
@@ -81,7 +126,11 @@ test('the chart puts a change and its counts in the same bucket', async ({ page,
   await ui.inspect('usage-history');
 });
 
-test('the chart keeps its focus and selection through updates and errors', async ({ page, ui, cluster }) => {
+test('the chart keeps its focus and selection through updates and errors', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   await report(cluster, 'shop', [read('variant', 'on', 1)]);
   await ui.open('flags/checkout');
   const chart = page.getByRole('slider');
@@ -98,43 +147,77 @@ test('the chart keeps its focus and selection through updates and errors', async
 });
 
 test('a hidden tab does not poll the usage', async ({ page, ui }) => {
-  const setHidden = (value) => page.evaluate((value) => {
-    Object.defineProperty(document, 'hidden', { value, configurable: true });
-    document.dispatchEvent(new Event('visibilitychange'));
-  }, value);
+  const setHidden = (value) =>
+    page.evaluate((value) => {
+      Object.defineProperty(document, 'hidden', { value, configurable: true });
+      document.dispatchEvent(new Event('visibilitychange'));
+    }, value);
   await page.clock.install();
   await ui.open('flags/checkout');
   await setHidden(true);
   let polls = 0;
-  page.on('request', (request) => { polls += Number(request.url().includes('/usage?')); });
+  page.on('request', (request) => {
+    polls += Number(request.url().includes('/usage?'));
+  });
   await page.clock.runFor(120_000);
   expect(polls).toBe(0);
   await setHidden(false);
   await expect.poll(() => polls).toBeGreaterThan(0);
 });
 
-test('the Clients page names mistakes by service, with the nearest key', async ({ page, ui, cluster }) => {
-  await report(cluster, 'shop', [read('not_found', undefined, 7, 'chekout'), read('missing_attribute', 'email', 3)]);
+test('the Clients page names mistakes by service, with the nearest key', async ({
+  page,
+  ui,
+  cluster,
+}) => {
+  await report(cluster, 'shop', [
+    read('not_found', undefined, 7, 'chekout'),
+    read('missing_attribute', 'email', 3),
+  ]);
   await report(cluster, MARKUP, [read('not_found', undefined, 5, '<i>key</i>')]);
   await ui.open('clients');
-  await expect(page.locator('tbody tr')).toHaveText([/^<b>cart<\/b><i>key<\/i>No such flag/, /^shopchekout.*Did you mean checkout\?7/, /Missing attribute email3/]);
+  await expect(page.locator('tbody tr')).toHaveText([
+    /^<b>cart<\/b><i>key<\/i>No such flag/,
+    /^shopchekout.*Did you mean checkout\?7/,
+    /Missing attribute email3/,
+  ]);
 });
 
-test('receipts and the Clients page name clients that are out of contact or rejected', async ({ page, ui, cluster }) => {
+test('receipts and the Clients page name clients that are out of contact or rejected', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   const admin = token('00000001', { kind: 'admin' });
   const server = { kind: 'server', environments: ['staging'] };
-  const expiring = token('00000002', { ...server, name: 'soon', expires_at: new Date(Date.now() + 3 * DAY_MS).toISOString() });
+  const expiring = token('00000002', {
+    ...server,
+    name: 'soon',
+    expires_at: new Date(Date.now() + 3 * DAY_MS).toISOString(),
+  });
   const revoked = token('00000003', { ...server, name: 'leaked' });
   await cluster.write(admin.change, expiring.change, revoked.change);
   cluster.token = admin.secret;
-  await page.addInitScript((secret) => sessionStorage.setItem('pennon-token', secret), admin.secret);
-  const as = (service, { secret }) => ({ ...service && headersOf(service), authorization: `Bearer ${secret}` });
+  await page.addInitScript(
+    (secret) => sessionStorage.setItem('pennon-token', secret),
+    admin.secret,
+  );
+  const as = (service, { secret }) => ({
+    ...(service && headersOf(service)),
+    authorization: `Bearer ${secret}`,
+  });
   await cluster.call('environments/staging/snapshot?client=silent-1', undefined, as(MARKUP, admin));
   const streams = await Promise.all([
-    stream(cluster, 'shop-1', as('shop', expiring)), stream(cluster, 'old-1', as('', admin)),
-    stream(cluster, 'leaky-1', as('billing', revoked)), stream(cluster, 'deployed-1', as('shop', admin)),
+    stream(cluster, 'shop-1', as('shop', expiring)),
+    stream(cluster, 'old-1', as('', admin)),
+    stream(cluster, 'leaky-1', as('billing', revoked)),
+    stream(cluster, 'deployed-1', as('shop', admin)),
   ]);
-  await cluster.call('environments/staging/evaluate/checkout', { subject_key: 'u' }, { ...as('edge', expiring), 'pennon-trial': 'false' });
+  await cluster.call(
+    'environments/staging/evaluate/checkout',
+    { subject_key: 'u' },
+    { ...as('edge', expiring), 'pennon-trial': 'false' },
+  );
   await streams.pop().body.cancel();
   await ui.open('clients');
   await expect(rowOf(page, 'shop-1')).toContainText(/Host web-7shopgo 0.4.0soonExpires/);
@@ -166,9 +249,18 @@ test('receipts and the Clients page name clients that are out of contact or reje
 test('a receipt names a rejected client once while it also lags', async ({ page, ui }) => {
   const client = { id: 'leaky-1', node: 'n0', version: 2 };
   const json = {
-    connected: 1, acknowledged: 1, nodes: [], settled_in_ms: 4000, laggards_total: 1,
+    connected: 1,
+    acknowledged: 1,
+    nodes: [],
+    settled_in_ms: 4000,
+    laggards_total: 1,
     laggards: [{ ...client, state: 'disconnected', fresh_for_ms: 4000 }],
-    absent: { out_of_contact: 0, rejected: 1, probably_exited: 0, clients: [{ ...client, state: 'rejected' }] },
+    absent: {
+      out_of_contact: 0,
+      rejected: 1,
+      probably_exited: 0,
+      clients: [{ ...client, state: 'rejected' }],
+    },
   };
   await page.route('**/status/checkout', (route) => route.fulfill({ json }));
   await ui.open('flags/checkout/delivery');
@@ -176,7 +268,11 @@ test('a receipt names a rejected client once while it also lags', async ({ page,
   await expect(rowOf(page, 'leaky-1')).toHaveText([/rejected, was on n0.*may report FRESH/]);
 });
 
-test('a node that is cut off says on every page that it may not know every client', async ({ page, ui, cluster }) => {
+test('a node that is cut off says on every page that it may not know every client', async ({
+  page,
+  ui,
+  cluster,
+}) => {
   const incomplete = 'The list of clients that are gone may be incomplete.';
   await ui.open('flags/checkout/delivery');
   await expect(page.getByText('Nodes:')).toBeVisible();
@@ -188,20 +284,26 @@ test('a node that is cut off says on every page that it may not know every clien
   await ui.open('clients');
   await ui.sees(incomplete);
   await ui.open('');
-  await expect(page.locator('.attention')).toContainText(/may be incomplete.*cannot reach a leader/, { timeout: 20_000 });
+  await expect(page.locator('.attention')).toContainText(
+    /may be incomplete.*cannot reach a leader/,
+    { timeout: 20_000 },
+  );
   await ui.inspect('incomplete-overview');
 });
 
 test('the clean-up page names the services to change', async ({ page, ui, cluster }) => {
   await cluster.write(put('flag', 'checkout', { ...BOOLEAN, remove_by: '2020-01-31' }));
-  for (const service of ['shop', MARKUP]) await report(cluster, service, [read('variant', 'off', 1)]);
+  for (const service of ['shop', MARKUP])
+    await report(cluster, service, [read('variant', 'off', 1)]);
   await ui.open('cleanup');
   await expect(rowOf(page, 'checkout')).toContainText(`Change the code of: ${MARKUP}, shop`);
 });
 
 test('the clean-up page states a doubt once for all environments', async ({ page, ui }) => {
   await ui.open('cleanup');
-  await expect(page.locator('main .notice')).toHaveText(/unused: usage is recorded only since [^;]* \(production, staging\)\.$/);
+  await expect(page.locator('main .notice')).toHaveText(
+    /unused: usage is recorded only since [^;]* \(production, staging\)\.$/,
+  );
 });
 
 const RETIREMENTS = {
@@ -209,13 +311,20 @@ const RETIREMENTS = {
   deletion: (ui) => ui.pick('Delete flag'),
   async 'change of type'(ui) {
     await ui.field('Edit as JSON').check();
-    await ui.fill('JSON', JSON.stringify({ type: 'string', variants: { on: 'yes', off: 'no' }, off_variant: 'off' }));
+    await ui.fill(
+      'JSON',
+      JSON.stringify({ type: 'string', variants: { on: 'yes', off: 'no' }, off_variant: 'off' }),
+    );
     await ui.click('Review and save');
   },
 };
 
 for (const [name, retire] of Object.entries(RETIREMENTS)) {
-  test(`the ${name} of a flag in use warns, and an environment can refuse it`, async ({ page, ui, cluster }) => {
+  test(`the ${name} of a flag in use warns, and an environment can refuse it`, async ({
+    page,
+    ui,
+    cluster,
+  }) => {
     await report(cluster, 'shop', [read('variant', 'off', 5)]);
     await ui.open('flags/checkout/variants');
     await retire(ui);
@@ -226,7 +335,9 @@ for (const [name, retire] of Object.entries(RETIREMENTS)) {
     await ui.save();
     await ui.open('flags/checkout/variants');
     await retire(ui);
-    await expect(page.locator('.problem')).toContainText(/read in staging by shop.* is refused.*"Protect flags in use"/);
+    await expect(page.locator('.problem')).toContainText(
+      /read in staging by shop.* is refused.*"Protect flags in use"/,
+    );
     await expect(page.getByRole('dialog')).toHaveCount(0);
     if (name === 'deletion') await ui.inspect('flag-in-use');
   });

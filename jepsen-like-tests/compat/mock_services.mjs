@@ -20,7 +20,9 @@ function idToken(nonce) {
   const now = Math.floor(Date.now() / 1000);
   const person = { sub: 'alice', email: 'alice@example.com', groups: ['developers'] };
   const claims = { ...person, iss: issuer, aud: 'pennon', iat: now, exp: now + 600, nonce };
-  const signed = [{ alg: 'RS256' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
+  const signed = [{ alg: 'RS256' }, claims]
+    .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
+    .join('.');
   return `${signed}.${sign('sha256', Buffer.from(signed), privateKey).toString('base64url')}`;
 }
 
@@ -36,7 +38,11 @@ const routes = {
     id_token_signing_alg_values_supported: ['RS256'],
   }),
   '/keys': () => ({ keys: [publicKey.export({ format: 'jwk' })] }),
-  '/token': (form) => ({ access_token: 'unused', token_type: 'Bearer', id_token: idToken(form.get('code')) }),
+  '/token': (form) => ({
+    access_token: 'unused',
+    token_type: 'Bearer',
+    id_token: idToken(form.get('code')),
+  }),
   '/api/v1/query': () => ({ status: 'success', data: { resultType: 'vector', result: [] } }),
   '/webhook': () => ({}),
 };
@@ -49,7 +55,9 @@ const routes = {
  * @returns {string | undefined}
  */
 function cannedResponse(name, statement) {
-  const responses = existsSync(`${name}.json`) ? JSON.parse(readFileSync(`${name}.json`, 'utf8')) : {};
+  const responses = existsSync(`${name}.json`)
+    ? JSON.parse(readFileSync(`${name}.json`, 'utf8'))
+    : {};
   return Object.entries(responses).find(([start]) => statement.startsWith(start))?.[1];
 }
 
@@ -67,7 +75,9 @@ server.on('request', async (request, response) => {
     const rows = cannedResponse(pathname.split('/')[2], body);
     response.writeHead(rows === undefined ? 503 : 200).end(rows);
   } else if (pathname in routes) {
-    response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(routes[pathname](form)));
+    response
+      .writeHead(200, { 'content-type': 'application/json' })
+      .end(JSON.stringify(routes[pathname](form)));
   } else {
     response.writeHead(404).end();
   }

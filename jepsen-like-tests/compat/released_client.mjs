@@ -15,7 +15,9 @@ const client = await Client.connect(urls.split(','), {
 function describe() {
   const page = client.pin();
   const keyless = page.details('split', '');
-  const bits = Array.from({ length: 20 }, (_, n) => Number(page.isEnabled('split', `user-${n}`))).join('');
+  const bits = Array.from({ length: 20 }, (_, n) =>
+    Number(page.isEnabled('split', `user-${n}`)),
+  ).join('');
   return `${keyless.configVersion} ${keyless.fresh ? 'FRESH' : 'STALE'} ${keyless.variant ?? '-'} ${bits}`;
 }
 

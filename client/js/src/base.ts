@@ -66,12 +66,17 @@ export abstract class BaseClient extends Flags {
   #notify<T>(callbacks: Set<(event: T) => unknown>, event: T): void {
     for (const callback of [...callbacks]) {
       // Catches both a throw and a rejection.
-      new Promise((resolve) => resolve(callback(event))).catch((error) => this.#core.log.warn(`a callback threw: ${String(error)}`));
+      new Promise((resolve) => resolve(callback(event))).catch((error) =>
+        this.#core.log.warn(`a callback threw: ${String(error)}`),
+      );
     }
   }
 }
 
-export function subscribe<T>(callbacks: Set<(event: T) => unknown>, callback: (event: T) => unknown): () => void {
+export function subscribe<T>(
+  callbacks: Set<(event: T) => unknown>,
+  callback: (event: T) => unknown,
+): () => void {
   const own = (event: T) => callback(event);
   callbacks.add(own);
   return () => void callbacks.delete(own);

@@ -28,10 +28,17 @@ export class Cache {
 
   /** Replaces the file atomically, after any earlier write. Resolves to whether that needs no retry. */
   save(encode: () => Uint8Array): Promise<boolean> {
-    this.#writing = this.#writing.then(() => this.#replace(encode)).then(() => true, (error: Error) => {
-      this.warn(`the flag cache was not written: ${this.#path}: ${(error as NodeJS.ErrnoException).code ?? error.message}`);
-      return false;
-    });
+    this.#writing = this.#writing
+      .then(() => this.#replace(encode))
+      .then(
+        () => true,
+        (error: Error) => {
+          this.warn(
+            `the flag cache was not written: ${this.#path}: ${(error as NodeJS.ErrnoException).code ?? error.message}`,
+          );
+          return false;
+        },
+      );
     return this.#writing;
   }
 
@@ -41,7 +48,10 @@ export class Cache {
     const aside = `${this.#path}.${crypto.randomUUID()}.new`;
     const file = await fs.promises.open(aside, 'wx', 0o600);
     try {
-      await file.writeFile(bytes).then(() => file.sync()).finally(() => file.close());
+      await file
+        .writeFile(bytes)
+        .then(() => file.sync())
+        .finally(() => file.close());
       await fs.promises.rename(aside, this.#path);
     } finally {
       await fs.promises.rm(aside, { force: true });

@@ -15,7 +15,19 @@ const GOODBYE_MS = 5000;
 /** How long a client that starts from a cache waits for a node. */
 const SETTLE_MS = 1000;
 
-const OPTIONS: (keyof Options)[] = [...COMMON_OPTIONS, 'fallbackUrls', 'tokenFile', 'ca', 'caFile', 'proxy', 'cacheFile', 'polling', 'onDemand', 'liveReview', 'connectTimeoutMs'];
+const OPTIONS: (keyof Options)[] = [
+  ...COMMON_OPTIONS,
+  'fallbackUrls',
+  'tokenFile',
+  'ca',
+  'caFile',
+  'proxy',
+  'cacheFile',
+  'polling',
+  'onDemand',
+  'liveReview',
+  'connectTimeoutMs',
+];
 
 /**
  * Streams a snapshot and evaluates flags on it. Create one per process and share it. It does not keep the process alive,
@@ -37,7 +49,10 @@ export class Client extends BaseClient {
     for (const client of Client.#open.keys()) {
       const { status, settled } = client.#core.logLosses();
       const unsent = status.exposures.recorded - settled;
-      if (unsent > 0) client.#core.log.warn(`${unsent} events were not sent before the process ended; await close() or flush() first`);
+      if (unsent > 0)
+        client.#core.log.warn(
+          `${unsent} events were not sent before the process ended; await close() or flush() first`,
+        );
     }
   };
 
@@ -54,20 +69,28 @@ export class Client extends BaseClient {
   /** @internal A test client. */
   constructor(urls: null, options: Partial<Options>);
   constructor(urls: string | readonly string[] | null, options: Partial<Options> = {}) {
-    const core = new Core(options, urls === null ? new StoppedClock(perfHooks.performance) : new Clock(perfHooks.performance));
+    const core = new Core(
+      options,
+      urls === null ? new StoppedClock(perfHooks.performance) : new Clock(perfHooks.performance),
+    );
     super(core);
     this.#core = core;
     this.#isOnDemand = options.onDemand ?? false;
     this.environment = options.environment ?? 'test';
     reportUnknown(options, OPTIONS, core.log);
     if ((options.stalenessMaxMs ?? Infinity) < 4000) {
-      core.log.warn('stalenessMaxMs is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy ' +
-        "cluster; lower the environment's staleness bound instead");
+      core.log.warn(
+        'stalenessMaxMs is below 4 s, but nodes send a heartbeat only every 2 s, so results can turn stale on a healthy ' +
+          "cluster; lower the environment's staleness bound instead",
+      );
     }
     if (urls === null) return;
-    const clientId = options.clientId ?? `${os.hostname().slice(0, 48)}-${process.pid}-${crypto.randomBytes(4).toString('hex')}`;
+    const clientId =
+      options.clientId ??
+      `${os.hostname().slice(0, 48)}-${process.pid}-${crypto.randomBytes(4).toString('hex')}`;
     this.#connection = new Connection(core, urls, { ...(options as Options), clientId });
-    if (Client.#open.size === 0) process.on('beforeExit', Client.#beforeExit).on('exit', Client.#onExit);
+    if (Client.#open.size === 0)
+      process.on('beforeExit', Client.#beforeExit).on('exit', Client.#onExit);
     Client.#open.set(this, 0);
   }
 
@@ -88,9 +111,12 @@ export class Client extends BaseClient {
     const variable = (name: string) => process.env[`PENNON_${name}`]?.trim() || undefined;
     const [urls, environment] = [variable('URL'), options.environment ?? variable('ENV')];
     if (!urls || !environment) throw new TypeError(`PENNON_${urls ? 'ENV' : 'URL'} is not set`);
-    const token = options.token ?? (options.tokenFile === undefined ? variable('TOKEN') : undefined);
+    const token =
+      options.token ?? (options.tokenFile === undefined ? variable('TOKEN') : undefined);
     return Client.connect(urls, {
-      ...options, environment, token,
+      ...options,
+      environment,
+      token,
       tokenFile: options.tokenFile ?? (token === undefined ? variable('TOKEN_FILE') : undefined),
       caFile: options.caFile ?? variable('CA_FILE'),
       fallbackUrls: options.fallbackUrls ?? variable('FALLBACK_URL'),
@@ -104,24 +130,41 @@ export class Client extends BaseClient {
   async ready(timeoutMs = WAIT_MS): Promise<void> {
     const isRestored = this.version !== null;
     // One of several URLs could be wrong, so each gets a try.
-    const isRefused = ({ httpStatus, status, endpoints = 0 }: Reply) => [401, 403, 404].includes(httpStatus ?? 0) && (status.failures ?? 0) >= endpoints;
+    const isRefused = ({ httpStatus, status, endpoints = 0 }: Reply) =>
+      [401, 403, 404].includes(httpStatus ?? 0) && (status.failures ?? 0) >= endpoints;
     await this.#until((reply) => reply.status.version !== null || isRefused(reply), timeoutMs);
     if (this.version === null) {
-      throw new Error(`cannot get flags from Pennon: ${this.#core.last.status.lastError ?? `no response within ${timeoutMs} ms`}`);
+      throw new Error(
+        `cannot get flags from Pennon: ${this.#core.last.status.lastError ?? `no response within ${timeoutMs} ms`}`,
+      );
     }
-    if (isRestored) await this.#until(({ status }) => status.fresh || status.failures !== 0, Math.min(timeoutMs, SETTLE_MS));
+    if (isRestored)
+      await this.#until(
+        ({ status }) => status.fresh || status.failures !== 0,
+        Math.min(timeoutMs, SETTLE_MS),
+      );
   }
 
   /** Waits until this version or a later one is applied. */
   async waitFor(version: number, timeoutMs = WAIT_MS): Promise<void> {
-    if (await this.#until(({ status }) => status.version !== null && status.version >= version, timeoutMs)) return;
-    throw new Error(`version ${version} did not arrive within ${timeoutMs} ms; the client has ${this.version}`);
+    if (
+      await this.#until(
+        ({ status }) => status.version !== null && status.version >= version,
+        timeoutMs,
+      )
+    )
+      return;
+    throw new Error(
+      `version ${version} did not arrive within ${timeoutMs} ms; the client has ${this.version}`,
+    );
   }
 
   async waitUntilFresh(timeoutMs = WAIT_MS): Promise<void> {
     this.status();
     if (await this.#until(({ status }) => status.fresh, timeoutMs)) return;
-    throw new Error(`no fresh snapshot within ${timeoutMs} ms: ${this.#core.last.status.lastError ?? 'no response'}`);
+    throw new Error(
+      `no fresh snapshot within ${timeoutMs} ms: ${this.#core.last.status.lastError ?? 'no response'}`,
+    );
   }
 
   /**
@@ -134,8 +177,12 @@ export class Client extends BaseClient {
   // eslint-disable-next-line @typescript-eslint/no-explicit-any
   flush(timeoutMs?: number): Promise<any>;
   async flush(timeoutMs?: number): Promise<Flushed & void> {
-    const [unsent] = await Promise.all([this.#upload(timeoutMs ?? STALL_MS, timeoutMs ?? Infinity), this.#flushCounts(timeoutMs ?? STALL_MS)]);
-    if (unsent > 0) throw new Error(`${unsent} events were not sent within ${timeoutMs ?? STALL_MS} ms`);
+    const [unsent] = await Promise.all([
+      this.#upload(timeoutMs ?? STALL_MS, timeoutMs ?? Infinity),
+      this.#flushCounts(timeoutMs ?? STALL_MS),
+    ]);
+    if (unsent > 0)
+      throw new Error(`${unsent} events were not sent within ${timeoutMs ?? STALL_MS} ms`);
     return this.#core.takeLost() as Flushed & void;
   }
 
@@ -150,7 +197,8 @@ export class Client extends BaseClient {
     const unsent = await this.#upload(STALL_MS, CLOSE_MS);
     if (unsent === 0) await this.#until(({ idle }) => idle === true, STALL_MS);
     Client.#open.delete(this);
-    if (Client.#open.size === 0) process.off('beforeExit', Client.#beforeExit).off('exit', Client.#onExit);
+    if (Client.#open.size === 0)
+      process.off('beforeExit', Client.#beforeExit).off('exit', Client.#onExit);
     await this.#connection.end();
   }
 
@@ -184,7 +232,8 @@ export class Client extends BaseClient {
     while (this.#connection && this.#core.last.settled < recorded) {
       const before = this.#core.last.settled;
       const waitMs = Math.min(stallMs, deadline - this.#core.clock.now());
-      if (waitMs <= 0 || !(await this.#until(({ settled }) => settled > before, waitMs))) return recorded - this.#core.last.settled;
+      if (waitMs <= 0 || !(await this.#until(({ settled }) => settled > before, waitMs)))
+        return recorded - this.#core.last.settled;
     }
     return 0;
   }
@@ -195,7 +244,10 @@ export class Client extends BaseClient {
     // Queuing behind a report in flight would let concurrent flushes keep `reporting` true forever.
     await this.#until(({ reporting }) => !reporting, timeoutMs);
     this.#connection?.tell({ kind: 'report' });
-    await this.#until(({ reporting }) => !reporting, Math.max(0, deadline - this.#core.clock.now()));
+    await this.#until(
+      ({ reporting }) => !reporting,
+      Math.max(0, deadline - this.#core.clock.now()),
+    );
   }
 
   /** Resolves to false after the timeout, whose timer keeps the process alive meanwhile. */

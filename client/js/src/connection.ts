@@ -23,8 +23,19 @@ export class Connection {
     options: Options,
   ) {
     const { tokenFile, cacheFile, bootstrap, clientId, polling, onDemand, liveReview } = options;
-    const fallbackUrls = typeof options.fallbackUrls === 'string' ? options.fallbackUrls.split(',') : options.fallbackUrls;
-    const settings = { ...connectionOptions(urls, options), fallbackUrls, clientId, polling, onDemand, liveReview, seed: [...crypto.randomBytes(32)] };
+    const fallbackUrls =
+      typeof options.fallbackUrls === 'string'
+        ? options.fallbackUrls.split(',')
+        : options.fallbackUrls;
+    const settings = {
+      ...connectionOptions(urls, options),
+      fallbackUrls,
+      clientId,
+      polling,
+      onDemand,
+      liveReview,
+      seed: [...crypto.randomBytes(32)],
+    };
     settings.service ??= programName();
     settings.host ??= os.hostname();
     if (tokenFile !== undefined && settings.token !== undefined) {
@@ -36,9 +47,11 @@ export class Connection {
     core.send({ op: 'connect', settings });
     this.#http = new Http(options, (event, payload) => this.tell(event, payload));
 
-    if (cacheFile !== undefined) this.#cache = new Cache(cacheFile, (message) => core.log.warnUnlessRecent(message));
+    if (cacheFile !== undefined)
+      this.#cache = new Cache(cacheFile, (message) => core.log.warnUnlessRecent(message));
     this.#cache?.load((bytes) => core.send({ op: 'io', event: { kind: 'cache' } }, bytes));
-    if (bootstrap !== undefined) core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
+    if (bootstrap !== undefined)
+      core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
     core.onFilling = () => this.#tickSoon();
     this.tell({ kind: 'start' });
   }
@@ -46,8 +59,12 @@ export class Connection {
   tell(event: IoEvent, payload?: Uint8Array): void {
     if (this.#ended) return;
     // The core must have a rotated token before it handles the rejection of the old one.
-    const isRejected = event.kind === 'head' ? [401, 403].includes(event.status) : event.kind === 'tick' && this.core.last.status.tokenRejected;
-    if (isRejected && this.#tokenFile?.reload()) this.tell({ kind: 'token', token: this.#tokenFile.token });
+    const isRejected =
+      event.kind === 'head'
+        ? [401, 403].includes(event.status)
+        : event.kind === 'tick' && this.core.last.status.tokenRejected;
+    if (isRejected && this.#tokenFile?.reload())
+      this.tell({ kind: 'token', token: this.#tokenFile.token });
 
     let reply: Reply;
     try {
@@ -63,7 +80,8 @@ export class Connection {
     for (const command of reply.commands ?? []) {
       if (command.do === 'send') this.#http.send(command);
       else if (command.do === 'abort') this.#http.abort(command.id);
-      else if (command.do === 'save') void this.#save().then((done) => this.tell({ kind: 'saved', done }));
+      else if (command.do === 'save')
+        void this.#save().then((done) => this.tell({ kind: 'saved', done }));
     }
     this.core.announce(reply);
   }

@@ -22,17 +22,36 @@ export interface Request {
   pooled: boolean;
 }
 
-export type Command = ({ do: 'send' } & Request) | { do: 'abort'; id: number } | { do: 'save' } | { do: 'warn' | 'log'; message: string };
+export type Command =
+  | ({ do: 'send' } & Request)
+  | { do: 'abort'; id: number }
+  | { do: 'save' }
+  | { do: 'warn' | 'log'; message: string };
 
 export type IoEvent =
-  | { kind: 'cache' | 'bootstrap' | 'start' | 'tick' | 'poll' | 'upload' | 'flush' | 'report' | 'close' | 'leave' | 'abandon' }
+  | {
+      kind:
+        | 'cache'
+        | 'bootstrap'
+        | 'start'
+        | 'tick'
+        | 'poll'
+        | 'upload'
+        | 'flush'
+        | 'report'
+        | 'close'
+        | 'leave'
+        | 'abandon';
+    }
   | { kind: 'token'; token: string }
   | { kind: 'saved'; done: boolean }
   | { kind: 'reached' | 'requested' | 'data' | 'end'; id: number }
   | { kind: 'head'; id: number; status: number; headers: string[] }
   | { kind: 'failed'; id: number; message: string };
 
-export type TestEvent = { subject_key: string } & ({ flag: string; variant: string } | { metric: string; value?: number });
+export type TestEvent = { subject_key: string } & (
+  { flag: string; variant: string } | { metric: string; value?: number }
+);
 
 export interface Reply {
   status: Status;
@@ -64,7 +83,14 @@ export interface Reply {
 }
 
 /** `Getter` in the Rust core. */
-export const enum Getter { any, boolean, string, integer, number, object }
+export const enum Getter {
+  any,
+  boolean,
+  string,
+  integer,
+  number,
+  object,
+}
 
 interface Exports {
   memory: WebAssembly.Memory;
@@ -73,7 +99,14 @@ interface Exports {
   call: (length: number, payloadLength: number, now: number, unixMs: number) => number;
   cache: () => number;
   value: (length: number, now: number, unixMs: number, pin: number, getter: Getter) => number;
-  details: (length: number, now: number, unixMs: number, pin: number, getter: Getter, record: number) => number;
+  details: (
+    length: number,
+    now: number,
+    unixMs: number,
+    pin: number,
+    getter: Getter,
+    record: number,
+  ) => number;
   warning: () => number;
   all_flags: (length: number, now: number, unixMs: number, pin: number) => number;
   browser_flags: (length: number, now: number, unixMs: number, pin: number) => number;
@@ -84,8 +117,15 @@ interface Exports {
 /** The module gives a value as JSON text, which has all digits. */
 type RawDetails = Details & { json?: string };
 
-const FAILED: Details = { reason: 'NOT_READY', enabled: false, exposureDue: false, configVersion: 0, fresh: false };
-const ROUNDED = 'has an integer that a JavaScript number cannot hold, so its value is rounded; use getBigInt, or exactJson in its details';
+const FAILED: Details = {
+  reason: 'NOT_READY',
+  enabled: false,
+  exposureDue: false,
+  configVersion: 0,
+  fresh: false,
+};
+const ROUNDED =
+  'has an integer that a JavaScript number cannot hold, so its value is rounded; use getBigInt, or exactJson in its details';
 const DEFAULT_WITH_WARNING = -3;
 /** The most evaluations between two checks of the event queue. */
 const CHECK_INTERVAL_MAX = 64;
@@ -106,15 +146,26 @@ export class Core {
   #untilCheck = 0;
 
   /** Throws a TypeError for invalid options. */
-  constructor({ logger, stalePolicy, exposures, exposureCapacity }: Partial<CommonOptions>, clock: Clock, wasm?: object) {
-    if (exposureCapacity !== undefined && !(Number.isInteger(exposureCapacity) && exposureCapacity > 0)) {
+  constructor(
+    { logger, stalePolicy, exposures, exposureCapacity }: Partial<CommonOptions>,
+    clock: Clock,
+    wasm?: object,
+  ) {
+    if (
+      exposureCapacity !== undefined &&
+      !(Number.isInteger(exposureCapacity) && exposureCapacity > 0)
+    ) {
       throw new TypeError('exposureCapacity must be a positive integer');
     }
     this.clock = clock;
     this.log = new Log(logger ?? console);
-    this.#wasm = new WebAssembly.Instance(wasm ?? (compiled ??= load())).exports as unknown as Exports;
+    this.#wasm = new WebAssembly.Instance(wasm ?? (compiled ??= load()))
+      .exports as unknown as Exports;
     this.#input = new Input(this.#wasm.memory, this.#wasm.input);
-    this.#checkInterval = Math.min(Math.ceil((exposureCapacity ?? Infinity) / 16), CHECK_INTERVAL_MAX);
+    this.#checkInterval = Math.min(
+      Math.ceil((exposureCapacity ?? Infinity) / 16),
+      CHECK_INTERVAL_MAX,
+    );
     this.last = this.call({ op: 'new', stalePolicy, exposures, capacity: exposureCapacity });
   }
 
@@ -124,9 +175,15 @@ export class Core {
     this.#input.uses++;
     this.#input.raw(this.#input.raw(0, json), payload);
     this.#input.forget();
-    const length = this.#wasm.call(json.length, payload.length, this.clock.now(), this.clock.unixMs);
+    const length = this.#wasm.call(
+      json.length,
+      payload.length,
+      this.clock.now(),
+      this.clock.unixMs,
+    );
     const reply = JSON.parse(this.#text(length)) as Reply | { error: string; code: string | null };
-    if ('error' in reply) throw Object.assign(new TypeError(reply.error), reply.code && { code: reply.code });
+    if ('error' in reply)
+      throw Object.assign(new TypeError(reply.error), reply.code && { code: reply.code });
     return reply;
   }
 
@@ -143,8 +200,10 @@ export class Core {
       if (command.do === 'warn') this.log.warnUnlessRecent(command.message);
       else if (command.do === 'log') this.log.warn(command.message);
     }
-    if (failures && failures !== before.failures) this.log.warnUnlessRecent(`reconnecting: ${lastError}`);
-    if (connected || (reply.published && reply.status.fresh)) this.log.forget(`reconnecting: ${lastError}`);
+    if (failures && failures !== before.failures)
+      this.log.warnUnlessRecent(`reconnecting: ${lastError}`);
+    if (connected || (reply.published && reply.status.fresh))
+      this.log.forget(`reconnecting: ${lastError}`);
   }
 
   send(message: object | string, payload?: Uint8Array): Reply {
@@ -170,10 +229,22 @@ export class Core {
   // Evaluations never throw. The module traps only if it runs out of memory, and then callers get their defaults.
 
   /** A boolean, the JSON text of another value, or undefined for the caller's default. */
-  evaluate(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter): boolean | string | undefined {
+  evaluate(
+    pin: number,
+    flag: unknown,
+    key: unknown,
+    attributes: unknown,
+    getter: Getter,
+  ): boolean | string | undefined {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
-      const result = this.#wasm.value(length, this.clock.atLatest(), this.clock.unixMs, pin, getter);
+      const result = this.#wasm.value(
+        length,
+        this.clock.atLatest(),
+        this.clock.unixMs,
+        pin,
+        getter,
+      );
       if (result === DEFAULT_WITH_WARNING) return void this.#logWarnings();
       const found = result < 0 ? result === -2 : result === 0 ? undefined : this.#text(result);
       if (--this.#untilCheck <= 0) this.#checkQueue();
@@ -183,7 +254,13 @@ export class Core {
     }
   }
 
-  value(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter): JsonValue | undefined {
+  value(
+    pin: number,
+    flag: unknown,
+    key: unknown,
+    attributes: unknown,
+    getter: Getter,
+  ): JsonValue | undefined {
     const found = this.evaluate(pin, flag, key, attributes, getter);
     if (typeof found !== 'string') return found;
     if (isRounded(found)) this.log.warnOnceAbout('flag', keyOf(flag) ?? '', ROUNDED);
@@ -195,10 +272,26 @@ export class Core {
     return typeof found === 'string' ? integerOf(found) : undefined;
   }
 
-  details(pin: number, flag: unknown, key: unknown, attributes: unknown, getter: Getter, record: boolean): Details {
+  details(
+    pin: number,
+    flag: unknown,
+    key: unknown,
+    attributes: unknown,
+    getter: Getter,
+    record: boolean,
+  ): Details {
     try {
       const length = writeSubject(this.#input, this.log, flag, key, attributes);
-      const text = this.#text(this.#wasm.details(length, this.clock.now(), this.clock.unixMs, pin, getter, Number(record)));
+      const text = this.#text(
+        this.#wasm.details(
+          length,
+          this.clock.now(),
+          this.clock.unixMs,
+          pin,
+          getter,
+          Number(record),
+        ),
+      );
       this.#logWarnings();
       if (--this.#untilCheck <= 0) this.#checkQueue();
       return this.#withValue(flag, JSON.parse(text) as RawDetails);
@@ -210,10 +303,14 @@ export class Core {
   allFlags(pin: number, key: unknown, attributes: unknown): Record<string, Details> {
     try {
       const length = writeSubject(this.#input, this.log, '', key, attributes);
-      const text = this.#text(this.#wasm.all_flags(length, this.clock.now(), this.clock.unixMs, pin));
+      const text = this.#text(
+        this.#wasm.all_flags(length, this.clock.now(), this.clock.unixMs, pin),
+      );
       this.#logWarnings();
       const found = JSON.parse(text) as [string, RawDetails][];
-      return Object.fromEntries(found.map(([flag, details]) => [flag, this.#withValue(flag, details)]));
+      return Object.fromEntries(
+        found.map(([flag, details]) => [flag, this.#withValue(flag, details)]),
+      );
     } catch {
       return {};
     }
@@ -222,7 +319,9 @@ export class Core {
   browserFlags(pin: number, key: unknown, attributes: unknown, application: unknown): string {
     try {
       const length = writeSubject(this.#input, this.log, application ?? '', key, attributes);
-      const text = this.#text(this.#wasm.browser_flags(length, this.clock.now(), this.clock.unixMs, pin));
+      const text = this.#text(
+        this.#wasm.browser_flags(length, this.clock.now(), this.clock.unixMs, pin),
+      );
       this.#logWarnings();
       return text;
     } catch {
@@ -249,7 +348,8 @@ export class Core {
   }
 
   #logWarnings(): void {
-    for (let length = this.#wasm.warning(); length > 0; length = this.#wasm.warning()) this.log.warn(this.#text(length));
+    for (let length = this.#wasm.warning(); length > 0; length = this.#wasm.warning())
+      this.log.warn(this.#text(length));
   }
 
   #checkQueue(): void {

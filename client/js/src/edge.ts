@@ -6,7 +6,15 @@ import { COMMON_OPTIONS, bytesOf, connectionOptions, reportUnknown } from './opt
 import type { CommonOptions, Flushed } from './types.js';
 
 export { Flags } from './flags.js';
-export type { Attributes, Change, Details, Flushed, JsonValue, Status, SubjectKey } from './types.js';
+export type {
+  Attributes,
+  Change,
+  Details,
+  Flushed,
+  JsonValue,
+  Status,
+  SubjectKey,
+} from './types.js';
 
 export interface EdgeOptions extends CommonOptions {
   /** The compiled `WebAssembly.Module` of `pennon/pennon.wasm`, for a runtime that has its own way to import one. */
@@ -52,9 +60,22 @@ export class EdgeClient extends BaseClient {
     this.#fetcher = new Fetcher(core);
     this.#pollTimeoutMs = pollTimeoutMs;
     this.#connect = (seed) => {
-      const clientId = options.clientId ?? `edge-${Array.from(seed.slice(0, 4), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
-      core.send({ op: 'connect', settings: { ...connectionOptions(urls, options), clientId, seed: [...seed], polling: 'only', edge: true, onDemand: true } });
-      if (bootstrap !== undefined) core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
+      const clientId =
+        options.clientId ??
+        `edge-${Array.from(seed.slice(0, 4), (byte) => byte.toString(16).padStart(2, '0')).join('')}`;
+      core.send({
+        op: 'connect',
+        settings: {
+          ...connectionOptions(urls, options),
+          clientId,
+          seed: [...seed],
+          polling: 'only',
+          edge: true,
+          onDemand: true,
+        },
+      });
+      if (bootstrap !== undefined)
+        core.send({ op: 'io', event: { kind: 'bootstrap' } }, bytesOf(bootstrap));
     };
     // workerd has no random numbers outside a handler. This checks the options; `#start` connects again with a real seed.
     this.#connect(new Uint8Array(32));
@@ -67,9 +88,16 @@ export class EdgeClient extends BaseClient {
   async refresh(): Promise<boolean> {
     this.#start();
     const { clock } = this.#core;
-    if (isRecent(this.#core.send({ op: 'status' })) || clock.now() < this.#pausedUntil) return this.#core.last.status.fresh;
-    if (!this.#hasFlushed && this.version !== null && this.#core.last.status.exposures.recorded > 0) {
-      this.#core.log.warnOnce('events are queued, and only flush() sends them; call it in every invocation');
+    if (isRecent(this.#core.send({ op: 'status' })) || clock.now() < this.#pausedUntil)
+      return this.#core.last.status.fresh;
+    if (
+      !this.#hasFlushed &&
+      this.version !== null &&
+      this.#core.last.status.exposures.recorded > 0
+    ) {
+      this.#core.log.warnOnce(
+        'events are queued, and only flush() sends them; call it in every invocation',
+      );
     }
 
     const { failures } = this.#core.last.status;
@@ -97,7 +125,10 @@ export class EdgeClient extends BaseClient {
     await this.#fetcher.step({ kind: 'flush' }, timeoutMs);
     while (this.#core.last.settled < recorded) {
       const leftMs = deadline - clock.now();
-      if (!(leftMs > 0)) throw new Error(`${recorded - this.#core.last.settled} events were not sent within ${timeoutMs} ms`);
+      if (!(leftMs > 0))
+        throw new Error(
+          `${recorded - this.#core.last.settled} events were not sent within ${timeoutMs} ms`,
+        );
       this.#fetcher.expire();
       if (!(await this.#fetcher.step({ kind: 'upload' }, leftMs))) await sleep(CHECK_MS);
     }

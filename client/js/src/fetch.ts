@@ -45,17 +45,35 @@ export class Fetcher {
     return commands.filter((command) => command.do === 'send');
   }
 
-  async #perform({ id, host, port, secure, method, path, headers, body }: Request, timeoutMs: number): Promise<void> {
+  async #perform(
+    { id, host, port, secure, method, path, headers, body }: Request,
+    timeoutMs: number,
+  ): Promise<void> {
     const controller = new AbortController();
     this.#running.set(id, { controller, deadline: this.core.clock.now() + timeoutMs + GRACE_MS });
-    const timer = setTimeout(() => this.#fail(id, 'no response in time'), Math.min(timeoutMs, 2 ** 31 - 1));
+    const timer = setTimeout(
+      () => this.#fail(id, 'no response in time'),
+      Math.min(timeoutMs, 2 ** 31 - 1),
+    );
     const url = `${secure ? 'https' : 'http'}://${host.includes(':') ? `[${host}]` : host}:${port}${path}`;
     try {
       // Ages count from before the request is written.
       this.#tell({ kind: 'requested', id });
       // A cached response would pass for fresh, and a redirect would take the token elsewhere.
-      const response = await fetch(url, { method, headers, body: body || undefined, signal: controller.signal, cache: 'no-store', redirect: 'manual' });
-      this.#tell({ kind: 'head', id, status: response.status, headers: [...response.headers].flat() });
+      const response = await fetch(url, {
+        method,
+        headers,
+        body: body || undefined,
+        signal: controller.signal,
+        cache: 'no-store',
+        redirect: 'manual',
+      });
+      this.#tell({
+        kind: 'head',
+        id,
+        status: response.status,
+        headers: [...response.headers].flat(),
+      });
       const reader = response.body?.getReader();
       // The core aborts a body that is too long.
       while (reader && this.#running.has(id)) {

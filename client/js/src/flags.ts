@@ -1,7 +1,12 @@
 import { type Core, Getter } from './core.js';
 import type { Attributes, Details, JsonValue, SubjectKey } from './types.js';
 
-const GETTERS = { boolean: Getter.boolean, string: Getter.string, number: Getter.number, object: Getter.object };
+const GETTERS = {
+  boolean: Getter.boolean,
+  string: Getter.string,
+  number: Getter.number,
+  object: Getter.object,
+};
 
 /** @internal */
 export type ValueType = keyof typeof GETTERS;
@@ -23,42 +28,87 @@ export class Flags {
   /** Whether a boolean flag is true for the subject. */
   isEnabled(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): boolean {
     // An omitted key is meant to be empty. An explicit `undefined` is usually a missing id, and is reported.
-    return this.#core.evaluate(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, Getter.boolean) === true;
+    return (
+      this.#core.evaluate(
+        this.#pin,
+        flag,
+        arguments.length < 2 ? '' : subjectKey,
+        attributes,
+        Getter.boolean,
+      ) === true
+    );
   }
 
-  getBoolean(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: boolean): boolean {
+  getBoolean(
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes | undefined,
+    defaultValue: boolean,
+  ): boolean {
     const value = this.#core.evaluate(this.#pin, flag, subjectKey, attributes, Getter.boolean);
     return typeof value === 'boolean' ? value : defaultValue;
   }
 
-  getString(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: string): string {
+  getString(
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes | undefined,
+    defaultValue: string,
+  ): string {
     const value = this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.string);
     return typeof value === 'string' ? value : defaultValue;
   }
 
   /** An integer beyond 2^53 is rounded, with a warning. `getBigInt` is exact. */
-  getNumber(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: number): number {
+  getNumber(
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes | undefined,
+    defaultValue: number,
+  ): number {
     const value = this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.number);
     return typeof value === 'number' ? value : defaultValue;
   }
 
   /** The exact value of a number flag. The default also applies if the number is not whole. */
-  getBigInt(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: bigint): bigint {
+  getBigInt(
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes | undefined,
+    defaultValue: bigint,
+  ): bigint {
     return this.#core.integer(this.#pin, flag, subjectKey, attributes) ?? defaultValue;
   }
 
   /** The value of a flag of any type. Objects and arrays are fresh copies. */
-  getJson(flag: string, subjectKey: SubjectKey, attributes: Attributes | undefined, defaultValue: JsonValue): JsonValue {
+  getJson(
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes | undefined,
+    defaultValue: JsonValue,
+  ): JsonValue {
     return this.#core.value(this.#pin, flag, subjectKey, attributes, Getter.any) ?? defaultValue;
   }
 
   /** The value with its variant, reason, version and freshness. */
   details(flag: string, subjectKey?: SubjectKey, attributes?: Attributes): Details {
-    return this.#core.details(this.#pin, flag, arguments.length < 2 ? '' : subjectKey, attributes, Getter.any, false);
+    return this.#core.details(
+      this.#pin,
+      flag,
+      arguments.length < 2 ? '' : subjectKey,
+      attributes,
+      Getter.any,
+      false,
+    );
   }
 
   /** @internal As `details`, for a caller that uses only a value of this type. */
-  detailsAs(type: ValueType, flag: string, subjectKey: SubjectKey, attributes: Attributes): Details {
+  detailsAs(
+    type: ValueType,
+    flag: string,
+    subjectKey: SubjectKey,
+    attributes: Attributes,
+  ): Details {
     return this.#core.details(this.#pin, flag, subjectKey, attributes, GETTERS[type], false);
   }
 

@@ -12,7 +12,10 @@ type Opening = RequestOptions & { open: (done: Opened) => void };
 
 /** Keeps connections between requests. Each request says how to open one. */
 class Pool extends http.Agent {
-  override createConnection(options: RequestOptions, done?: (error: Error | null, socket: Socket) => void): undefined {
+  override createConnection(
+    options: RequestOptions,
+    done?: (error: Error | null, socket: Socket) => void,
+  ): undefined {
     (options as Opening).open(done as Opened);
   }
 }
@@ -32,11 +35,13 @@ export class Http {
   ) {
     if (options.proxy !== undefined) {
       this.#proxy = URL.canParse(options.proxy) ? new URL(options.proxy) : undefined;
-      if (this.#proxy?.protocol !== 'http:') throw new TypeError('invalid proxy URL: expected http://[user:password@]host[:port]');
+      if (this.#proxy?.protocol !== 'http:')
+        throw new TypeError('invalid proxy URL: expected http://[user:password@]host[:port]');
     }
     if (options.ca !== undefined) {
       this.#ca = Buffer.from(options.ca);
-      if (!this.#ca.includes('-----BEGIN')) throw new TypeError('invalid root certificate: ca must be PEM text, not a file name');
+      if (!this.#ca.includes('-----BEGIN'))
+        throw new TypeError('invalid root certificate: ca must be PEM text, not a file name');
     } else if (options.caFile !== undefined) {
       this.#caFile = paths.resolve(options.caFile);
       this.#ca = readCaFile(this.#caFile);
@@ -53,14 +58,20 @@ export class Http {
       end({ kind: 'failed', id, message: `${what}: ${error.message.trim() || error.code}` });
     };
     const options: Opening = {
-      host, port, method, path,
+      host,
+      port,
+      method,
+      path,
       agent: wanted.pooled ? this.#pools[Number(wanted.secure)] : this.#single,
       headers: wanted.headers,
       open: (done) => {
-        this.#open(wanted, opening).then((socket) => done(null, socket), (error: Error) => {
-          fail('cannot connect')(error);
-          done(error);
-        });
+        this.#open(wanted, opening).then(
+          (socket) => done(null, socket),
+          (error: Error) => {
+            fail('cannot connect')(error);
+            done(error);
+          },
+        );
       },
     };
     let outgoing: ClientRequest;
@@ -68,7 +79,9 @@ export class Http {
       outgoing = http.request(options);
     } catch (error) {
       // Such as a header that Node.js refuses to send.
-      return void timers.setImmediate(() => this.tell({ kind: 'failed', id, message: `invalid request: ${(error as Error).message}` }));
+      return void timers.setImmediate(() =>
+        this.tell({ kind: 'failed', id, message: `invalid request: ${(error as Error).message}` }),
+      );
     }
     this.#aborts.set(id, () => [outgoing, ...opening].forEach((part) => part.destroy()));
     outgoing.on('error', fail('the connection failed'));
@@ -82,7 +95,12 @@ export class Http {
       response.on('error', fail('the response was cut off'));
       response.on('data', (bytes: Buffer) => this.tell({ kind: 'data', id }, bytes));
       response.on('end', () => end({ kind: 'end', id }));
-      this.tell({ kind: 'head', id, status: response.statusCode ?? 0, headers: response.rawHeaders });
+      this.tell({
+        kind: 'head',
+        id,
+        status: response.statusCode ?? 0,
+        headers: response.rawHeaders,
+      });
     });
   }
 
@@ -98,24 +116,39 @@ export class Http {
   }
 
   /** Adds what it opens to `parts`, so that an abort can close it. */
-  async #open({ id, host, port, secure }: Request, parts: Set<Socket | ClientRequest>): Promise<Socket> {
-    const ready = (socket: Socket, event: string) => new Promise<Socket>((resolve, reject) => {
-      parts.add(socket.unref());
-      socket.once(event, () => resolve(socket)).on('error', reject).once('close', () => reject(new Error('the connection closed')));
-    });
+  async #open(
+    { id, host, port, secure }: Request,
+    parts: Set<Socket | ClientRequest>,
+  ): Promise<Socket> {
+    const ready = (socket: Socket, event: string) =>
+      new Promise<Socket>((resolve, reject) => {
+        parts.add(socket.unref());
+        socket
+          .once(event, () => resolve(socket))
+          .on('error', reject)
+          .once('close', () => reject(new Error('the connection closed')));
+      });
     const proxy = this.#proxy;
-    const first = proxy ? { host: proxy.hostname.replace(/^\[|\]$/g, ''), port: Number(proxy.port || 80) } : { host, port };
+    const first = proxy
+      ? { host: proxy.hostname.replace(/^\[|\]$/g, ''), port: Number(proxy.port || 80) }
+      : { host, port };
     let socket: Socket;
     try {
       socket = await ready(net.connect({ ...first, noDelay: true }), 'connect');
-      if (proxy) await tunnel(socket, proxy, `${net.isIP(host) === 6 ? `[${host}]` : host}:${port}`);
+      if (proxy)
+        await tunnel(socket, proxy, `${net.isIP(host) === 6 ? `[${host}]` : host}:${port}`);
     } catch (error) {
-      throw proxy ? new Error(`proxy ${proxy.origin}: ${(error as Error).message}`, { cause: error }) : error;
+      throw proxy
+        ? new Error(`proxy ${proxy.origin}: ${(error as Error).message}`, { cause: error })
+        : error;
     }
     this.tell({ kind: 'reached', id });
     if (!secure) return socket;
     try {
-      return await ready(tls.connect({ socket, host, servername: net.isIP(host) ? undefined : host, ca: this.#ca }), 'secureConnect');
+      return await ready(
+        tls.connect({ socket, host, servername: net.isIP(host) ? undefined : host, ca: this.#ca }),
+        'secureConnect',
+      );
     } catch (error) {
       this.#reloadCa(error as Error);
       throw error;
@@ -134,7 +167,8 @@ export class Http {
 
 function readCaFile(path: string): Buffer {
   const pem = readText(path);
-  if (!/-----END [A-Z0-9 ]*CERTIFICATE-----/.test(pem)) throw new TypeError(`invalid root certificate: ${path} has no PEM certificate`);
+  if (!/-----END [A-Z0-9 ]*CERTIFICATE-----/.test(pem))
+    throw new TypeError(`invalid root certificate: ${path} has no PEM certificate`);
   return Buffer.from(pem);
 }
 
@@ -145,7 +179,8 @@ function tunnel(socket: Socket, proxy: URL, authority: string): Promise<void> {
     headers['proxy-authorization'] = `Basic ${Buffer.from(credentials).toString('base64')}`;
   }
   return new Promise((resolve, reject) => {
-    http.request({ method: 'CONNECT', path: authority, headers, createConnection: () => socket })
+    http
+      .request({ method: 'CONNECT', path: authority, headers, createConnection: () => socket })
       .on('error', reject)
       .on('connect', ({ statusCode = 0 }) => {
         if (statusCode >= 200 && statusCode < 300) return resolve();

@@ -22,7 +22,9 @@ export class Input {
 
   /** The length of a view also becomes 0 when the module's memory grows. */
   #reserve(length: number): Uint8Array {
-    return length > this.#bytes.length ? this.#enlarge(Math.max(length + (length >> 2), 4096)) : this.#bytes;
+    return length > this.#bytes.length
+      ? this.#enlarge(Math.max(length + (length >> 2), 4096))
+      : this.#bytes;
   }
 
   #enlarge(length: number): Uint8Array {

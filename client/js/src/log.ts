@@ -43,7 +43,8 @@ export class Log {
   warnOnceAbout(kind: 'flag' | 'attribute', name: string, problem: string): void {
     const topic = `${kind} ${quote(name)}`;
     if (this.#topics.has(topic)) return;
-    if (this.#topics.size >= REMEMBERED_MAX) return this.warnOnce('further warnings about flags and attributes are suppressed');
+    if (this.#topics.size >= REMEMBERED_MAX)
+      return this.warnOnce('further warnings about flags and attributes are suppressed');
     this.#topics.add(topic);
     this.warn(`${topic} ${problem}`);
   }

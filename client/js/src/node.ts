@@ -7,9 +7,12 @@ export const http = process.getBuiltinModule?.('node:http') ?? (require('node:ht
 export const net = process.getBuiltinModule?.('node:net') ?? (require('node:net') as never);
 export const os = process.getBuiltinModule?.('node:os') ?? (require('node:os') as never);
 export const path = process.getBuiltinModule?.('node:path') ?? (require('node:path') as never);
-export const perfHooks = process.getBuiltinModule?.('node:perf_hooks') ?? (require('node:perf_hooks') as never);
+export const perfHooks =
+  process.getBuiltinModule?.('node:perf_hooks') ?? (require('node:perf_hooks') as never);
 export const tls = process.getBuiltinModule?.('node:tls') ?? (require('node:tls') as never);
-export const crypto = process.getBuiltinModule?.('node:crypto') ?? (require('node:crypto') as never);
+export const crypto =
+  process.getBuiltinModule?.('node:crypto') ?? (require('node:crypto') as never);
 
 /** Under jsdom, the global timers are a browser's. */
-export const timers = process.getBuiltinModule?.('node:timers') ?? (require('node:timers') as never);
+export const timers =
+  process.getBuiltinModule?.('node:timers') ?? (require('node:timers') as never);

@@ -19,6 +19,8 @@ export function integerOf(json: string): bigint | undefined {
 
 /** As `JSON.stringify`, with bigints as integers. */
 export function stringify(value: unknown): string {
-  const marked = JSON.stringify(value, (_, item: unknown) => (typeof item === 'bigint' ? `\0bigint:${item}` : item));
+  const marked = JSON.stringify(value, (_, item: unknown) =>
+    typeof item === 'bigint' ? `\0bigint:${item}` : item,
+  );
   return marked.replace(/"\\u0000bigint:(-?\d+)"/g, '$1');
 }

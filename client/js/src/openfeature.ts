@@ -1,17 +1,30 @@
 // build.mjs also compiles this file alone to ESM, so it may import only types from this package.
 
 import {
-  ErrorCode, type EvaluationContext, type JsonValue, OpenFeatureEventEmitter, type Provider, ProviderEvents,
-  type ResolutionDetails, type TrackingEventDetails,
+  ErrorCode,
+  type EvaluationContext,
+  type JsonValue,
+  OpenFeatureEventEmitter,
+  type Provider,
+  ProviderEvents,
+  type ResolutionDetails,
+  type TrackingEventDetails,
 } from '@openfeature/server-sdk';
 import type { Client } from './client.js';
 import type { Reply } from './core.js';
 import type { ValueType } from './flags.js';
 
 const REASONS: Record<string, string | undefined> = {
-  TARGET_MATCH: 'TARGETING_MATCH', RULE_MATCH: 'TARGETING_MATCH', SPLIT: 'SPLIT', STATIC: 'STATIC', DISABLED: 'DISABLED',
+  TARGET_MATCH: 'TARGETING_MATCH',
+  RULE_MATCH: 'TARGETING_MATCH',
+  SPLIT: 'SPLIT',
+  STATIC: 'STATIC',
+  DISABLED: 'DISABLED',
 };
-const ERRORS: Record<string, ErrorCode | undefined> = { FLAG_NOT_FOUND: ErrorCode.FLAG_NOT_FOUND, NOT_READY: ErrorCode.PROVIDER_NOT_READY };
+const ERRORS: Record<string, ErrorCode | undefined> = {
+  FLAG_NOT_FOUND: ErrorCode.FLAG_NOT_FOUND,
+  NOT_READY: ErrorCode.PROVIDER_NOT_READY,
+};
 
 type State = ProviderEvents.Ready | ProviderEvents.Stale | ProviderEvents.Error;
 
@@ -30,7 +43,9 @@ export class PennonProvider implements Provider {
     this.#unsubscribe();
     this.#state = undefined;
     this.#subscriptions = [
-      this.client.onChange(({ flags }) => this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged: flags })),
+      this.client.onChange(({ flags }) =>
+        this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged: flags }),
+      ),
       this.client.onReply(() => this.#report(this.client.lastReply)),
     ];
     const ready = this.client.ready();
@@ -40,7 +55,13 @@ export class PennonProvider implements Provider {
     };
     // The SDK derives READY or ERROR from this promise, which cannot say STALE. A handler that is added in a later microtask
     // runs right after the SDK's, and corrects the status before `setProviderAndWait` returns.
-    queueMicrotask(() => void ready.then(() => follow(ProviderEvents.Ready), () => follow(ProviderEvents.Error)));
+    queueMicrotask(
+      () =>
+        void ready.then(
+          () => follow(ProviderEvents.Ready),
+          () => follow(ProviderEvents.Error),
+        ),
+    );
     return ready;
   }
 
@@ -58,19 +79,35 @@ export class PennonProvider implements Provider {
     this.client.track(name, context.targetingKey ?? '', details?.value);
   }
 
-  resolveBooleanEvaluation(flag: string, defaultValue: boolean, context: EvaluationContext): Promise<ResolutionDetails<boolean>> {
+  resolveBooleanEvaluation(
+    flag: string,
+    defaultValue: boolean,
+    context: EvaluationContext,
+  ): Promise<ResolutionDetails<boolean>> {
     return Promise.resolve(this.#resolve('boolean', flag, defaultValue, context));
   }
 
-  resolveStringEvaluation(flag: string, defaultValue: string, context: EvaluationContext): Promise<ResolutionDetails<string>> {
+  resolveStringEvaluation(
+    flag: string,
+    defaultValue: string,
+    context: EvaluationContext,
+  ): Promise<ResolutionDetails<string>> {
     return Promise.resolve(this.#resolve('string', flag, defaultValue, context));
   }
 
-  resolveNumberEvaluation(flag: string, defaultValue: number, context: EvaluationContext): Promise<ResolutionDetails<number>> {
+  resolveNumberEvaluation(
+    flag: string,
+    defaultValue: number,
+    context: EvaluationContext,
+  ): Promise<ResolutionDetails<number>> {
     return Promise.resolve(this.#resolve('number', flag, defaultValue, context));
   }
 
-  resolveObjectEvaluation<T extends JsonValue>(flag: string, defaultValue: T, context: EvaluationContext): Promise<ResolutionDetails<T>> {
+  resolveObjectEvaluation<T extends JsonValue>(
+    flag: string,
+    defaultValue: T,
+    context: EvaluationContext,
+  ): Promise<ResolutionDetails<T>> {
     return Promise.resolve(this.#resolve('object', flag, defaultValue, context));
   }
 
@@ -78,22 +115,40 @@ export class PennonProvider implements Provider {
     const state = stateOf(reply);
     if (this.#state === undefined || this.#state === state) return;
     this.#state = state;
-    this.events.emit(state, { message: state === ProviderEvents.Ready ? undefined : (reply.status.lastError ?? undefined) });
+    this.events.emit(state, {
+      message: state === ProviderEvents.Ready ? undefined : (reply.status.lastError ?? undefined),
+    });
   }
 
-  #resolve<T>(type: ValueType, flag: string, defaultValue: T, { targetingKey, ...attributes }: EvaluationContext): ResolutionDetails<T> {
-    const { value, variant, reason, fresh, configVersion, experiment, detail } = this.client.detailsAs(type, flag, targetingKey ?? '', attributes);
+  #resolve<T>(
+    type: ValueType,
+    flag: string,
+    defaultValue: T,
+    { targetingKey, ...attributes }: EvaluationContext,
+  ): ResolutionDetails<T> {
+    const { value, variant, reason, fresh, configVersion, experiment, detail } =
+      this.client.detailsAs(type, flag, targetingKey ?? '', attributes);
     // After a blocked event loop, the client's timer has not reported this yet.
     if (!fresh && this.#state === ProviderEvents.Ready) this.client.status();
-    const errorCode = value !== undefined && typeof value !== type ? ErrorCode.TYPE_MISMATCH : ERRORS[reason];
-    if (errorCode) return { value: defaultValue, reason: 'ERROR', errorCode, errorMessage: `flag ${flag}: ${errorCode}` };
+    const errorCode =
+      value !== undefined && typeof value !== type ? ErrorCode.TYPE_MISMATCH : ERRORS[reason];
+    if (errorCode)
+      return {
+        value: defaultValue,
+        reason: 'ERROR',
+        errorCode,
+        errorMessage: `flag ${flag}: ${errorCode}`,
+      };
     return {
       value: (value ?? defaultValue) as T,
       variant,
       reason: fresh ? (REASONS[reason] ?? 'DEFAULT') : 'STALE',
       flagMetadata: {
-        version: String(configVersion), flagSetId: this.client.environment, config_version: configVersion,
-        ...(experiment && { experiment }), ...(detail && { detail }),
+        version: String(configVersion),
+        flagSetId: this.client.environment,
+        config_version: configVersion,
+        ...(experiment && { experiment }),
+        ...(detail && { detail }),
       },
     };
   }

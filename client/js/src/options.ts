@@ -5,25 +5,50 @@ import type { CommonOptions } from './types.js';
 import { encode } from './utf8.js';
 
 export const COMMON_OPTIONS: readonly (keyof CommonOptions)[] = [
-  'environment', 'token', 'application', 'clientId', 'service', 'host', 'bootstrap', 'stalenessMaxMs', 'stalePolicy', 'exposures',
-  'exposureCapacity', 'logger',
+  'environment',
+  'token',
+  'application',
+  'clientId',
+  'service',
+  'host',
+  'bootstrap',
+  'stalenessMaxMs',
+  'stalePolicy',
+  'exposures',
+  'exposureCapacity',
+  'logger',
 ];
 
 /** Only warns, because release 0.2.0 accepted any name. */
 export function reportUnknown(options: object, known: readonly string[], log: Log): void {
   for (const name of Object.keys(options)) {
-    if (!known.includes(name)) log.warn(`unknown option ${quote(name)} is ignored; the options are ${known.toSorted().join(', ')}`);
+    if (!known.includes(name))
+      log.warn(
+        `unknown option ${quote(name)} is ignored; the options are ${known.toSorted().join(', ')}`,
+      );
   }
 }
 
 /** The fields of `Options` in wasm/messages.rs that do not depend on the runtime. */
-export function connectionOptions(urls: string | readonly string[] | undefined, options: Partial<CommonOptions>) {
+export function connectionOptions(
+  urls: string | readonly string[] | undefined,
+  options: Partial<CommonOptions>,
+) {
   const { environment, application, stalenessMaxMs } = options;
   if (urls === undefined) throw new TypeError('no endpoint is configured');
-  if (stalenessMaxMs !== undefined && !(stalenessMaxMs >= 0)) throw new TypeError('stalenessMaxMs must not be negative');
+  if (stalenessMaxMs !== undefined && !(stalenessMaxMs >= 0))
+    throw new TypeError('stalenessMaxMs must not be negative');
   const service = options.service || variable('OTEL_SERVICE_NAME');
   const host = options.host || variable('PENNON_HOST');
-  return { urls: typeof urls === 'string' ? urls.split(',') : urls, environment, application, service, host, stalenessMaxMs, token: options.token?.trim() };
+  return {
+    urls: typeof urls === 'string' ? urls.split(',') : urls,
+    environment,
+    application,
+    service,
+    host,
+    stalenessMaxMs,
+    token: options.token?.trim(),
+  };
 }
 
 function variable(name: string): string | undefined {

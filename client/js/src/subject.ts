@@ -4,16 +4,31 @@ import type { Input } from './input.js';
 import type { Log } from './log.js';
 import { type Scalar, flatten, keyOf } from './values.js';
 
-const TEXT = 0, NUMBER = 1, FALSE = 2, TRUE = 3, INTEGER = 4, LIST = 5, END = 6;
+const TEXT = 0,
+  NUMBER = 1,
+  FALSE = 2,
+  TRUE = 3,
+  INTEGER = 4,
+  LIST = 5,
+  END = 6;
 
-const UNUSABLE_KEY = 'a subject key is not a string, a whole number or an object with a text form, and is treated as the empty key, '
-  + "which is in no rollout; pass '' if there is no subject";
-const UNUSABLE_ATTRIBUTES = 'the attributes are not an object or a Map with usable keys, and are ignored in whole or in part';
-const UNUSABLE_ATTRIBUTE = 'is ignored in whole or in part; use strings, finite numbers, booleans, dates and lists of them, '
-  + 'under a name other than subject_key';
+const UNUSABLE_KEY =
+  'a subject key is not a string, a whole number or an object with a text form, and is treated as the empty key, ' +
+  "which is in no rollout; pass '' if there is no subject";
+const UNUSABLE_ATTRIBUTES =
+  'the attributes are not an object or a Map with usable keys, and are ignored in whole or in part';
+const UNUSABLE_ATTRIBUTE =
+  'is ignored in whole or in part; use strings, finite numbers, booleans, dates and lists of them, ' +
+  'under a name other than subject_key';
 
 /** Returns the number of bytes written. */
-export function writeSubject(input: Input, log: Log, flag: unknown, key: unknown, attributes: unknown): number {
+export function writeSubject(
+  input: Input,
+  log: Log,
+  flag: unknown,
+  key: unknown,
+  attributes: unknown,
+): number {
   const use = ++input.uses;
   try {
     const length = writePlain(input, flag, key, attributes);
@@ -25,7 +40,13 @@ export function writeSubject(input: Input, log: Log, flag: unknown, key: unknown
   return writeConverted(input, log, flag, key, attributes);
 }
 
-function writeConverted(input: Input, log: Log, flag: unknown, key: unknown, attributes: unknown): number {
+function writeConverted(
+  input: Input,
+  log: Log,
+  flag: unknown,
+  key: unknown,
+  attributes: unknown,
+): number {
   // Everything that runs the application's code, its logger too, comes before the first write.
   const flagText = keyOf(flag);
   const keyText = keyOf(key);
@@ -39,7 +60,10 @@ function writeConverted(input: Input, log: Log, flag: unknown, key: unknown, att
   for (const [name, value] of flat) {
     at = input.text(at, name);
     if (Array.isArray(value)) {
-      at = input.byte(value.reduce((end: number, item) => writeScalar(input, end, item), input.byte(at, LIST)), END);
+      at = input.byte(
+        value.reduce((end: number, item) => writeScalar(input, end, item), input.byte(at, LIST)),
+        END,
+      );
     } else {
       at = writeScalar(input, at, value);
     }
@@ -57,7 +81,11 @@ function writePlain(input: Input, flag: unknown, key: unknown, attributes: unkno
     if (!Object.prototype.hasOwnProperty.call(attributes, name)) continue;
     const value = (attributes as Record<string, unknown>)[name];
     if (name === 'subject_key') return 0;
-    if (typeof value === 'string' || typeof value === 'boolean' || (typeof value === 'number' && Number.isFinite(value))) {
+    if (
+      typeof value === 'string' ||
+      typeof value === 'boolean' ||
+      (typeof value === 'number' && Number.isFinite(value))
+    ) {
       at = writeScalar(input, input.text(at, name), value);
     } else if (value !== undefined && value !== null) {
       return 0;

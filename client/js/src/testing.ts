@@ -26,7 +26,10 @@ export class TestClient extends Client {
   #flags = new Map<string, string>();
   #stale = false;
 
-  constructor(flags: Record<string, FlagValue> = {}, options: Pick<Options, 'stalePolicy' | 'exposures' | 'exposureCapacity' | 'logger'> = {}) {
+  constructor(
+    flags: Record<string, FlagValue> = {},
+    options: Pick<Options, 'stalePolicy' | 'exposures' | 'exposureCapacity' | 'logger'> = {},
+  ) {
     super(null, options);
     this.onReply((reply) => this.#collect(reply));
     this.#publish(this.#flags);
@@ -34,8 +37,20 @@ export class TestClient extends Client {
   }
 
   /** Replaces a flag. `subjects` gives other values by subject key, and with `track` evaluations record exposures. */
-  set(flag: string, value: FlagValue, { subjects = {}, track = false }: { subjects?: Record<string, FlagValue>; track?: boolean } = {}): this {
-    const definition = stringify({ value, bySubject: subjects, track, changedAt: (this.version ?? 0) + 1 });
+  set(
+    flag: string,
+    value: FlagValue,
+    {
+      subjects = {},
+      track = false,
+    }: { subjects?: Record<string, FlagValue>; track?: boolean } = {},
+  ): this {
+    const definition = stringify({
+      value,
+      bySubject: subjects,
+      track,
+      changedAt: (this.version ?? 0) + 1,
+    });
     return this.#publish(new Map(this.#flags).set(flag, definition));
   }
 
@@ -61,8 +76,14 @@ export class TestClient extends Client {
   #collect(reply: Reply): void {
     for (const event of reply.events ?? []) {
       const subjectKey = event.subject_key;
-      if ('flag' in event) this.#exposures.push({ flag: event.flag, subjectKey, variant: event.variant });
-      else this.#outcomes.push({ metric: event.metric, subjectKey, ...('value' in event && { value: event.value }) });
+      if ('flag' in event)
+        this.#exposures.push({ flag: event.flag, subjectKey, variant: event.variant });
+      else
+        this.#outcomes.push({
+          metric: event.metric,
+          subjectKey,
+          ...('value' in event && { value: event.value }),
+        });
     }
   }
 
@@ -71,7 +92,9 @@ export class TestClient extends Client {
     this.#flags = flags;
     try {
       const entries = [...flags].map(([flag, json]) => `${JSON.stringify(flag)}: ${json}`);
-      this.send(`{"op": "setFlags", "flags": {${entries.join()}}, "version": ${(this.version ?? 0) + 1}, "stale": ${this.#stale}}`);
+      this.send(
+        `{"op": "setFlags", "flags": {${entries.join()}}, "version": ${(this.version ?? 0) + 1}, "stale": ${this.#stale}}`,
+      );
     } catch (error) {
       this.#flags = before;
       throw error;

@@ -31,7 +31,9 @@ export class TokenFile {
       return isNew;
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException;
-      this.log.warnUnlessRecent(`the old token stays in use: cannot read ${this.#path}: ${code ?? message}`);
+      this.log.warnUnlessRecent(
+        `the old token stays in use: cannot read ${this.#path}: ${code ?? message}`,
+      );
       return false;
     }
   }

@@ -1,4 +1,5 @@
-export type JsonValue = null | boolean | number | string | JsonValue[] | { [name: string]: JsonValue };
+export type JsonValue =
+  null | boolean | number | string | JsonValue[] | { [name: string]: JsonValue };
 
 /** Strings, numbers, booleans, bigints, dates and arrays of them. Rules address nested objects by dotted name. */
 export type Attributes = object | null;

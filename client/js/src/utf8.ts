@@ -1,7 +1,8 @@
 // UTF-8 for every runtime: edge runtimes have no Buffer, and jest's jsdom has no TextEncoder.
 
 const encoder = typeof TextEncoder === 'function' ? new TextEncoder() : undefined;
-const decoder = typeof TextDecoder === 'function' ? new TextDecoder('utf-8', { ignoreBOM: true }) : undefined;
+const decoder =
+  typeof TextDecoder === 'function' ? new TextDecoder('utf-8', { ignoreBOM: true }) : undefined;
 
 function bufferOf(bytes: Uint8Array): Buffer {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -27,5 +28,7 @@ export function decodeStrictly(bytes: Uint8Array): string | undefined {
   const text = decode(bytes);
   if (!text.includes('\ufffd')) return text;
   const again = encode(text);
-  return again.length === bytes.length && again.every((byte, n) => byte === bytes[n]) ? text : undefined;
+  return again.length === bytes.length && again.every((byte, n) => byte === bytes[n])
+    ? text
+    : undefined;
 }

@@ -52,22 +52,43 @@ interface Level {
 }
 
 /** Attributes by dotted name. `report` gets the name of each unusable one, or undefined for the argument itself. */
-export function flatten(attributes: unknown, report: (name: string | undefined) => void): Map<string, Attribute> {
+export function flatten(
+  attributes: unknown,
+  report: (name: string | undefined) => void,
+): Map<string, Attribute> {
   const flat = new Map<string, Attribute>();
   // Read breadth first, so that the less nested of two equal names wins.
   const levels: Level[] = [];
 
   /** Returns whether all of the value is usable. */
-  const add = (name: string | undefined, value: unknown, parents: object[], isExtra: boolean): boolean => {
+  const add = (
+    name: string | undefined,
+    value: unknown,
+    parents: object[],
+    isExtra: boolean,
+  ): boolean => {
     const form = formOf(value);
     const nest = (record: object, isExtra: boolean): boolean => {
-      if (parents.includes(value as object) || parents.length >= DEPTH_MAX || levels.length > NESTED_MAX) return false;
+      if (
+        parents.includes(value as object) ||
+        parents.length >= DEPTH_MAX ||
+        levels.length > NESTED_MAX
+      )
+        return false;
       levels.push({ name, record, parents: [...parents, value as object], isExtra });
       return true;
     };
-    const isUsable = form === null || (isRecord(form) ? nest(form, isExtra) : name !== undefined && addLeaf(flat, name, form));
+    const isUsable =
+      form === null ||
+      (isRecord(form) ? nest(form, isExtra) : name !== undefined && addLeaf(flat, name, form));
     // Release 0.2.0 read the properties of an object that has a form of its own, and rules may name them.
-    if (form !== value && typeof form !== 'number' && typeof form !== 'bigint' && hasExtraFields(value)) nest(value, true);
+    if (
+      form !== value &&
+      typeof form !== 'number' &&
+      typeof form !== 'bigint' &&
+      hasExtraFields(value)
+    )
+      nest(value, true);
     return isUsable;
   };
 
@@ -122,7 +143,8 @@ function scalarOf(form: Form): Scalar | undefined {
 
 function formOf(value: unknown, depth = 0): Form {
   if (value === null || value === undefined) return null;
-  if (typeof value === 'function' || typeof value === 'symbol' || depth > DEPTH_MAX) return UNUSABLE;
+  if (typeof value === 'function' || typeof value === 'symbol' || depth > DEPTH_MAX)
+    return UNUSABLE;
   if (typeof value !== 'object') return value;
   try {
     return builtinForm(value) ?? foreignForm(value, depth);
@@ -135,7 +157,11 @@ function builtinForm(value: object): Form | undefined {
   // Object.values skips the holes of a sparse array, however long it is.
   if (Array.isArray(value)) return Object.values<unknown>(value);
   switch (tagOf(value)) {
-    case 'Date': case 'String': case 'Number': case 'Boolean': case 'BigInt':
+    case 'Date':
+    case 'String':
+    case 'Number':
+    case 'Boolean':
+    case 'BigInt':
       return value.valueOf();
     case 'Map':
       return value;
@@ -152,9 +178,12 @@ function builtinForm(value: object): Form | undefined {
 
 function foreignForm(value: Foreign, depth: number): Form {
   // Temporal; then Day.js, Moment and Luxon.
-  if (!isPlain(value) && typeof value.epochMilliseconds === 'number') return value.epochMilliseconds;
-  if (typeof value.toISOString === 'function' || typeof value.toJSDate === 'function') return Number(value);
-  if (typeof value.toNumber === 'function' || value._bsontype === 'Decimal128') return decimalOf(value);
+  if (!isPlain(value) && typeof value.epochMilliseconds === 'number')
+    return value.epochMilliseconds;
+  if (typeof value.toISOString === 'function' || typeof value.toJSDate === 'function')
+    return Number(value);
+  if (typeof value.toNumber === 'function' || value._bsontype === 'Decimal128')
+    return decimalOf(value);
   // The ULIDs and UUIDs of id128 have only the second method.
   const toJson = value.toJSON ?? value.toCanonical;
   if (typeof toJson === 'function') {
@@ -201,7 +230,13 @@ function fieldsOf(record: object, isOwnOnly: boolean): unknown[] {
 }
 
 function hasExtraFields(value: unknown): value is object {
-  if (typeof value !== 'object' || value === null || Array.isArray(value) || ArrayBuffer.isView(value)) return false;
+  if (
+    typeof value !== 'object' ||
+    value === null ||
+    Array.isArray(value) ||
+    ArrayBuffer.isView(value)
+  )
+    return false;
   return !('_bsontype' in value) && Object.keys(value).length > 0;
 }
 

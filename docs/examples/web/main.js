@@ -11,9 +11,16 @@ const button = document.querySelector('button');
 button.onclick = () => provider.track('purchase');
 
 const render = () => {
-  button.textContent = flags.getBooleanValue('checkout.new-ui', false) ? 'New checkout' : 'Old checkout';
+  button.textContent = flags.getBooleanValue('checkout.new-ui', false)
+    ? 'New checkout'
+    : 'Old checkout';
 };
-for (const event of [ProviderEvents.Ready, ProviderEvents.Error, ProviderEvents.ConfigurationChanged, ProviderEvents.ContextChanged]) {
+for (const event of [
+  ProviderEvents.Ready,
+  ProviderEvents.Error,
+  ProviderEvents.ConfigurationChanged,
+  ProviderEvents.ContextChanged,
+]) {
   flags.addHandler(event, render);
 }
 OpenFeature.setProvider(provider, { targetingKey: user, country: 'DE' });

@@ -16,13 +16,22 @@ const options = {
 
 const flags = OpenFeature.getClient();
 const render = () => {
-  document.querySelector('button').textContent = flags.getBooleanValue('checkout.new-ui', false) ? 'New checkout' : 'Old checkout';
+  document.querySelector('button').textContent = flags.getBooleanValue('checkout.new-ui', false)
+    ? 'New checkout'
+    : 'Old checkout';
 };
-for (const event of [ProviderEvents.Ready, ProviderEvents.Error, ProviderEvents.ConfigurationChanged]) flags.addHandler(event, render);
+for (const event of [
+  ProviderEvents.Ready,
+  ProviderEvents.Error,
+  ProviderEvents.ConfigurationChanged,
+])
+  flags.addHandler(event, render);
 
 // A provider whose first request fails never tries again.
 function connect() {
   const context = { targetingKey: user, country: 'DE' };
-  OpenFeature.setProviderAndWait(new OFREPWebProvider(options), context).catch(() => setTimeout(connect, options.pollInterval));
+  OpenFeature.setProviderAndWait(new OFREPWebProvider(options), context).catch(() =>
+    setTimeout(connect, options.pollInterval),
+  );
 }
 connect();

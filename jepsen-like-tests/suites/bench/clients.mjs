@@ -16,20 +16,34 @@ let flags, subjects;
 async function engines(setup) {
   const data = new TestData();
   await data.usePreconfiguredFlag(setup.launchdarkly);
-  const darkly = LaunchDarkly.init('none', { updateProcessor: data.getFactory(), sendEvents: false, logger: LaunchDarkly.basicLogger({ level: 'error' }) });
+  const darkly = LaunchDarkly.init('none', {
+    updateProcessor: data.getFactory(),
+    sendEvents: false,
+    logger: LaunchDarkly.basicLogger({ level: 'error' }),
+  });
   await darkly.waitForInitialization({ timeout: 10 });
   const unleash = new Unleash({
-    appName: 'bench', url: setup.urls[0], refreshInterval: 0, disableMetrics: true,
-    storageProvider: new InMemStorageProvider(), bootstrap: { data: setup.unleash.features },
+    appName: 'bench',
+    url: setup.urls[0],
+    refreshInterval: 0,
+    disableMetrics: true,
+    storageProvider: new InMemStorageProvider(),
+    bootstrap: { data: setup.unleash.features },
   });
   await once(unleash, 'ready');
   const flagd = new FlagdCore();
   flagd.setConfigurations(JSON.stringify(setup.flagd));
   return {
     Pennon: [(key, fields) => ({ key, fields }), (s) => flags.isEnabled('f', s.key, s.fields)],
-    LaunchDarkly: [(key, fields) => ({ kind: 'user', key, ...fields }), (s) => darkly.variation('f', s, null)],
+    LaunchDarkly: [
+      (key, fields) => ({ kind: 'user', key, ...fields }),
+      (s) => darkly.variation('f', s, null),
+    ],
     Unleash: [(userId, properties) => ({ userId, properties }), (s) => unleash.isEnabled('f', s)],
-    flagd: [(targetingKey, fields) => ({ targetingKey, ...fields }), (s) => flagd.resolveBooleanEvaluation('f', false, s).value],
+    flagd: [
+      (targetingKey, fields) => ({ targetingKey, ...fields }),
+      (s) => flagd.resolveBooleanEvaluation('f', false, s).value,
+    ],
   };
 }
 
@@ -39,7 +53,11 @@ async function time(setup) {
   const [all, times] = [Object.entries(await engines(setup)), {}];
   for (let round = 0; round < setup.rounds; round++) {
     for (const [name, [shape, evaluate]] of all) {
-      assert.deepEqual(await Promise.all(setup.probes.map((probe) => evaluate(shape(...probe)))), [false, true, true, true, true], name);
+      assert.deepEqual(
+        await Promise.all(setup.probes.map((probe) => evaluate(shape(...probe)))),
+        [false, true, true, true, true],
+        name,
+      );
       const shaped = subjects.map((subject) => shape(...subject));
       const [began, count] = [process.cpuUsage(), REPEATS * shaped.length];
       let enabled = 0;

@@ -10,7 +10,14 @@ const params = { path, header: { 'If-None-Match': '*' } };
 const policy: components['schemas']['TargetingPolicy'] = {
   enabled: true,
   rules: [{ when: [{ attribute: 'country', op: 'in', values: ['DE'] }], serve: { variant: 'on' } }],
-  default: { rollout: { weights: [{ variant: 'on', weight: 1 }, { variant: 'off', weight: 9 }] } },
+  default: {
+    rollout: {
+      weights: [
+        { variant: 'on', weight: 1 },
+        { variant: 'off', weight: 9 },
+      ],
+    },
+  },
 };
 
 const writes = [
@@ -23,7 +30,9 @@ const writes = [
 ];
 for (const write of writes) assert.ok(write.data?.version, write.error?.detail);
 
-const read = await client.GET('/v1/environments/{environment}/policies/{flag}', { params: { path } });
+const read = await client.GET('/v1/environments/{environment}/policies/{flag}', {
+  params: { path },
+});
 assert.deepEqual(read.data?.value, policy);
 
 const evaluation = await client.POST('/v1/environments/{environment}/evaluate/{flag}', {

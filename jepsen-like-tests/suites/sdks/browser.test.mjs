@@ -5,16 +5,40 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { after, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { Client } from 'pennon';
-import { ADMIN_TOKEN, api, BROWSER_TOKEN, bundle, disable, events, EXAMPLES, FLAG, NODE_URL, PORT, putFlag, sees, startSite, until } from './site.mjs';
+import {
+  ADMIN_TOKEN,
+  api,
+  BROWSER_TOKEN,
+  bundle,
+  disable,
+  events,
+  EXAMPLES,
+  FLAG,
+  NODE_URL,
+  PORT,
+  putFlag,
+  sees,
+  startSite,
+  until,
+} from './site.mjs';
 
 const { SERVER_TOKEN, GHERKIN, TLS_URL } = process.env;
 const VISITORS = Number(process.env.VISITORS ?? 20);
 
-const withSdk = (example) => bundle({ stdin: { resolveDir: EXAMPLES, contents: `import './${example}';
+const withSdk = (example) =>
+  bundle({
+    stdin: {
+      resolveDir: EXAMPLES,
+      contents: `import './${example}';
   import { OpenFeature } from '@openfeature/web-sdk';
-  Object.assign(window, { OpenFeature, flags: OpenFeature.getClient() });` } });
+  Object.assign(window, { OpenFeature, flags: OpenFeature.getClient() });`,
+    },
+  });
 const renderer = `${import.meta.dirname}/rendered.mjs`;
-writeFileSync(renderer, bundle({ entryPoints: [`${EXAMPLES}/react/server.jsx`], platform: 'node', packages: 'external' }));
+writeFileSync(
+  renderer,
+  bundle({ entryPoints: [`${EXAMPLES}/react/server.jsx`], platform: 'node', packages: 'external' }),
+);
 const { renderBody } = await import(renderer);
 const client = await Client.connect(NODE_URL, { environment: 'production', token: SERVER_TOKEN });
 const site = await startSite({
@@ -24,13 +48,15 @@ const site = await startSite({
 });
 after(() => Promise.all([site.close(), client.close()]));
 
-const hasStatus = (page, status) => page.waitForFunction(`window.flags?.providerStatus === '${status}'`);
+const hasStatus = (page, status) =>
+  page.waitForFunction(`window.flags?.providerStatus === '${status}'`);
 
 for (const example of ['main', 'ofrep']) {
   test(`${example}: ten tabs get a kill switch`, async (t) => {
     const { open } = await site.visitor(t);
     const pages = [];
-    while (pages.length < 10) await sees(pages[pages.push(await open(`/${example}?url=${NODE_URL}`)) - 1], 'New');
+    while (pages.length < 10)
+      await sees(pages[pages.push(await open(`/${example}?url=${NODE_URL}`)) - 1], 'New');
     const began = Date.now();
     await disable();
     await Promise.all(pages.map((page) => sees(page, 'Old')));
@@ -84,7 +110,8 @@ test('tabs share one stream, which moves when its tab closes', async (t) => {
 test('a hidden tab is current when it returns', async (t) => {
   const page = await (await site.visitor(t)).open('/main');
   await sees(page, 'New');
-  const show = (state) => page.evaluate(`Object.defineProperties(document, {
+  const show = (state) =>
+    page.evaluate(`Object.defineProperties(document, {
     hidden: { value: ${state === 'hidden'}, configurable: true }, visibilityState: { value: '${state}', configurable: true },
   }).dispatchEvent(new Event('visibilitychange', { bubbles: true }))`);
   await show('hidden');
@@ -110,9 +137,18 @@ test('a silent network makes results stale, and a flag that must not be stale gi
 test('a login never shows the earlier values, even during an outage', async (t) => {
   const { open } = await site.visitor(t);
   await putFlag('killed', { enabled: false });
-  await client.waitFor((await putFlag(FLAG, { targets: [{ variant: 'on', subjects: ['ada', 'cy'] }], default: { variant: 'off' } })).version);
+  await client.waitFor(
+    (
+      await putFlag(FLAG, {
+        targets: [{ variant: 'on', subjects: ['ada', 'cy'] }],
+        default: { variant: 'off' },
+      })
+    ).version,
+  );
   const page = await open('/react?user=ada');
-  await page.waitForFunction('window.flags?.getBooleanDetails("killed", true).reason === "DISABLED"');
+  await page.waitForFunction(
+    'window.flags?.getBooleanDetails("killed", true).reason === "DISABLED"',
+  );
   await sees(page, 'New');
   site.proxy.set('502');
   const read = `OpenFeature.setContext({ targetingKey: 'cy' }), [flags.getBooleanValue('${FLAG}', false), flags.getBooleanValue('killed', true)]`;
@@ -120,19 +156,27 @@ test('a login never shows the earlier values, even during an outage', async (t) 
   await sees(page, 'Old');
   site.proxy.set('open');
   await sees(page, 'New');
-  await page.evaluate('Promise.all(["ada", "bob"].map((targetingKey) => OpenFeature.setContext({ targetingKey })))');
+  await page.evaluate(
+    'Promise.all(["ada", "bob"].map((targetingKey) => OpenFeature.setContext({ targetingKey })))',
+  );
   assert.equal(await page.evaluate(`flags.getBooleanValue('${FLAG}', true)`), false);
 });
 
 test('a new attribute keeps the values until a request fails', async (t) => {
   const { open } = await site.visitor(t);
-  await putFlag(FLAG, { targets: [{ variant: 'on', subjects: ['ada'] }], default: { variant: 'off' } });
+  await putFlag(FLAG, {
+    targets: [{ variant: 'on', subjects: ['ada'] }],
+    default: { variant: 'off' },
+  });
   const page = await open('/main?user=ada');
   await sees(page, 'New');
   site.proxy.set('502');
   const read = `flags.getBooleanValue('${FLAG}', false)`;
   const change = "OpenFeature.setContext({ targetingKey: 'ada', plan: 'pro' })";
-  assert.deepEqual(await page.evaluate(`(async (changed) => [${read}, (await changed, ${read})])(${change})`), [true, false]);
+  assert.deepEqual(
+    await page.evaluate(`(async (changed) => [${read}, (await changed, ${read})])(${change})`),
+    [true, false],
+  );
   site.proxy.set('open');
 });
 
@@ -142,7 +186,9 @@ test('a purchase just before the tab closes survives an outage that nobody has n
   const page = await open('/main?user=hasty');
   await sees(page, 'New');
   await page.route('**/page-reports', (route) => route.abort());
-  await page.evaluate('document.querySelector("button").click(), dispatchEvent(new Event("pagehide"))');
+  await page.evaluate(
+    'document.querySelector("button").click(), dispatchEvent(new Event("pagehide"))',
+  );
   await page.close();
   await open('/main?user=next');
   await until(async () => (await events('hasty')).some(({ metric }) => metric === 'purchase'));
@@ -150,20 +196,34 @@ test('a purchase just before the tab closes survives an outage that nobody has n
 
 test('a server-rendered page hydrates without flicker, errors or secrets', async (t) => {
   const { context, open } = await site.visitor(t);
-  await putFlag('secret', {}, { type: 'string', variants: { on: 'hunter2', off: '' }, server_only: true });
+  await putFlag(
+    'secret',
+    {},
+    { type: 'string', variants: { on: 'hunter2', off: '' }, server_only: true },
+  );
   const banner = '</script><script>window.injected = true</script><!--\u2028';
-  await client.waitFor((await putFlag('banner', {}, { type: 'string', variants: { on: banner, off: '' } })).version);
+  await client.waitFor(
+    (await putFlag('banner', {}, { type: 'string', variants: { on: banner, off: '' } })).version,
+  );
   const problems = [];
   context.on('weberror', (error) => problems.push(error.error()));
-  context.on('console', (message) => ['error', 'warning'].includes(message.type()) && problems.push(message.text()));
-  const refreshed = context.waitForEvent('response', (response) => response.url().endsWith('/evaluate/flags'));
+  context.on(
+    'console',
+    (message) => ['error', 'warning'].includes(message.type()) && problems.push(message.text()),
+  );
+  const refreshed = context.waitForEvent('response', (response) =>
+    response.url().endsWith('/evaluate/flags'),
+  );
   const page = await open('/react?user=hydrated');
   await refreshed;
   await until(async () => {
     await page.click('button');
     return (await events('hydrated')).length > 0;
   });
-  assert.deepEqual(await page.evaluate('[shown, window.injected, flags.getStringValue("banner", "")]'), [['New checkout'], undefined, banner]);
+  assert.deepEqual(
+    await page.evaluate('[shown, window.injected, flags.getStringValue("banner", "")]'),
+    [['New checkout'], undefined, banner],
+  );
   assert.deepEqual(problems, []);
   assert.doesNotMatch(await page.content(), /hunter2|secret/);
 });
@@ -186,25 +246,42 @@ test('events of a tab that closes during an outage are sent by the next page', a
 test('visitors who close their tabs at once give exactly their exposures, purchases and counts', async (t) => {
   const { open } = await site.visitor(t);
   const weights = ['on', 'off'].map((variant) => ({ variant, weight: 1 }));
-  await putFlag('unread', { rules: [{ when: [], serve: { rollout: { weights, experiment: { key: 'unread' } } } }] });
-  await api('POST', 'environments/production/experiments/web:start', { flag: FLAG, control: 'off', metrics: ['purchase'] });
+  await putFlag('unread', {
+    rules: [{ when: [], serve: { rollout: { weights, experiment: { key: 'unread' } } } }],
+  });
+  await api('POST', 'environments/production/experiments/web:start', {
+    flag: FLAG,
+    control: 'off',
+    metrics: ['purchase'],
+  });
   const expected = { on: [0, 0], off: [0, 0] };
   for (let n = 0; n < VISITORS; n++) {
     const page = await open(`/main?user=visitor-${n}&url=${NODE_URL}`);
-    const group = expected[(await page.locator('button:not(:empty)').textContent()).startsWith('New') ? 'on' : 'off'];
+    const group =
+      expected[
+        (await page.locator('button:not(:empty)').textContent()).startsWith('New') ? 'on' : 'off'
+      ];
     group[0]++;
     if (n % 3 === 0) group[1] += await page.evaluate('document.querySelector("button").click(), 1');
     await page.close({ runBeforeUnload: true });
   }
   const counted = async () => {
     const { variants } = await api('GET', 'environments/production/experiments/web/results');
-    return Object.fromEntries(variants.map(({ variant, subjects, metrics }) => [variant, [subjects, metrics[0].sum]]));
+    return Object.fromEntries(
+      variants.map(({ variant, subjects, metrics }) => [variant, [subjects, metrics[0].sum]]),
+    );
   };
-  const total = (groups) => Object.values(groups).flat().reduce((sum, count) => sum + count, 0);
+  const total = (groups) =>
+    Object.values(groups)
+      .flat()
+      .reduce((sum, count) => sum + count, 0);
   await until(async () => total(await counted()) >= total(expected));
   assert.deepEqual(await counted(), expected);
   t.diagnostic(JSON.stringify(expected));
-  assert.deepEqual((await events('visitor-1')).map((event) => event.flag), [FLAG]);
+  assert.deepEqual(
+    (await events('visitor-1')).map((event) => event.flag),
+    [FLAG],
+  );
   const { items } = await api('GET', 'environments/production/usage');
   assert.equal(items.find(({ key }) => key === FLAG).status, 'used');
   await api('POST', 'environments/production/experiments/web:stop', {});
@@ -227,13 +304,31 @@ test('the gherkin scenarios pass', async (t) => {
 
 test('pages get no rules, and other origins nothing', async (t) => {
   const page = await (await site.visitor(t)).open('/main');
-  const status = (path, token, body) => page.evaluate(
-    ([url, options]) => fetch(url, options).then((response) => response.status, () => 'blocked'),
-    [`${NODE_URL}/v1/environments/production/${path}`, { method: body ? 'POST' : 'GET', headers: { 'x-api-key': token, 'content-type': 'application/json' }, body: JSON.stringify(body) }],
+  const status = (path, token, body) =>
+    page.evaluate(
+      ([url, options]) =>
+        fetch(url, options).then(
+          (response) => response.status,
+          () => 'blocked',
+        ),
+      [
+        `${NODE_URL}/v1/environments/production/${path}`,
+        {
+          method: body ? 'POST' : 'GET',
+          headers: { 'x-api-key': token, 'content-type': 'application/json' },
+          body: JSON.stringify(body),
+        },
+      ],
+    );
+  assert.equal(
+    await status('events', BROWSER_TOKEN, {
+      events: [{ id: 'e1', metric: 'purchase', subject_key: 'user-42' }],
+    }),
+    200,
   );
-  assert.equal(await status('events', BROWSER_TOKEN, { events: [{ id: 'e1', metric: 'purchase', subject_key: 'user-42' }] }), 200);
   assert.equal(await status('ofrep/v1/evaluate/flags', 'wrong', {}), 401);
-  for (const path of ['snapshot', 'stream', 'policies']) assert.equal(await status(path, ADMIN_TOKEN), 'blocked', path);
+  for (const path of ['snapshot', 'stream', 'policies'])
+    assert.equal(await status(path, ADMIN_TOKEN), 'blocked', path);
   await page.goto(`http://127.0.0.1:${PORT}/main`);
   assert.equal(await status('ofrep/v1/evaluate/flags', BROWSER_TOKEN, {}), 'blocked');
 });
@@ -243,11 +338,18 @@ test('with TLS, a browser uses HTTP/2, and ten streams leave room for a request'
   const statuses = await page.evaluate(`Promise.all([...Array(10).fill('/ofrep/v1/stream'), ''].map(
     (path) => fetch('/v1/environments/production' + path, { cache: 'no-store' }).then((response) => response.status)))`);
   assert.deepEqual(statuses, Array(11).fill(200));
-  assert.equal(await page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'h2');
+  assert.equal(
+    await page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'),
+    'h2',
+  );
 });
 
 test('pennon/web has at most 6.5 KB and no WebAssembly', (t) => {
-  const code = bundle({ stdin: { resolveDir: EXAMPLES, contents: "export * from 'pennon/web'" }, minify: true, external: ['@openfeature/*'] });
+  const code = bundle({
+    stdin: { resolveDir: EXAMPLES, contents: "export * from 'pennon/web'" },
+    minify: true,
+    external: ['@openfeature/*'],
+  });
   t.diagnostic(`${gzipSync(code).length} bytes gzipped`);
   assert.ok(gzipSync(code).length <= 6500 && !code.includes('WebAssembly'));
 });

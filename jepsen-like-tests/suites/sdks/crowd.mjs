@@ -2,10 +2,22 @@
 
 import assert from 'node:assert/strict';
 import { createInterface } from 'node:readline';
-import { bundle, EXAMPLES, FLAG, newVisitor, NODE_URL, putFlag, sees, startSite, until } from './site.mjs';
+import {
+  bundle,
+  EXAMPLES,
+  FLAG,
+  newVisitor,
+  NODE_URL,
+  putFlag,
+  sees,
+  startSite,
+  until,
+} from './site.mjs';
 
 const VISITORS_MAX = 60;
-const site = await startSite({ main: { script: bundle({ entryPoints: [`${EXAMPLES}/main.js`] }) } });
+const site = await startSite({
+  main: { script: bundle({ entryPoints: [`${EXAMPLES}/main.js`] }) },
+});
 await putFlag(FLAG);
 const visitors = [];
 
@@ -13,9 +25,10 @@ async function visit() {
   assert.ok(visitors.length < VISITORS_MAX, 'the node refuses no stream');
   const { context, open } = await newVisitor(site.browser);
   const visitor = { context };
-  const onStream = (event, isStreaming) => context.on(event, (one) => {
-    if (one.url().endsWith('/stream')) visitor.isStreaming = isStreaming(one);
-  });
+  const onStream = (event, isStreaming) =>
+    context.on(event, (one) => {
+      if (one.url().endsWith('/stream')) visitor.isStreaming = isStreaming(one);
+    });
   onStream('response', (response) => response.ok());
   onStream('requestfinished', () => false);
   onStream('requestfailed', () => false);

@@ -24,9 +24,13 @@ const own = {
 };
 
 for await (const line of createInterface({ input: process.stdin })) {
-  const [method, ...values] = JSON.parse(line, (_, value) => (value?.$bigint ? BigInt(value.$bigint) : value));
+  const [method, ...values] = JSON.parse(line, (_, value) =>
+    value?.$bigint ? BigInt(value.$bigint) : value,
+  );
   try {
-    console.log(JSON.stringify({ result: await (own[method] ?? client[method]).apply(client, values) }));
+    console.log(
+      JSON.stringify({ result: await (own[method] ?? client[method]).apply(client, values) }),
+    );
   } catch (error) {
     console.log(JSON.stringify({ error: error.message, name: error.name }));
   }

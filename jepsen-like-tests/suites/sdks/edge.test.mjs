@@ -10,7 +10,12 @@ const URL = process.env.PENNON_URL;
 
 function open(urls, options) {
   const warnings = [];
-  const flags = new EdgeClient(urls, { environment: 'production', pollTimeoutMs: 60_000, logger: { warn: (text) => warnings.push(text) }, ...options });
+  const flags = new EdgeClient(urls, {
+    environment: 'production',
+    pollTimeoutMs: 60_000,
+    logger: { warn: (text) => warnings.push(text) },
+    ...options,
+  });
   return { flags, warnings };
 }
 
@@ -56,11 +61,19 @@ test('flush sends several batches, and usage once', async (t) => {
   await flags.refresh();
   const fetched = t.mock.method(globalThis, 'fetch');
   for (let n = 0; n < 2500; n++) flags.isEnabled('tracked', `batch-${n}`);
-  assert.deepEqual(await Promise.all([flags.flush(60_000), flags.flush(60_000)]), [{ lost: 0 }, { lost: 0 }]);
+  assert.deepEqual(await Promise.all([flags.flush(60_000), flags.flush(60_000)]), [
+    { lost: 0 },
+    { lost: 0 },
+  ]);
   flags.isEnabled('tracked', 'batch-0');
   await flags.flush();
   assert.equal(flags.status().exposures.sent, 2500);
-  assert.deepEqual(fetched.mock.calls.map((call) => call.arguments[0].split('/').pop()).sort(), ['exposures', 'exposures', 'exposures', 'usage']);
+  assert.deepEqual(fetched.mock.calls.map((call) => call.arguments[0].split('/').pop()).sort(), [
+    'exposures',
+    'exposures',
+    'exposures',
+    'usage',
+  ]);
 });
 
 test('refresh moves on from a node that does not respond', async (t) => {

@@ -1,9 +1,19 @@
 // The getters of the conformance kit.
 
 const GETTERS = {
-  boolean: 'getBoolean', string: 'getString', integer: 'getBigInt', number: 'getNumber', json: 'getJson', details: 'details', record: 'recordExposure',
+  boolean: 'getBoolean',
+  string: 'getString',
+  integer: 'getBigInt',
+  number: 'getNumber',
+  json: 'getJson',
+  details: 'details',
+  record: 'recordExposure',
 };
-const RESOLVERS = { boolean: 'resolveBooleanEvaluation', string: 'resolveStringEvaluation', number: 'resolveNumberEvaluation' };
+const RESOLVERS = {
+  boolean: 'resolveBooleanEvaluation',
+  string: 'resolveStringEvaluation',
+  number: 'resolveNumberEvaluation',
+};
 
 /** Makes one read, through the OpenFeature provider if there is one and it has this getter. */
 export function perform(flags, { flag, getter, key, attributes }, provider) {

@@ -10,25 +10,54 @@ export const FLAG = 'checkout.new-ui';
 export const EXAMPLES = `${import.meta.dirname}/../examples/web`;
 
 export function bundle(options) {
-  const settings = { bundle: true, format: 'esm', jsx: 'automatic', write: false, absWorkingDir: import.meta.dirname };
+  const settings = {
+    bundle: true,
+    format: 'esm',
+    jsx: 'automatic',
+    write: false,
+    absWorkingDir: import.meta.dirname,
+  };
   return buildSync({ ...settings, ...options }).outputFiles[0].text;
 }
 
 export async function api(method, path, body) {
   const headers = { authorization: `Bearer ${ADMIN_TOKEN}`, 'content-type': 'application/json' };
-  const response = await fetch(`${NODE_URL}/v1/${path}`, { method, headers, body: JSON.stringify(body) });
+  const response = await fetch(`${NODE_URL}/v1/${path}`, {
+    method,
+    headers,
+    body: JSON.stringify(body),
+  });
   if (!response.ok) throw new Error(await response.text());
   return response.json();
 }
 
 export function putFlag(key, policy = {}, definition = {}) {
   return api('POST', 'changes', [
-    { op: 'put', kind: 'flag', key, value: { type: 'boolean', variants: { on: true, off: false }, off_variant: 'off', ...definition } },
-    { op: 'put', kind: 'policy', environment: 'production', key, value: { enabled: true, default: { variant: 'on' }, ...policy } },
+    {
+      op: 'put',
+      kind: 'flag',
+      key,
+      value: {
+        type: 'boolean',
+        variants: { on: true, off: false },
+        off_variant: 'off',
+        ...definition,
+      },
+    },
+    {
+      op: 'put',
+      kind: 'policy',
+      environment: 'production',
+      key,
+      value: { enabled: true, default: { variant: 'on' }, ...policy },
+    },
   ]);
 }
 
-export const events = async (user) => (await api('GET', 'environments/production/events?limit=1000')).items.filter((event) => event.subject_key === user);
+export const events = async (user) =>
+  (await api('GET', 'environments/production/events?limit=1000')).items.filter(
+    (event) => event.subject_key === user,
+  );
 
 export const disable = () => putFlag(FLAG, { enabled: false });
 
@@ -54,11 +83,15 @@ async function startProxy() {
   const server = await listen(0, (request, response) => {
     if (mode === '502') return response.writeHead(502).end('Bad Gateway');
     if (mode === 'silent') return held.push(response);
-    const upstream = forward(NODE_URL + request.url, { method: request.method, headers: request.headers }, (answer) => {
-      responses.add(answer);
-      log.push(`${request.method} ${request.url.split('/').at(-1)} ${answer.statusCode}`);
-      answer.pipe(response.writeHead(answer.statusCode, answer.headers));
-    });
+    const upstream = forward(
+      NODE_URL + request.url,
+      { method: request.method, headers: request.headers },
+      (answer) => {
+        responses.add(answer);
+        log.push(`${request.method} ${request.url.split('/').at(-1)} ${answer.statusCode}`);
+        answer.pipe(response.writeHead(answer.statusCode, answer.headers));
+      },
+    );
     upstream.on('error', () => response.destroy());
     response.on('close', () => upstream.destroy());
     return request.pipe(upstream);
@@ -74,7 +107,10 @@ async function startProxy() {
 
 /** A browser profile of its own. */
 export async function newVisitor(browser, t) {
-  const context = await browser.newContext({ baseURL: `http://localhost:${PORT}`, ignoreHTTPSErrors: true });
+  const context = await browser.newContext({
+    baseURL: `http://localhost:${PORT}`,
+    ignoreHTTPSErrors: true,
+  });
   context.setDefaultTimeout(60_000);
   t?.after(() => context.close());
   // Every text that the button has had.
@@ -101,7 +137,9 @@ export async function startSite(pages, launchOptions) {
     if (extension) return response.setHeader('content-type', 'text/javascript').end(script);
     const user = searchParams.get('user') ?? 'user-42';
     const data = `data-url="${searchParams.get('url') ?? proxy.url}" data-token="${BROWSER_TOKEN}" data-user="${user}"`;
-    return response.setHeader('content-type', 'text/html; charset=utf-8').end(`<body ${data}>${body(user)}<script type="module" src="/${name}.js"></script>`);
+    return response
+      .setHeader('content-type', 'text/html; charset=utf-8')
+      .end(`<body ${data}>${body(user)}<script type="module" src="/${name}.js"></script>`);
   });
   const browser = await chromium.launch({ executablePath: CHROMIUM, ...launchOptions });
   return {

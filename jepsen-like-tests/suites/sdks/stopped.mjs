@@ -13,7 +13,10 @@ const found = [];
 for (const one of cases) {
   const warnings = [];
   const client = new Client(`${url}/${one.snapshot === 'fresh' ? 'app' : 'down'}`, {
-    environment: 'production', polling: 'only', exposures: 'off', stalePolicy: one.stale_policy,
+    environment: 'production',
+    polling: 'only',
+    exposures: 'off',
+    stalePolicy: one.stale_policy,
     bootstrap: one.snapshot === 'stale' ? bootstrap : undefined,
     logger: { warn: (text) => warnings.push(text) },
   });

@@ -22,13 +22,17 @@ for (const [n, { reads }] of kit.cases.entries()) {
   warnings.push([]);
   const client = await open(n, warnings[n]);
   const provider = runtime === 'provider' ? new PennonProvider(client) : undefined;
-  for (const read of reads) for (let i = 0; i < read.times; i++) await perform(client, read, provider);
+  for (const read of reads)
+    for (let i = 0; i < read.times; i++) await perform(client, read, provider);
   await (runtime === 'edge' ? client.flush(60_000) : client.close());
 }
 
 const metadata = [];
 if (runtime === 'provider') {
   const client = await open('provider', []);
-  for (const read of kit.provider) metadata.push((await perform(client, { ...read, key: 'ada' }, new PennonProvider(client))).flagMetadata);
+  for (const read of kit.provider)
+    metadata.push(
+      (await perform(client, { ...read, key: 'ada' }, new PennonProvider(client))).flagMetadata,
+    );
 }
 console.log(JSON.stringify({ warnings, metadata }));

@@ -3,7 +3,9 @@
 import { createInterface } from 'node:readline';
 import { bundle, EXAMPLES, NODE_URL, startSite } from './site.mjs';
 
-const site = await startSite({ main: { script: bundle({ entryPoints: [`${EXAMPLES}/main.js`] }) } });
+const site = await startSite({
+  main: { script: bundle({ entryPoints: [`${EXAMPLES}/main.js`] }) },
+});
 const { open } = await site.visitor({ after() {} });
 console.log('ready');
 for await (const user of createInterface({ input: process.stdin })) {

@@ -4,7 +4,11 @@
 
 import { EdgeClient } from 'pennon/edge';
 
-const flags = new EdgeClient(PENNON_URL, { environment: 'production', token: TOKEN, wasm: globalThis.importedWasm });
+const flags = new EdgeClient(PENNON_URL, {
+  environment: 'production',
+  token: TOKEN,
+  wasm: globalThis.importedWasm,
+});
 
 export default {
   async fetch(request, env, context) {

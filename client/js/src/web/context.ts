@@ -9,10 +9,12 @@ export function plainContext(context: unknown): EvaluationContext {
   const paths = new Map<unknown, unknown[]>();
   function replace(this: unknown, name: string, value: unknown): unknown {
     // As digits, a large id is still bucketed exactly.
-    if (typeof value === 'bigint') return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
+    if (typeof value === 'bigint')
+      return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
     const path = paths.get(this) ?? [];
     if (path.includes(value)) return warn(`attribute ${name} is a cycle, and is ignored`);
-    const plain: unknown = value instanceof Set ? [...value] : value instanceof Map ? Object.fromEntries(value) : value;
+    const plain: unknown =
+      value instanceof Set ? [...value] : value instanceof Map ? Object.fromEntries(value) : value;
     paths.set(plain, [...path, value]);
     return plain;
   }

@@ -1,7 +1,12 @@
 // `pennon/web`: OpenFeature for web pages, workers and React Native. Nodes evaluate, so no rule reaches the page.
 
 import {
-  ErrorCode, type EvaluationContext, OpenFeatureEventEmitter, type Provider, ProviderEvents, type ResolutionDetails,
+  ErrorCode,
+  type EvaluationContext,
+  OpenFeatureEventEmitter,
+  type Provider,
+  ProviderEvents,
+  type ResolutionDetails,
   type TrackingEventDetails,
 } from '@openfeature/web-sdk';
 import { Changes, type News } from './changes.js';
@@ -10,7 +15,16 @@ import { Logins } from './logins.js';
 import { backoffMs, Nodes, warn } from './nodes.js';
 import { type Read, Reports } from './reports.js';
 import { allSaved, Store, type WebStorage } from './store.js';
-import { asStale, detailsOf, failure, type FlagResult, type InitialFlags, isForEveryone, Resolver, type ValueType } from './values.js';
+import {
+  asStale,
+  detailsOf,
+  failure,
+  type FlagResult,
+  type InitialFlags,
+  isForEveryone,
+  Resolver,
+  type ValueType,
+} from './values.js';
 
 export { PennonRenderProvider, renderClient } from './render.js';
 export type { InitialFlags, WebStorage };
@@ -91,28 +105,37 @@ export class PennonWebProvider extends Resolver implements Provider {
     const { url, environment, token, storage, pollIntervalMs } = options;
     if (typeof url !== 'string' && !url?.length) throw new TypeError('the option url is required');
     if (!environment) throw new TypeError('the option environment is required');
-    if (/^pn_(?!browser_)/.test(token ?? '')) throw new TypeError('every visitor can read the token, so it must be a browser token');
-    if (pollIntervalMs !== undefined && !(pollIntervalMs >= 1000 && pollIntervalMs < 2 ** 31)) throw new TypeError('pollIntervalMs must be 1000 to 2147483647');
+    if (/^pn_(?!browser_)/.test(token ?? ''))
+      throw new TypeError('every visitor can read the token, so it must be a browser token');
+    if (pollIntervalMs !== undefined && !(pollIntervalMs >= 1000 && pollIntervalMs < 2 ** 31))
+      throw new TypeError('pollIntervalMs must be 1000 to 2147483647');
     this.#hasConsent = options.consent ?? true;
     this.#nodes = new Nodes(url, environment, token);
     this.#reports = new Reports(this.#nodes, new Store(`pennon:${environment}/unsent`, storage));
     this.#logins = new Logins(new Store(`pennon:${environment}/reads`, storage), this.#reports);
     // Only a node knows whether two tokens have the same application, so each token has its own values.
-    if (storage) this.#lastValues = new Store(`pennon:${environment}:${token?.slice(-8) ?? ''}/values`, storage);
+    if (storage)
+      this.#lastValues = new Store(
+        `pennon:${environment}:${token?.slice(-8) ?? ''}/values`,
+        storage,
+      );
     // React Native has no channels, and its `fetch` cannot stream.
-    if (!pollIntervalMs && 'BroadcastChannel' in globalThis) this.#changes = new Changes(this.#nodes, (news) => this.#onNews(news));
+    if (!pollIntervalMs && 'BroadcastChannel' in globalThis)
+      this.#changes = new Changes(this.#nodes, (news) => this.#onNews(news));
   }
 
   async initialize(context: EvaluationContext = {}): Promise<void> {
     // Pages and React Native have a `window`, and workers have `importScripts`.
-    if (!('window' in globalThis || 'importScripts' in globalThis)) throw new Error('PennonWebProvider is for one visitor; on a server, use renderClient');
+    if (!('window' in globalThis || 'importScripts' in globalThis))
+      throw new Error('PennonWebProvider is for one visitor; on a server, use renderClient');
     this.#isOpen = true;
     this.#setContext(context);
     const early = this.#early;
     this.#early = undefined;
     early?.forEach((track) => track());
     const { initial } = this.options;
-    if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? '')) this.#accept(initial.flags, initial.version);
+    if (initial && !this.#fetchedAt && initial.subject_key === String(context.targetingKey ?? ''))
+      this.#accept(initial.flags, initial.version);
     this.#listen('addEventListener');
     this.#reports.resume(this.#flags);
     this.#changes?.join(!isHidden());
@@ -123,12 +146,15 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#settle(this.#isComplete ? ProviderEvents.Ready : ProviderEvents.Error);
     if (!this.#isComplete) throw new Error(this.#error);
     // The SDK sets READY one microtask after this returns. STALE follows in the next, before the application resumes.
-    void Promise.resolve().then().then(() => this.#tellState());
+    void Promise.resolve()
+      .then()
+      .then(() => this.#tellState());
   }
 
   /** Resolves after a failure too: the SDK's bindings read again only then, and so drop the earlier context's values. */
   async onContextChange(_: EvaluationContext, context: EvaluationContext): Promise<void> {
-    if (JSON.stringify(plainContext(context)) !== JSON.stringify(this.#context)) this.#setContext(context);
+    if (JSON.stringify(plainContext(context)) !== JSON.stringify(this.#context))
+      this.#setContext(context);
     this.#told = undefined;
     await this.#refresh();
     this.#settle(ProviderEvents.Ready);
@@ -146,7 +172,8 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   /** Sends or stores the waiting events. A page does so by itself when it is hidden; an app calls this when it enters the background. */
   async flush(): Promise<void> {
-    const leave = () => this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
+    const leave = () =>
+      this.#reports.leave(this.#failures > 0 || globalThis.navigator?.onLine === false);
     // A page that closes cannot wait, but the storage may still add earlier reads and unsent events.
     await Promise.all([leave(), allSaved.then(leave)]);
     await allSaved;
@@ -166,23 +193,32 @@ export class PennonWebProvider extends Resolver implements Provider {
    * Without a `targetingKey`, the current context applies, and the second argument can be the details.
    * Of the details, it uses `value`, and `pennonId`: a string or number, such as an order's id, that counts only once.
    */
-  track(metric: string, contextOrDetails?: EvaluationContext | TrackingEventDetails, details?: TrackingEventDetails): void {
-    if (this.#early) return void this.#early.push(() => this.track(metric, contextOrDetails, details));
+  track(
+    metric: string,
+    contextOrDetails?: EvaluationContext | TrackingEventDetails,
+    details?: TrackingEventDetails,
+  ): void {
+    if (this.#early)
+      return void this.#early.push(() => this.track(metric, contextOrDetails, details));
     const key = contextOrDetails?.targetingKey;
     if (!key) details ??= contextOrDetails as TrackingEventDetails;
-    const context = key && key !== this.#context.targetingKey ? plainContext(contextOrDetails) : this.#context;
+    const context =
+      key && key !== this.#context.targetingKey ? plainContext(contextOrDetails) : this.#context;
     // Another tab may have read a flag under another key.
     this.#carryOver(context);
     const value = details?.value;
     const id = details?.pennonId as string | number | undefined;
-    if (!context.targetingKey && this.#isNew(' track')) warn('outcomes need a targetingKey in the context');
-    if (value === undefined || Number.isFinite(value)) this.#reports.event(context, { metric, value }, String(id ?? ''));
+    if (!context.targetingKey && this.#isNew(' track'))
+      warn('outcomes need a targetingKey in the context');
+    if (value === undefined || Number.isFinite(value))
+      this.#reports.event(context, { metric, value }, String(id ?? ''));
     else warn(`not recorded: the value of ${metric} is not a finite number`);
   }
 
   protected resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
     const held = this.#flags.get(flag);
-    if (!held && !this.#isComplete) return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
+    if (!held && !this.#isComplete)
+      return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
     const found = held && this.#failures > 0 ? asStale(held) : held;
     const details = detailsOf(found, type, flag, defaultValue);
     const { errorCode, variant, flagMetadata } = details;
@@ -191,14 +227,30 @@ export class PennonWebProvider extends Resolver implements Provider {
       if (this.#isNew(flag)) warn(`${details.errorMessage}, so the default in the code applies`);
       return details;
     }
-    if (details.reason === 'SPLIT' && !this.#context.targetingKey && this.#isNew(' split')) warn(`${flag} splits visitors, but the context has no targetingKey`);
+    if (details.reason === 'SPLIT' && !this.#context.targetingKey && this.#isNew(' split'))
+      warn(`${flag} splits visitors, but the context has no targetingKey`);
     const isServed = found?.value !== undefined;
-    this.#reports.count(this.#context, isServed ? { flag, result: 'variant', name: variant } : { flag, result: 'default' });
+    this.#reports.count(
+      this.#context,
+      isServed ? { flag, result: 'variant', name: variant } : { flag, result: 'default' },
+    );
     // A variant of null is an exposure, but the default that replaces a stale value is not.
     const isSeen = isServed || !(details.reason === 'STALE' && flagMetadata?.on_stale);
-    if (variant && isSeen && !this.#isInterim && this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)) {
+    if (
+      variant &&
+      isSeen &&
+      !this.#isInterim &&
+      this.#isNew(`${flag} ${variant} ${flagMetadata?.version}`)
+    ) {
       const experiment = flagMetadata?.experiment as string | undefined;
-      this.#expose({ context: this.#context, flag, variant, experiment, version: this.#flagsVersion, at: Date.now() });
+      this.#expose({
+        context: this.#context,
+        flag,
+        variant,
+        experiment,
+        version: this.#flagsVersion,
+        at: Date.now(),
+      });
     }
     return { ...details, flagMetadata: { ...flagMetadata, flagSetId: this.options.environment } };
   }
@@ -221,7 +273,8 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   #setContext(given: EvaluationContext): void {
     const context = plainContext(given);
-    const isSameSubject = Boolean(context.targetingKey) && context.targetingKey === this.#context.targetingKey;
+    const isSameSubject =
+      Boolean(context.targetingKey) && context.targetingKey === this.#context.targetingKey;
     this.#context = context;
     // A subject keeps its values until the first attempt has ended, so that a new attribute causes no flicker.
     this.#isInterim = true;
@@ -242,7 +295,8 @@ export class PennonWebProvider extends Resolver implements Provider {
 
   #listen(method: 'addEventListener' | 'removeEventListener'): void {
     // `visibilitychange` bubbles to the window.
-    for (const name of ['visibilitychange', 'pagehide', 'pageshow', 'online']) globalThis[method]?.(name, this.#onPageEvent);
+    for (const name of ['visibilitychange', 'pagehide', 'pageshow', 'online'])
+      globalThis[method]?.(name, this.#onPageEvent);
   }
 
   readonly #onPageEvent = (event: Event): void => {
@@ -261,7 +315,8 @@ export class PennonWebProvider extends Resolver implements Provider {
     if (isNewer) this.#version = news;
     // After a failure the next attempt is scheduled, unless a node has something new.
     if (this.#failures > 0 && !isNewer) return;
-    const isRepeated = typeof news === 'number' && !this.#refreshing && Date.now() - this.#fetchedAt > REPEAT_MS;
+    const isRepeated =
+      typeof news === 'number' && !this.#refreshing && Date.now() - this.#fetchedAt > REPEAT_MS;
     if (isNewer || isRepeated || news === 'ended') void this.#refresh();
     else this.#schedule();
   }
@@ -280,7 +335,9 @@ export class PennonWebProvider extends Resolver implements Provider {
     };
     for (let untried = this.#nodes.count; this.#isOutdated && this.#isOpen;) {
       this.#isOutdated = false;
-      const error = await this.#fetch().catch(reconnect).catch((why: Error) => `cannot get flags: ${why.message}`);
+      const error = await this.#fetch()
+        .catch(reconnect)
+        .catch((why: Error) => `cannot get flags: ${why.message}`);
       if (error && --untried > 0) {
         this.#isOutdated = true;
         continue;
@@ -298,12 +355,19 @@ export class PennonWebProvider extends Resolver implements Provider {
     const etag = this.#cached?.etag;
     // The limit grows, so that a slow link gets through in the end.
     const timeoutMs = TIMEOUT_MS * Math.min(1 + this.#failures / 2, 4);
-    const { headers, body } = await this.#nodes.post<{ flags: FlagResult[] }>('ofrep/v1/evaluate/flags', timeoutMs, {
-      body: JSON.stringify({ context }),
-      headers: { 'pennon-min-version': String(this.#version), ...(etag && { 'if-none-match': etag }) },
-      // No cache answers a POST. In the default mode, Chromium would send a preflight for each conditional request.
-      cache: etag ? 'force-cache' : 'default',
-    });
+    const { headers, body } = await this.#nodes.post<{ flags: FlagResult[] }>(
+      'ofrep/v1/evaluate/flags',
+      timeoutMs,
+      {
+        body: JSON.stringify({ context }),
+        headers: {
+          'pennon-min-version': String(this.#version),
+          ...(etag && { 'if-none-match': etag }),
+        },
+        // No cache answers a POST. In the default mode, Chromium would send a preflight for each conditional request.
+        cache: etag ? 'force-cache' : 'default',
+      },
+    );
     // The tag is a hash of the body, so it holds for any context and node.
     if (body) this.#cached = { etag: headers.get('etag'), flags: body.flags };
     if (context !== this.#context) return undefined;
@@ -331,7 +395,10 @@ export class PennonWebProvider extends Resolver implements Provider {
   #restore({ context, flags = [], version = 0 }: LastValues): void {
     this.#dropInterim();
     this.#isComplete = context === JSON.stringify(this.#context);
-    this.#serve([...flags.filter((one) => this.#isComplete || isForEveryone(one)), ...this.#flags.values()], version);
+    this.#serve(
+      [...flags.filter((one) => this.#isComplete || isForEveryone(one)), ...this.#flags.values()],
+      version,
+    );
     this.#tellState();
   }
 
@@ -340,7 +407,11 @@ export class PennonWebProvider extends Resolver implements Provider {
     this.#flags = new Map(flags.map((one) => [one.key, one]));
     this.#flagsVersion = version;
     const keys = new Set([...before.keys(), ...this.#flags.keys()]);
-    this.#announce([...keys].filter((key) => JSON.stringify(before.get(key)) !== JSON.stringify(this.#flags.get(key))));
+    this.#announce(
+      [...keys].filter(
+        (key) => JSON.stringify(before.get(key)) !== JSON.stringify(this.#flags.get(key)),
+      ),
+    );
   }
 
   #noteResult(error?: string): void {
@@ -355,7 +426,8 @@ export class PennonWebProvider extends Resolver implements Provider {
   }
 
   #announce(flagsChanged: string[]): void {
-    if (this.#told && flagsChanged.length > 0) this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged });
+    if (this.#told && flagsChanged.length > 0)
+      this.events.emit(ProviderEvents.ConfigurationChanged, { flagsChanged });
   }
 
   /** The SDK sets this state when the provider's promise settles, so a correction comes in a later task. */
@@ -379,7 +451,10 @@ export class PennonWebProvider extends Resolver implements Provider {
   #schedule(): void {
     clearTimeout(this.#timer);
     const { pollIntervalMs } = this.options;
-    const visibleMs = this.#failures > 0 ? backoffMs(this.#failures, pollIntervalMs) : (pollIntervalMs ?? QUIET_VISIBLE_MS);
+    const visibleMs =
+      this.#failures > 0
+        ? backoffMs(this.#failures, pollIntervalMs)
+        : (pollIntervalMs ?? QUIET_VISIBLE_MS);
     const ms = isHidden() ? Math.max(visibleMs, QUIET_HIDDEN_MS) : visibleMs;
     if (this.#isOpen) this.#timer = setTimeout(() => void this.#refresh(), ms);
   }

@@ -39,7 +39,8 @@ export class Logins {
     void this.#store.use((reads) => {
       for (const read of Object.values(reads)) {
         if (Date.now() - read.at > AGE_MAX_MS) delete reads[read.flag];
-        else if (read.context.targetingKey !== context.targetingKey) this.#reports.earlierRead(context, read);
+        else if (read.context.targetingKey !== context.targetingKey)
+          this.#reports.earlierRead(context, read);
       }
       for (const read of unsaved.splice(0)) reads[read.flag] = read;
     });

@@ -1,22 +1,45 @@
 // Rendering on a server, where concurrent requests must share no provider.
 
 import {
-  type Client, ErrorCode, type EvaluationDetails, type FlagValue, type Provider, ProviderStatus, type ResolutionDetails,
+  type Client,
+  ErrorCode,
+  type EvaluationDetails,
+  type FlagValue,
+  type Provider,
+  ProviderStatus,
+  type ResolutionDetails,
 } from '@openfeature/web-sdk';
 import { warn } from './nodes.js';
 import { detailsOf, failure, type InitialFlags, Resolver, type ValueType } from './values.js';
 
-function read<T>(initial: InitialFlags | null | undefined, type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+function read<T>(
+  initial: InitialFlags | null | undefined,
+  type: ValueType,
+  flag: string,
+  defaultValue: T,
+): ResolutionDetails<T> {
   if (!initial?.flags) return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);
-  return detailsOf(initial.flags.find(({ key }) => key === flag), type, flag, defaultValue);
+  return detailsOf(
+    initial.flags.find(({ key }) => key === flag),
+    type,
+    flag,
+    defaultValue,
+  );
 }
 
 /** A client with the flags of one request, for `<OpenFeatureProvider client={…}>`. It records nothing, and runs no hooks or handlers. */
 export function renderClient(initial: InitialFlags | null | undefined): Client {
-  const details = (type: ValueType) => <T extends FlagValue>(flagKey: string, defaultValue: T): EvaluationDetails<T> => (
-    { flagKey, flagMetadata: {}, ...read(initial, type, flagKey, defaultValue) }
-  );
-  const value = (type: ValueType) => <T>(flag: string, defaultValue: T): T => read(initial, type, flag, defaultValue).value;
+  const details =
+    (type: ValueType) =>
+    <T extends FlagValue>(flagKey: string, defaultValue: T): EvaluationDetails<T> => ({
+      flagKey,
+      flagMetadata: {},
+      ...read(initial, type, flagKey, defaultValue),
+    });
+  const value =
+    (type: ValueType) =>
+    <T>(flag: string, defaultValue: T): T =>
+      read(initial, type, flag, defaultValue).value;
   const client: Client = {
     metadata: { providerMetadata: { name: 'pennon' } },
     // With NOT_READY, a component that suspends would wait forever.

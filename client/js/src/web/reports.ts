@@ -55,11 +55,14 @@ function withAge<T extends { at: number }>({ at, ...event }: T) {
 /** The text itself if a node takes it as an id, or else a 64-bit hash. Ids must be the same in every release. */
 function toId(text: string): string {
   if (/^[\w.:-]{1,64}$/.test(text)) return text;
-  return [0x85ebca6b, 0xc2b2ae35].map((factor) => {
-    let hash = 1;
-    for (const char of text) hash = Math.imul(hash ^ (hash >>> 15) ^ char.codePointAt(0)!, factor);
-    return hash >>> 0;
-  }).join('-');
+  return [0x85ebca6b, 0xc2b2ae35]
+    .map((factor) => {
+      let hash = 1;
+      for (const char of text)
+        hash = Math.imul(hash ^ (hash >>> 15) ^ char.codePointAt(0)!, factor);
+      return hash >>> 0;
+    })
+    .join('-');
 }
 
 export class Reports {
@@ -70,7 +73,9 @@ export class Reports {
   /** Reports that no node has taken, and whether each is in flight. */
   readonly #unsent = new Map<Report, boolean>();
   /** React Native has no `crypto`. */
-  readonly #id = [Date.now(), Math.random(), Math.random()].map((part) => part.toString(36).slice(2)).join('-');
+  readonly #id = [Date.now(), Math.random(), Math.random()]
+    .map((part) => part.toString(36).slice(2))
+    .join('-');
   #events = 0;
   #failures = 0;
   #timer?: ReturnType<typeof setTimeout>;
@@ -82,7 +87,11 @@ export class Reports {
   }
 
   event(context: EvaluationContext, event: PageEvent, id?: string): void {
-    this.#report(context).events.push({ ...event, id: toId(id || `${this.#id}-${this.#events++}`), at: Date.now() });
+    this.#report(context).events.push({
+      ...event,
+      id: toId(id || `${this.#id}-${this.#events++}`),
+      at: Date.now(),
+    });
     this.#sendWithin(GATHER_MS);
   }
 
@@ -112,19 +121,24 @@ export class Reports {
   /** The tab may be about to close. The next page of this origin repeats outcomes and earlier reads, and during an outage all events. */
   async leave(isOutage: boolean): Promise<void> {
     const sent = this.#flush();
-    const isKept = ({ events, earlierReads }: Report) => isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
+    const isKept = ({ events, earlierReads }: Report) =>
+      isOutage || this.#failures > 0 || earlierReads || events.some((event) => 'metric' in event);
     const reports = [...this.#unsent.keys()].filter(isKept);
     this.#withStorage((storage) => this.#keep(storage, reports));
     await sent;
   }
 
   #keep(storage: Entries, reports: Report[]): void {
-    if (reports.length > 0) storage[`${this.#nodes.name}:${this.#id}`] = JSON.stringify(reports.map((report) => ({ ...report, counts: {} })));
+    if (reports.length > 0)
+      storage[`${this.#nodes.name}:${this.#id}`] = JSON.stringify(
+        reports.map((report) => ({ ...report, counts: {} })),
+      );
   }
 
   /** Takes over what earlier pages have left. Another token may be another application's, so its reads must be of known flags. */
   resume(knownFlags: Map<string, unknown>): void {
-    const isKnown = ({ events }: Report) => events.every((event) => 'metric' in event || knownFlags.has(event.flag));
+    const isKnown = ({ events }: Report) =>
+      events.every((event) => 'metric' in event || knownFlags.has(event.flag));
     this.#withStorage((storage) => {
       for (const key of Object.keys(storage)) {
         if (!this.#nodes.owns(key) || key.endsWith(this.#id)) continue;
@@ -132,7 +146,8 @@ export class Reports {
         // First, so that a damaged entry fails only once.
         delete storage[key];
         const reports = JSON.parse(stored ?? '[]') as Report[];
-        if (key.startsWith(`${this.#nodes.name}:`) || reports.every(isKnown)) for (const report of reports) this.#queue(report);
+        if (key.startsWith(`${this.#nodes.name}:`) || reports.every(isKnown))
+          for (const report of reports) this.#queue(report);
         else storage[key] = stored;
         // They stay stored until a node has them, because this page may be killed.
         this.#keep(storage, [...this.#unsent.keys()]);
@@ -159,7 +174,9 @@ export class Reports {
 
   #sendWithin(ms: number): void {
     // During an outage, events gather in one report while earlier ones wait.
-    const dueAt = Date.now() + Math.max(ms, this.#failures > 0 ? backoffMs(this.#failures) * this.#unsent.size : 0);
+    const dueAt =
+      Date.now() +
+      Math.max(ms, this.#failures > 0 ? backoffMs(this.#failures) * this.#unsent.size : 0);
     if (dueAt >= this.#dueAt) return;
     clearTimeout(this.#timer);
     this.#dueAt = dueAt;
@@ -169,24 +186,39 @@ export class Reports {
   async #send(report: Report): Promise<void> {
     this.#unsent.set(report, true);
     const events = report.events.map(withAge);
-    const body = JSON.stringify({ context: report.context, events, earlier_reads: report.earlierReads?.map(withAge), counts: Object.values(report.counts) });
+    const body = JSON.stringify({
+      context: report.context,
+      events,
+      earlier_reads: report.earlierReads?.map(withAge),
+      counts: Object.values(report.counts),
+    });
     try {
       const keepalive = body.length < KEEPALIVE_LEN_MAX;
-      const response = await this.#nodes.post<{ rejected: { id: string; detail: string }[] }>('page-reports', TIMEOUT_MS, { body, keepalive });
-      for (const { id, detail } of response.body!.rejected) warn(`not recorded: ${JSON.stringify(events.find((event) => event.id === id) ?? id)}: ${detail}`);
+      const response = await this.#nodes.post<{ rejected: { id: string; detail: string }[] }>(
+        'page-reports',
+        TIMEOUT_MS,
+        { body, keepalive },
+      );
+      for (const { id, detail } of response.body!.rejected)
+        warn(
+          `not recorded: ${JSON.stringify(events.find((event) => event.id === id) ?? id)}: ${detail}`,
+        );
       this.#failures = 0;
     } catch (error) {
       const isFinal = error instanceof HttpError && FINAL_STATUSES.includes(error.status);
-      if (!isFinal && events.every(({ ago_ms }) => ago_ms < AGE_MAX_MS)) return this.#retry(report, error);
+      if (!isFinal && events.every(({ ago_ms }) => ago_ms < AGE_MAX_MS))
+        return this.#retry(report, error);
       warn(`dropped ${events.length} events: ${(error as Error).message}`);
     }
     this.#unsent.delete(report);
-    if (this.#unsent.size === 0) this.#withStorage((storage) => delete storage[`${this.#nodes.name}:${this.#id}`]);
+    if (this.#unsent.size === 0)
+      this.#withStorage((storage) => delete storage[`${this.#nodes.name}:${this.#id}`]);
   }
 
   #retry(report: Report, error: unknown): void {
     // Counts have no ids, and a request without a response may have arrived. A count of 0 still marks the flag as used.
-    if (!(error instanceof HttpError)) for (const entry of Object.values(report.counts)) entry.count = 0;
+    if (!(error instanceof HttpError))
+      for (const entry of Object.values(report.counts)) entry.count = 0;
     this.#unsent.set(report, false);
     this.#failures++;
     this.#sendWithin(GATHER_MS);

@@ -15,21 +15,26 @@ export let allSaved = Promise.resolve();
 export class Store<T extends object> {
   #value = {} as T;
 
-  constructor(private readonly key: string, private storage?: WebStorage) {}
+  constructor(
+    private readonly key: string,
+    private storage?: WebStorage,
+  ) {}
 
   /** Loads the object, which another tab may have written, and saves what `edit` changes. Calls run in order, and never reject. */
   use(edit: (value: T) => void): Promise<void> {
     const report = (error: Error) => warn(`cannot use the storage: ${error.message}`);
-    return (allSaved = allSaved.then(async () => {
-      // Damaged text is replaced below.
-      const before = await this.#load().catch(report);
-      edit(this.#value);
-      const after = JSON.stringify(this.#value);
-      if (after !== before) await this.storage?.setItem(this.key, after);
-    }).catch((error: Error) => {
-      report(error);
-      this.storage = undefined;
-    }));
+    return (allSaved = allSaved
+      .then(async () => {
+        // Damaged text is replaced below.
+        const before = await this.#load().catch(report);
+        edit(this.#value);
+        const after = JSON.stringify(this.#value);
+        if (after !== before) await this.storage?.setItem(this.key, after);
+      })
+      .catch((error: Error) => {
+        report(error);
+        this.storage = undefined;
+      }));
   }
 
   async #load(): Promise<string> {

@@ -1,6 +1,11 @@
 // Evaluated flags, as OFREP and `browserFlags` give them, and how one is read.
 
-import { ErrorCode, type FlagMetadata, type JsonValue, type ResolutionDetails } from '@openfeature/web-sdk';
+import {
+  ErrorCode,
+  type FlagMetadata,
+  type JsonValue,
+  type ResolutionDetails,
+} from '@openfeature/web-sdk';
 
 export interface FlagResult {
   key: string;
@@ -25,7 +30,11 @@ export abstract class Resolver {
   readonly metadata = { name: 'pennon' };
   readonly runsOn = 'client';
 
-  protected abstract resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T>;
+  protected abstract resolve<T>(
+    type: ValueType,
+    flag: string,
+    defaultValue: T,
+  ): ResolutionDetails<T>;
 
   resolveBooleanEvaluation(flag: string, defaultValue: boolean): ResolutionDetails<boolean> {
     return this.resolve('boolean', flag, defaultValue);
@@ -39,21 +48,44 @@ export abstract class Resolver {
     return this.resolve('number', flag, defaultValue);
   }
 
-  resolveObjectEvaluation<T extends JsonValue>(flag: string, defaultValue: T): ResolutionDetails<T> {
+  resolveObjectEvaluation<T extends JsonValue>(
+    flag: string,
+    defaultValue: T,
+  ): ResolutionDetails<T> {
     return this.resolve('object', flag, defaultValue);
   }
 }
 
-export function failure<T>(errorCode: ErrorCode, flag: string, defaultValue: T): ResolutionDetails<T> {
-  return { value: defaultValue, reason: 'ERROR', errorCode, errorMessage: `flag ${flag}: ${errorCode}` };
+export function failure<T>(
+  errorCode: ErrorCode,
+  flag: string,
+  defaultValue: T,
+): ResolutionDetails<T> {
+  return {
+    value: defaultValue,
+    reason: 'ERROR',
+    errorCode,
+    errorMessage: `flag ${flag}: ${errorCode}`,
+  };
 }
 
-export function detailsOf<T>(found: FlagResult | undefined, type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+export function detailsOf<T>(
+  found: FlagResult | undefined,
+  type: ValueType,
+  flag: string,
+  defaultValue: T,
+): ResolutionDetails<T> {
   if (!found) return failure(ErrorCode.FLAG_NOT_FOUND, flag, defaultValue);
   const { value, variant, reason, metadata } = found;
-  if (value !== undefined && typeof value !== type) return failure(ErrorCode.TYPE_MISMATCH, flag, defaultValue);
+  if (value !== undefined && typeof value !== type)
+    return failure(ErrorCode.TYPE_MISMATCH, flag, defaultValue);
   const flagMetadata = { ...metadata, version: String(metadata.config_version) };
-  return { value: (value ?? defaultValue) as T, variant: variant ?? undefined, reason, flagMetadata };
+  return {
+    value: (value ?? defaultValue) as T,
+    variant: variant ?? undefined,
+    reason,
+    flagMetadata,
+  };
 }
 
 /** Whether every context gets this result. */

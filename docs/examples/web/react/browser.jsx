@@ -9,5 +9,7 @@ const { url, token, user } = document.body.dataset;
 const initial = JSON.parse(document.getElementById('flags').textContent);
 const provider = new PennonWebProvider({ url, environment: 'production', token, initial });
 // With initial values, this does not wait for a node. Without them it can fail, and the provider recovers by itself.
-await OpenFeature.setProviderAndWait(provider, { targetingKey: user, country: 'DE' }).catch(() => {});
+await OpenFeature.setProviderAndWait(provider, { targetingKey: user, country: 'DE' }).catch(
+  () => {},
+);
 hydrateRoot(document.getElementById('root'), <App />);

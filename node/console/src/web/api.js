@@ -45,7 +45,13 @@ export class Problem extends Error {
   get isForNow() {
     // Space comes back; what else there may be only so much of stays until somebody deletes some.
     if (this.slug === 'quota-exceeded') return this.fields.quota === 'disk';
-    return ['no-quorum', 'not-leader', 'not-fresh-enough', 'rate-limited', 'request-timeout'].includes(this.slug);
+    return [
+      'no-quorum',
+      'not-leader',
+      'not-fresh-enough',
+      'rate-limited',
+      'request-timeout',
+    ].includes(this.slug);
   }
 }
 
@@ -64,11 +70,15 @@ export const token = {
     sessionStorage.removeItem(TOKEN);
     localStorage.setItem(SIGN_IN, text);
   },
-  forget: () => (sessionStorage.getItem(TOKEN) === null ? localStorage.removeItem(SIGN_IN) : sessionStorage.removeItem(TOKEN)),
+  forget: () =>
+    sessionStorage.getItem(TOKEN) === null
+      ? localStorage.removeItem(SIGN_IN)
+      : sessionStorage.removeItem(TOKEN),
   /** Calls the listener when another tab changes the sign-in that this one uses. */
-  onChange: (/** @type {() => void} */ listener) => addEventListener('storage', ({ key }) => {
-    if ([SIGN_IN, null].includes(key) && sessionStorage.getItem(TOKEN) === null) listener();
-  }),
+  onChange: (/** @type {() => void} */ listener) =>
+    addEventListener('storage', ({ key }) => {
+      if ([SIGN_IN, null].includes(key) && sessionStorage.getItem(TOKEN) === null) listener();
+    }),
 };
 
 /** Who writes, for the history, where no token says so. */
@@ -81,7 +91,8 @@ export const name = {
  * `/v1/` and keys, each of which may hold anything. Its type selects that of the response.
  * @template {string[]} const P @param {P} parts
  */
-export const path = (...parts) => /** @type {Path<P>} */ (`v1/${parts.map(encodeURIComponent).join('/')}`);
+export const path = (...parts) =>
+  /** @type {Path<P>} */ (`v1/${parts.map(encodeURIComponent).join('/')}`);
 
 /**
  * @param {string} method @param {string} where
@@ -90,16 +101,23 @@ export const path = (...parts) => /** @type {Path<P>} */ (`v1/${parts.map(encode
 async function send(method, where, { query = {}, headers = {}, body, signal } = {}) {
   const url = new URL(`../${where}`, document.baseURI);
   for (const [key, value] of Object.entries(query)) {
-    if (value !== undefined && value !== null && value !== '') url.searchParams.set(key, String(value));
+    if (value !== undefined && value !== null && value !== '')
+      url.searchParams.set(key, String(value));
   }
   const all = new Headers(headers);
   if (token.get()) all.set('authorization', `Bearer ${token.get()}`);
   if (body !== undefined) all.set('content-type', 'application/json');
-  const limits = [AbortSignal.timeout(ANSWER_MAX), ...signal ? [signal] : []];
+  const limits = [AbortSignal.timeout(ANSWER_MAX), ...(signal ? [signal] : [])];
   let answer;
   let text;
   try {
-    answer = await fetch(url, { method, headers: all, body, signal: AbortSignal.any(limits), cache: 'no-store' });
+    answer = await fetch(url, {
+      method,
+      headers: all,
+      body,
+      signal: AbortSignal.any(limits),
+      cache: 'no-store',
+    });
     text = await answer.text();
   } catch (why) {
     if (signal?.aborted) throw why;
@@ -123,7 +141,10 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
   // A node says what is wrong. Whoever refuses a request in its place has not passed it on; what became of one that
   // ended in another way is not known.
   const isRefused = answer.status >= 400 && answer.status < 500;
-  throw new Problem(isRefused ? 'refused' : 'unreadable', `A proxy responded with status ${answer.status}`);
+  throw new Problem(
+    isRefused ? 'refused' : 'unreadable',
+    `A proxy responded with status ${answer.status}`,
+  );
 }
 
 /**
@@ -132,7 +153,8 @@ async function send(method, where, { query = {}, headers = {}, body, signal } = 
  * @returns {Promise<Read<W>>}
  */
 export async function read(where, query = {}, signal, body) {
-  const get = (/** @type {Query} */ parameters) => send(body ? 'POST' : 'GET', where, { query: parameters, body: JSON.stringify(body), signal });
+  const get = (/** @type {Query} */ parameters) =>
+    send(body ? 'POST' : 'GET', where, { query: parameters, body: JSON.stringify(body), signal });
   if (!last.stale) {
     try {
       return await get({ wait: FRESH_WAIT, ...query });
@@ -152,7 +174,8 @@ export const ask = (where, query, signal) => send('GET', where, { query, signal 
  * Has the node work something out. An evaluation from here does not count as a use of the flag.
  * @type {<W extends string>(where: W, value?: unknown, query?: Query) => Promise<Posted<W>>}
  */
-export const evaluate = (where, value, query) => send('POST', where, { query, headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
+export const evaluate = (where, value, query) =>
+  send('POST', where, { query, headers: { 'pennon-trial': 'true' }, body: JSON.stringify(value) });
 
 /** A name for a write, by which it is known however often it is sent. */
 export function requestKey() {
@@ -175,12 +198,18 @@ export function write({ method, where, text, at, query }, { key, reason, ...cond
 }
 
 /** What a write would do, now or if it is scheduled for `at`. Nothing is written. @type {(request: Request, at?: string) => Promise<Preview>} */
-export const dryRun = ({ method, where, text, query }, at) => send(method, where, { query: { ...query, at, dry_run: true }, body: text });
+export const dryRun = ({ method, where, text, query }, at) =>
+  send(method, where, { query: { ...query, at, dry_run: true }, body: text });
 
 /** Starts or continues the live review of a write. @type {(request: Request, signal: AbortSignal) => Promise<LiveReview | undefined>} */
-export const liveCounts = async ({ method, where, text, query }, signal) => (
-  await send(method, where, { query: { ...query, dry_run: true, live: true }, body: text, signal })
-).live;
+export const liveCounts = async ({ method, where, text, query }, signal) =>
+  (
+    await send(method, where, {
+      query: { ...query, dry_run: true, live: true },
+      body: text,
+      signal,
+    })
+  ).live;
 
 /** UTF-8 for a header: a browser takes a character there for a byte. @param {string} text */
 const bytes = (text) => String.fromCharCode(...new TextEncoder().encode(text));

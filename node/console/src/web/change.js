@@ -41,32 +41,67 @@ export function change(plan) {
     const close = () => {
       forgetCancelled();
       // A kill switch must never be delayed by a time from an earlier dialog.
-      if (!written) cancelled.set(id, { reason: reason.value, later: plan.urgent ? '' : later.value });
+      if (!written)
+        cancelled.set(id, { reason: reason.value, later: plan.urgent ? '' : later.value });
       ended.abort();
       dialog.remove();
       giveBack();
       done(written);
     };
-    const reason = h('input', { name: 'reason', value: earlier?.reason, maxlength: 300, required: guarded.length > 0 && !plan.urgent, pattern: '.*\\S.*', autocomplete: 'off' });
-    reason.addEventListener('input', () => reason.setCustomValidity(reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : ''));
-    const who = h('input', { name: 'who', maxlength: 100, value: api.name.get(), autocomplete: 'name' });
-    const later = h('input', { type: 'datetime-local', value: earlier?.later || (plan.at && localTime(plan.at)), required: plan.needsTime, 'aria-label': 'Apply later' });
-    const canWait = plan.needsTime || (!plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where));
+    const reason = h('input', {
+      name: 'reason',
+      value: earlier?.reason,
+      maxlength: 300,
+      required: guarded.length > 0 && !plan.urgent,
+      pattern: '.*\\S.*',
+      autocomplete: 'off',
+    });
+    reason.addEventListener('input', () =>
+      reason.setCustomValidity(
+        reason.validity.patternMismatch ? 'A reason cannot be only spaces.' : '',
+      ),
+    );
+    const who = h('input', {
+      name: 'who',
+      maxlength: 100,
+      value: api.name.get(),
+      autocomplete: 'name',
+    });
+    const later = h('input', {
+      type: 'datetime-local',
+      value: earlier?.later || (plan.at && localTime(plan.at)),
+      required: plan.needsTime,
+      'aria-label': 'Apply later',
+    });
+    const canWait =
+      plan.needsTime ||
+      (!plan.immediate && !/^v1\/(tokens|webhooks|pending-changes)/.test(request.where));
     const dismiss = plan.label.startsWith('Cancel') ? 'Back' : 'Cancel';
     const cancel = h('button', { type: 'button', onclick: () => dialog.close() }, dismiss);
-    const go = h('button', { type: 'submit', class: plan.danger ? 'danger' : 'primary' }, plan.label);
+    const go = h(
+      'button',
+      { type: 'submit', class: plan.danger ? 'danger' : 'primary' },
+      plan.label,
+    );
     const dueAt = () => later.value && new Date(later.value).toISOString();
     const outcome = h('div', { class: 'outcome', role: 'status' });
     const actions = h('div', { class: 'actions' }, cancel, go);
-    const approvalNotice = h('p', { class: 'warn', hidden: true }, 'This change needs another person\'s approval.');
+    const approvalNotice = h(
+      'p',
+      { class: 'warn', hidden: true },
+      "This change needs another person's approval.",
+    );
     const approvalButtons = [
       // The Enter key presses the first one.
       h('button', { 'data-approval': 'request', class: 'primary' }, 'Request approval'),
-      ...mayOverride() ? [h('button', { 'data-approval': 'override', class: 'override' }, 'Override as admin')] : [],
+      ...(mayOverride()
+        ? [h('button', { 'data-approval': 'override', class: 'override' }, 'Override as admin')]
+        : []),
     ];
     const offerApproval = (isNeeded) => {
       // Replacing the buttons would lose a click that has begun.
-      if (approvalNotice.hidden === isNeeded) fill(actions, cancel, isNeeded ? approvalButtons : go);
+      if (approvalNotice.hidden === isNeeded)
+        fill(actions, cancel, isNeeded ? approvalButtons : go);
       approvalNotice.hidden = !isNeeded;
     };
     const allowSaving = (isAllowed) => {
@@ -100,12 +135,25 @@ export function change(plan) {
       replaced.abort();
       replaced = new AbortController();
       const signal = AbortSignal.any([ended.signal, replaced.signal]);
-      const { lead: sentence, view, allowed, needs_approval: isGated, request: reviewedRequest, error } = await plan.review(dueAt(), signal).catch(failed);
+      const {
+        lead: sentence,
+        view,
+        allowed,
+        needs_approval: isGated,
+        request: reviewedRequest,
+        error,
+      } = await plan.review(dueAt(), signal).catch(failed);
       if (number !== started) return;
       request = reviewedRequest ?? plan.request;
       fill(lead, sentence || plan.lead);
       fill(reviewed, view);
-      fill(outcome, error && (plan.urgent && error.slug !== 'unauthenticated' ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`) : problem(error)));
+      fill(
+        outcome,
+        error &&
+          (plan.urgent && error.slug !== 'unauthenticated'
+            ? h('p', { class: 'about' }, `No review: ${messageOf(error)}`)
+            : problem(error)),
+      );
       offerApproval(isGated === true);
       allowSaving(plan.urgent || allowed !== false);
     };
@@ -113,14 +161,39 @@ export function change(plan) {
     offerApproval(plan.needsApproval === true);
     showReview();
     const title = h('h2', null, plan.title);
-    const about = h('div', { class: 'reviewed', tabindex: 0 }, lead, earlier?.later && canWait ? h('p', { class: 'notice' }, '"Apply later" is still set from the review that you cancelled.') : null, plan.about, reviewed);
+    const about = h(
+      'div',
+      { class: 'reviewed', tabindex: 0 },
+      lead,
+      earlier?.later && canWait
+        ? h(
+            'p',
+            { class: 'notice' },
+            '"Apply later" is still set from the review that you cancelled.',
+          )
+        : null,
+      plan.about,
+      reviewed,
+    );
     const fields = h(
-      'fieldset', null,
+      'fieldset',
+      null,
       approvalNotice,
-      guarded.length > 0 && h('p', { class: 'warn' }, `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`),
+      guarded.length > 0 &&
+        h(
+          'p',
+          { class: 'warn' },
+          `The environment ${guarded.join(', ')} is protected.${plan.urgent ? '' : ' Give a reason for this change.'}`,
+        ),
       h('label', null, 'Reason', reason),
       !api.token.get() && h('label', null, 'Your name', who),
-      canWait && h('label', null, `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`, later),
+      canWait &&
+        h(
+          'label',
+          null,
+          `Apply later (${plan.needsTime ? '' : 'optional; '}${Intl.DateTimeFormat().resolvedOptions().timeZone} time)`,
+          later,
+        ),
       plan.fields,
     );
     const submit = async (event) => {
@@ -142,7 +215,12 @@ export function change(plan) {
           await insist(first[0], { reason: reason.value.trim() }, outcome, ended.signal);
           first.shift();
         }
-        written = await insist(request, { reason: reason.value.trim(), at, approval }, outcome, ended.signal);
+        written = await insist(
+          request,
+          { reason: reason.value.trim(), at, approval },
+          outcome,
+          ended.signal,
+        );
       } catch (why) {
         if (ended.signal.aborted) return;
         if (why.slug === 'approval-required') offerApproval(true);
@@ -155,7 +233,10 @@ export function change(plan) {
       announce(plan, written, { at, approval }, reviewed);
     };
     const dialog = h(
-      'dialog', { class: plan.review && 'review', onclose: close, 'aria-label': plan.title }, title, about,
+      'dialog',
+      { class: plan.review && 'review', onclose: close, 'aria-label': plan.title },
+      title,
+      about,
       h('form', { onsubmit: submit }, fields, outcome, actions),
     );
     document.body.append(dialog);
@@ -169,20 +250,40 @@ export function change(plan) {
 function announce(plan, written, { at, approval }, reviewed) {
   const { version, previous_version: before, pending } = written;
   // In a change set, a pointer starts at the list of writes, which the user has never seen.
-  const warnings = (written.warnings ?? []).map((one) => ({ ...one, pointer: one.pointer?.replace(/^\/\d+(\/value)?/, '') }));
+  const warnings = (written.warnings ?? []).map((one) => ({
+    ...one,
+    pointer: one.pointer?.replace(/^\/\d+(\/value)?/, ''),
+  }));
   const waits = (approval === 'request' && 'Approval requested') || (at && 'Scheduled');
-  const when = approval === 'request' ? 'It waits for another person\'s approval.' : `It is due on ${zonedTime(at)}.`;
+  const when =
+    approval === 'request'
+      ? "It waits for another person's approval."
+      : `It is due on ${zonedTime(at)}.`;
   const [, place] = location.hash.split(/[/?]/);
   const saved = `Saved as version ${version}${approval === 'override' ? ', overriding the approval' : ''}`;
-  showSaved(waits || (before === version ? `Unchanged since version ${before}` : saved), [
-    plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
-    waits && h('p', null, `The change is not applied yet. ${when}`),
-    warningList(warnings.filter(({ message }) => !reviewed.textContent.includes(forPeople(message)))),
-    pending && !plan.request.where.startsWith('v1/pending-changes') && h('p', null, h(
-      'a', { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` }, 'View the pending change',
-    )),
-    plan.after,
-  ], { environments: pending ? [] : plan.environments, version });
+  showSaved(
+    waits || (before === version ? `Unchanged since version ${before}` : saved),
+    [
+      plan.title.endsWith('?') && h('p', { class: 'about' }, plan.title.slice(0, -1)),
+      waits && h('p', null, `The change is not applied yet. ${when}`),
+      warningList(
+        warnings.filter(({ message }) => !reviewed.textContent.includes(forPeople(message))),
+      ),
+      pending &&
+        !plan.request.where.startsWith('v1/pending-changes') &&
+        h(
+          'p',
+          null,
+          h(
+            'a',
+            { href: `#/${place ?? ''}/releases/${encodeURIComponent(pending)}` },
+            'View the pending change',
+          ),
+        ),
+      plan.after,
+    ],
+    { environments: pending ? [] : plan.environments, version },
+  );
 }
 
 /** Writes until the outcome is known. */
@@ -200,26 +301,47 @@ async function insist(request, conditions, outcome, signal) {
       const text = `The outcome is unknown: ${why.message}. Retrying; the change is applied at most once.`;
       fill(outcome, h('p', { class: 'warn' }, text));
     }
-    await new Promise((done) => { setTimeout(done, AGAIN_MS); });
+    await new Promise((done) => {
+      setTimeout(done, AGAIN_MS);
+    });
     if (signal.aborted) throw new api.Problem('given-up', 'nobody waits for it any more');
   }
 }
 
 /** The parts of a JSON Pointer that the forms name differently. Those without a name say nothing to their user. */
-const PLACES = new Map(Object.entries({
-  rules: 'rule', when: 'condition', targets: 'individual target', prerequisites: 'prerequisite', default: 'default rule', variants: 'variant',
-  steps: 'step', guards: 'guard', weights: 'weight', values: 'value', serve: '', rollout: '', variant: '',
-}));
+const PLACES = new Map(
+  Object.entries({
+    rules: 'rule',
+    when: 'condition',
+    targets: 'individual target',
+    prerequisites: 'prerequisite',
+    default: 'default rule',
+    variants: 'variant',
+    steps: 'step',
+    guards: 'guard',
+    weights: 'weight',
+    values: 'value',
+    serve: '',
+    rollout: '',
+    variant: '',
+  }),
+);
 
 /** `/rules/0/when/1` becomes `Rule 1, condition 2`. Pointers into other documents, such as an imported file, stay. */
 function placeOf(pointer) {
-  const [, ...parts] = pointer.split('/').map((part) => part.replaceAll('~1', '/').replaceAll('~0', '~'));
+  const [, ...parts] = pointer
+    .split('/')
+    .map((part) => part.replaceAll('~1', '/').replaceAll('~0', '~'));
   if (!PLACES.get(parts[0]) && !/^\/[a-z_]+$/.test(pointer)) return pointer;
   const names = [];
   while (parts.length > 0) {
     const part = parts.shift();
     const name = PLACES.get(part);
-    if (part === 'variants' && names.length === 0 && parts.length > 0) names.push(`variant ${parts.shift()}`, ...parts.length > 0 ? [parts.splice(0).join('.')] : []);
+    if (part === 'variants' && names.length === 0 && parts.length > 0)
+      names.push(
+        `variant ${parts.shift()}`,
+        ...(parts.length > 0 ? [parts.splice(0).join('.')] : []),
+      );
     else if (name && /^\d+$/.test(parts[0])) names.push(`${name} ${Number(parts.shift()) + 1}`);
     else if (part === 'default') names.push(name);
     else if (name !== '' || names.length === 0) names.push(part.replaceAll('_', ' '));
@@ -228,15 +350,19 @@ function placeOf(pointer) {
 }
 
 /** The node recommends an operator by its name in files. The menu has its verb. @param {string} message */
-const withVerbs = (message) => message.replace(/(?<=for versions use )semver_[a-z]+/, (op) => `"${OPERATORS[op]?.[0] ?? op}"`);
+const withVerbs = (message) =>
+  message.replace(/(?<=for versions use )semver_[a-z]+/, (op) => `"${OPERATORS[op]?.[0] ?? op}"`);
 
-const faultText = ({ pointer, message }) => withVerbs(pointer ? `${placeOf(pointer)}: ${message}` : message);
+const faultText = ({ pointer, message }) =>
+  withVerbs(pointer ? `${placeOf(pointer)}: ${message}` : message);
 
 /** A problem's own message is in the terms of the HTTP API, so its fields take precedence. */
 function messageOf(why) {
   const { code, faults = [], users = [], object, current } = why.fields ?? {};
-  if (code === 'version-conflict') return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved; cancel and review again.`;
-  if (object && users.length > 0) return `The ${object.kind} ${object.key} is still used by ${users.join('; ')}. Change those first.`;
+  if (code === 'version-conflict')
+    return `${actorName(current?.updated_by ?? 'Someone')} saved a conflicting change. Nothing was saved; cancel and review again.`;
+  if (object && users.length > 0)
+    return `The ${object.kind} ${object.key} is still used by ${users.join('; ')}. Change those first.`;
   return faults[0]?.pointer || faults.length > 1 ? faultText(faults[0]) : withVerbs(why.message);
 }
 
@@ -244,16 +370,34 @@ function messageOf(why) {
 const isNote = ({ code, pointer }) => code === 'note' && !pointer;
 
 /** The node's warnings about a change, and its notes as hints. */
-export const warningList = (warnings) => (warnings ?? []).map((one) => h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, forPeople(faultText(one))));
+export const warningList = (warnings) =>
+  (warnings ?? []).map((one) =>
+    h('p', { class: isNote(one) ? 'about note' : 'notice warning' }, forPeople(faultText(one))),
+  );
 
 /** Why something was refused, with what the node said about it. */
 export function problem(why) {
   const { faults = [] } = why.fields ?? {};
   return h(
-    'div', { class: 'problem', role: 'alert' },
+    'div',
+    { class: 'problem', role: 'alert' },
     h('p', { class: 'no' }, messageOf(why)),
-    why.slug === 'unauthenticated' && h('button', { type: 'button', class: 'primary', onclick: () => dispatchEvent(new CustomEvent('sign-in', { detail: why })) }, 'Sign in again'),
+    why.slug === 'unauthenticated' &&
+      h(
+        'button',
+        {
+          type: 'button',
+          class: 'primary',
+          onclick: () => dispatchEvent(new CustomEvent('sign-in', { detail: why })),
+        },
+        'Sign in again',
+      ),
     // The first is the message.
-    faults.length > 1 && h('ul', null, faults.slice(1).map((one) => h('li', null, faultText(one)))),
+    faults.length > 1 &&
+      h(
+        'ul',
+        null,
+        faults.slice(1).map((one) => h('li', null, faultText(one))),
+      ),
   );
 }

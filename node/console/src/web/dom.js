@@ -25,7 +25,8 @@ export function fill(element, ...children) {
 export function keeper(element) {
   const active = document.activeElement;
   const name = (one) => one.getAttribute('aria-label') ?? one.textContent;
-  const alike = () => [...element.querySelectorAll(active.tagName)].filter((one) => name(one) === name(active));
+  const alike = () =>
+    [...element.querySelectorAll(active.tagName)].filter((one) => name(one) === name(active));
   const at = active && element.contains(active) ? alike().indexOf(active) : -1;
   return () => {
     if (at < 0 || active === document.activeElement) return;
@@ -35,11 +36,14 @@ export function keeper(element) {
 }
 
 function shown(children) {
-  return children.flat(Infinity).filter((child) => child !== null && child !== undefined && child !== false);
+  return children
+    .flat(Infinity)
+    .filter((child) => child !== null && child !== undefined && child !== false);
 }
 
 /** With the month in words and the time zone. @param {number | string} when */
-export const zonedTime = (when) => new Date(when).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
+export const zonedTime = (when) =>
+  new Date(when).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
 
 const HALF_YEAR_MS = 182 * 86_400_000;
 
@@ -47,11 +51,22 @@ const HALF_YEAR_MS = 182 * 86_400_000;
 export const shortTime = (when) => {
   const date = new Date(when);
   const year = Math.abs(date - Date.now()) < HALF_YEAR_MS ? undefined : 'numeric';
-  return date.toLocaleString(undefined, { year, month: 'short', day: 'numeric', hour: 'numeric', minute: '2-digit' });
+  return date.toLocaleString(undefined, {
+    year,
+    month: 'short',
+    day: 'numeric',
+    hour: 'numeric',
+    minute: '2-digit',
+  });
 };
 
 /** The same as an element, whose tooltip has the seconds and the zone. @param {number | string} when */
-export const clock = (when) => h('time', { class: 'clock', datetime: new Date(when).toISOString(), title: zonedTime(when) }, shortTime(when));
+export const clock = (when) =>
+  h(
+    'time',
+    { class: 'clock', datetime: new Date(when).toISOString(), title: zonedTime(when) },
+    shortTime(when),
+  );
 
 /** As a `datetime-local` input takes it. @param {number | string} when */
 export function localTime(when) {
@@ -71,7 +86,12 @@ export function moment(text) {
 /** How long ago something was, in the largest unit that fits. A clock that goes behind makes nothing of the future. */
 export function ago(when) {
   const seconds = Math.max(0, (Date.now() - when) / 1000);
-  const [unit, length] = [['day', 86400], ['hour', 3600], ['minute', 60]].find(([, length]) => seconds >= length) ?? [];
+  const [unit, length] =
+    [
+      ['day', 86400],
+      ['hour', 3600],
+      ['minute', 60],
+    ].find(([, length]) => seconds >= length) ?? [];
   if (!unit) return 'just now';
   return `${counted(Math.floor(seconds / length), unit)} ago`;
 }

@@ -8,10 +8,13 @@ export const isAble = typeof JSON.rawJSON === 'function';
 
 export function parse(text) {
   // The reviver is slow, and only fractions, exponents, -0 and long integers need it. The seconds of a time do not.
-  if (!/(?:^|[:,[])\s*(?:-0|-?\d+[.eE][\d.eE+-]*\s*(?:[,\]}]|$)|-?\d{16})/.test(text)) return JSON.parse(text);
-  return JSON.parse(text, (_, value, context) => (
-    typeof value === 'number' && String(value) !== context.source ? JSON.rawJSON(context.source) : value
-  ));
+  if (!/(?:^|[:,[])\s*(?:-0|-?\d+[.eE][\d.eE+-]*\s*(?:[,\]}]|$)|-?\d{16})/.test(text))
+    return JSON.parse(text);
+  return JSON.parse(text, (_, value, context) =>
+    typeof value === 'number' && String(value) !== context.source
+      ? JSON.rawJSON(context.source)
+      : value,
+  );
 }
 
 /** Whether two values are equal, in whichever order their fields are. */

@@ -23,7 +23,15 @@ import { segmentPage, segmentsPage } from './pages/segments.js';
 import { subjectPage } from './pages/subject.js';
 import { signInPage, tokensPage } from './pages/tokens.js';
 import { webhookPage, webhooksPage } from './pages/webhooks.js';
-import { endSession, expectNewToken, finishSignIn, isAdmin, loadSession, ownRoles, session } from './session.js';
+import {
+  endSession,
+  expectNewToken,
+  finishSignIn,
+  isAdmin,
+  loadSession,
+  ownRoles,
+  session,
+} from './session.js';
 import { Store } from './store.js';
 import { orderedEnvironments } from './ui/columns.js';
 import { button, select } from './ui/controls.js';
@@ -72,20 +80,36 @@ const GROUPS = {
 
 /** @type {Record<string, string>} */
 const ICONS = {
-  Overview: 'house', Flags: 'flag', Releases: 'rocket', Segments: 'users', Cleanup: 'brush-cleaning', Experiments: 'flask-conical',
-  Metrics: 'chart-line', Incident: 'siren', History: 'history', Clients: 'server', Subject: 'user-search',
+  Overview: 'house',
+  Flags: 'flag',
+  Releases: 'rocket',
+  Segments: 'users',
+  Cleanup: 'brush-cleaning',
+  Experiments: 'flask-conical',
+  Metrics: 'chart-line',
+  Incident: 'siren',
+  History: 'history',
+  Clients: 'server',
+  Subject: 'user-search',
 };
 
 const ADMINISTRATION = ['Environments', 'Applications', 'Import', 'Tokens', 'Webhooks', 'Cluster'];
 
 const ADMIN_SECTIONS = ['Tokens', 'Webhooks'];
 
-const ownSections = () => Object.keys(SECTIONS).filter((name) => isAdmin() || !ADMIN_SECTIONS.includes(name));
+const ownSections = () =>
+  Object.keys(SECTIONS).filter((name) => isAdmin() || !ADMIN_SECTIONS.includes(name));
 
 const [menu, main] = [h('div', { class: 'menu' }), h('main')];
 
 /** On a narrow screen, it shows and hides the sections. */
-const menuButton = button('Menu', () => { menuButton.ariaExpanded = String(menuButton.ariaExpanded !== 'true'); }, { class: 'menu-button', 'aria-expanded': 'false' });
+const menuButton = button(
+  'Menu',
+  () => {
+    menuButton.ariaExpanded = String(menuButton.ariaExpanded !== 'true');
+  },
+  { class: 'menu-button', 'aria-expanded': 'false' },
+);
 
 let store = new Store();
 let visit = new AbortController();
@@ -137,43 +161,87 @@ function restoreScroll(signal) {
 
 /** @param {Page} page @param {string} section The current one. */
 function sectionLinks(page, section) {
-  const links = (/** @type {string[]} */ names) => names.filter((name) => ownSections().includes(name)).map(
-    (name) => h('a', { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' }, ICONS[name] && icon(ICONS[name]), name),
-  );
+  const links = (/** @type {string[]} */ names) =>
+    names
+      .filter((name) => ownSections().includes(name))
+      .map((name) =>
+        h(
+          'a',
+          { href: page.link(name.toLowerCase()), 'aria-current': name === section && 'page' },
+          ICONS[name] && icon(ICONS[name]),
+          name,
+        ),
+      );
   return h(
-    'nav', { 'aria-label': 'Sections' },
-    Object.entries(GROUPS).map(([title, names]) => h('div', { role: 'group', 'aria-label': title || undefined }, title && h('p', null, title), links(names))),
-    h('details', {
-      open: isAdministrationOpen || ADMINISTRATION.includes(section), ontoggle: (/** @type {ToggleEvent} */ { newState }) => { isAdministrationOpen = newState === 'open'; },
-    }, h('summary', null, 'Administration'), h('div', null, links(ADMINISTRATION))),
+    'nav',
+    { 'aria-label': 'Sections' },
+    Object.entries(GROUPS).map(([title, names]) =>
+      h(
+        'div',
+        { role: 'group', 'aria-label': title || undefined },
+        title && h('p', null, title),
+        links(names),
+      ),
+    ),
+    h(
+      'details',
+      {
+        open: isAdministrationOpen || ADMINISTRATION.includes(section),
+        ontoggle: (/** @type {ToggleEvent} */ { newState }) => {
+          isAdministrationOpen = newState === 'open';
+        },
+      },
+      h('summary', null, 'Administration'),
+      h('div', null, links(ADMINISTRATION)),
+    ),
   );
 }
 
 /** @param {Page} page @param {string} section @param {string[]} rest */
 const navigation = (page, section, rest) => [
-  page.environments.size > 0 && select('Environment', page.env, orderedEnvironments(page).map((key) => [key, page.environments.get(key)?.value.name ?? key]), (env) => {
-    const query = location.hash.match(/\?.*/)?.[0] ?? '';
-    location.hash = address(env, section.toLowerCase(), ...section === 'Flags' ? rest : []) + query;
-  }),
+  page.environments.size > 0 &&
+    select(
+      'Environment',
+      page.env,
+      orderedEnvironments(page).map((key) => [key, page.environments.get(key)?.value.name ?? key]),
+      (env) => {
+        const query = location.hash.match(/\?.*/)?.[0] ?? '';
+        location.hash =
+          address(env, section.toLowerCase(), ...(section === 'Flags' ? rest : [])) + query;
+      },
+    ),
   page.environments.get(page.env)?.value.protected && badge('protected', 'warn'),
   sectionLinks(page, section),
-  api.token.get() && h(
-    'div', { class: 'who' }, hint(h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
-    button('Sign out', () => (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null))),
-  ),
+  api.token.get() &&
+    h(
+      'div',
+      { class: 'who' },
+      hint(h('b', null, session.name), page.env && `${ownRoles(page.env)} in ${page.env}`),
+      button('Sign out', () =>
+        (session.is_sign_in ? endSession() : Promise.resolve()).then(() => signOut(null)),
+      ),
+    ),
 ];
 
 /** @param {Page} page @param {string} wanted @param {string[]} place The rest of the address. */
 const unknownEnvironment = (page, wanted, place) => [
   heading('Unknown environment'),
   problem(new Error(`The environment ${wanted} does not exist, or your token does not cover it.`)),
-  h('ul', null, [...page.environments.keys()].map((env) => h('li', null, h('a', { href: address(env, ...place) }, `Open this page in ${env}`)))),
+  h(
+    'ul',
+    null,
+    [...page.environments.keys()].map((env) =>
+      h('li', null, h('a', { href: address(env, ...place) }, `Open this page in ${env}`)),
+    ),
+  ),
 ];
 
 /** @param {Page} page @param {string} section @param {string[]} rest */
 function sectionPage(page, section, [key, tab]) {
-  if (ADMIN_SECTIONS.includes(section) && !isAdmin()) return [heading(section), lackNotice('the admin role', 'This page')];
-  if (!page.env && ![...ADMIN_SECTIONS, 'Cluster'].includes(section)) return objectPage('environment')(page, '+');
+  if (ADMIN_SECTIONS.includes(section) && !isAdmin())
+    return [heading(section), lackNotice('the admin role', 'This page')];
+  if (!page.env && ![...ADMIN_SECTIONS, 'Cluster'].includes(section))
+    return objectPage('environment')(page, '+');
   const [list, one = list] = SECTIONS[section];
   return (key ? one : list)(page, key, tab);
 }
@@ -185,25 +253,40 @@ async function route(signal) {
   const environments = await store.list('environment');
   await loadSession();
   if (signal.aborted) return;
-  const env = [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) => environments.has(key)) ?? '';
-  const section = name ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name) : 'Overview';
+  const env =
+    [wanted, sessionStorage.getItem('pennon-place') ?? '', ...environments.keys()].find((key) =>
+      environments.has(key),
+    ) ?? '';
+  const section = name
+    ? Object.keys(SECTIONS).find((one) => one.toLowerCase() === name)
+    : 'Overview';
   const isUnknown = Boolean(wanted) && env !== wanted;
   /** @type {Page} */
   const page = {
-    store, env, environments, signal, refresh,
+    store,
+    env,
+    environments,
+    signal,
+    refresh,
     link: (...parts) => address(env, ...parts),
     onChange: (listener) => store.addEventListener('change', listener, { signal }),
   };
   sessionStorage.setItem('pennon-place', env);
-  refill(menu, [paletteButton(page, ownSections()), live(page, () => navigation(page, section ?? 'Overview', rest))]);
+  refill(menu, [
+    paletteButton(page, ownSections()),
+    live(page, () => navigation(page, section ?? 'Overview', rest)),
+  ]);
   menu.querySelector('[aria-current]')?.scrollIntoView({ block: 'nearest' });
   if (!section) throw new Error(`The console has no page named ${name}.`);
-  const content = isUnknown ? unknownEnvironment(page, wanted, [section.toLowerCase(), ...rest]) : await sectionPage(page, section, rest);
+  const content = isUnknown
+    ? unknownEnvironment(page, wanted, [section.toLowerCase(), ...rest])
+    : await sectionPage(page, section, rest);
   if (signal.aborted) return;
   const title = fill(main, content).querySelector('h1');
   document.title = `${title.textContent} · ${wanted || env} · Pennon`;
   main.inert = false;
-  if (document.activeElement?.tagName !== 'SELECT') (main.querySelector('.tabs [aria-current]') ?? title).focus({ preventScroll: true });
+  if (document.activeElement?.tagName !== 'SELECT')
+    (main.querySelector('.tabs [aria-current]') ?? title).focus({ preventScroll: true });
   restoreScroll(signal);
 }
 
@@ -214,13 +297,15 @@ async function show() {
   // Until it is replaced, the previous page would act on the previous environment.
   main.inert = true;
   // A change that is being saved must still report its outcome.
-  for (const dialog of document.querySelectorAll('dialog')) if (!dialog.matches('.saving')) dialog.close();
+  for (const dialog of document.querySelectorAll('dialog'))
+    if (!dialog.matches('.saving')) dialog.close();
   menuButton.ariaExpanded = 'false';
   try {
     await route(signal);
   } catch (why) {
     if (signal.aborted) return;
-    if (why.slug === 'unauthenticated' || (why.slug === 'forbidden' && store.version === Infinity)) signInAgain(why);
+    if (why.slug === 'unauthenticated' || (why.slug === 'forbidden' && store.version === Infinity))
+      signInAgain(why);
     else fill(main, heading('Cannot load this page'), problem(why), button('Retry', show));
     main.inert = false;
   }
@@ -241,7 +326,8 @@ async function poll() {
     if (document.hidden) return;
     showHealth(await api.look());
     if (api.last.version > store.version) await refresh();
-    for (const time of document.querySelectorAll('time')) if (!time.matches('.clock')) fill(time, ago(new Date(time.dateTime)));
+    for (const time of document.querySelectorAll('time'))
+      if (!time.matches('.clock')) fill(time, ago(new Date(time.dateTime)));
   } catch (why) {
     showHealth([`${why.message}. This page may be stale.`], true);
   } finally {
@@ -250,12 +336,21 @@ async function poll() {
 }
 
 document.body.append(
-  h('header', { class: 'side' }, h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'), menuButton, menu, statusLine),
-  h('div', { class: 'content' }, banner, main), notices,
+  h(
+    'header',
+    { class: 'side' },
+    h('a', { class: 'home', href: '#/' }, h('img', { src: 'icon.svg', alt: '' }), 'Pennon'),
+    menuButton,
+    menu,
+    statusLine,
+  ),
+  h('div', { class: 'content' }, banner, main),
+  notices,
 );
 addEventListener('keydown', (event) => {
   const search = main.querySelector('[type=search]');
-  if (event.key !== '/' || !search || document.activeElement?.matches('input, textarea, select')) return;
+  if (event.key !== '/' || !search || document.activeElement?.matches('input, textarea, select'))
+    return;
   event.preventDefault();
   search.focus();
 });
@@ -264,14 +359,17 @@ if (isAble) {
   addEventListener('sign-in', (event) => signInAgain(/** @type {CustomEvent} */ (event).detail));
   setInterval(checkSession, SESSION_CHECK_MS);
   history.scrollRestoration = 'manual';
-  for (const type of ['scrollend', 'click']) addEventListener(type, rememberScroll, { capture: true });
+  for (const type of ['scrollend', 'click'])
+    addEventListener(type, rememberScroll, { capture: true });
   api.token.onChange(() => restart(null));
   /** @param {string} [warning] */
   const signedIn = async (warning) => {
     await show();
     if (warning) showWarning('You may lack roles', warning);
   };
-  finishSignIn().then(signedIn, (why) => (api.token.get() ? show() : signOut(why.message))).then(poll);
+  finishSignIn()
+    .then(signedIn, (why) => (api.token.get() ? show() : signOut(why.message)))
+    .then(poll);
 } else {
   fill(main, hint('The console needs a browser from 2025 or later.'));
 }

@@ -41,18 +41,25 @@ export async function loadSession() {
 }
 
 /** The roles that are limited to projects or to disabling. For `*`, those of any environment. @param {string} env */
-export const limitedRoles = (env) => (env === '*' ? Object.values(session.limited_roles ?? {}).flat() : session.limited_roles?.[env] ?? []);
+export const limitedRoles = (env) =>
+  env === '*'
+    ? Object.values(session.limited_roles ?? {}).flat()
+    : (session.limited_roles?.[env] ?? []);
 
 /** @type {(role: string, env: string, project?: string) => boolean} */
-const hasRole = (role, env, project) => RANKS.slice(RANKS.indexOf(role)).some(
-  (enough) => session.roles[env] === enough || (project !== undefined && limitedRoles(env).includes(`${enough}:${project}`)),
-);
+const hasRole = (role, env, project) =>
+  RANKS.slice(RANKS.indexOf(role)).some(
+    (enough) =>
+      session.roles[env] === enough ||
+      (project !== undefined && limitedRoles(env).includes(`${enough}:${project}`)),
+  );
 
 /** The environment `*` stands for what all share, such as flag definitions. @type {(env: string, project?: string) => boolean} */
 export const mayEdit = (env, project) => hasRole('editor', env, project);
 
 /** @type {(env: string, project?: string) => boolean} */
-export const mayDisable = (env, project) => mayEdit(env, project) || limitedRoles(env).includes('on-call');
+export const mayDisable = (env, project) =>
+  mayEdit(env, project) || limitedRoles(env).includes('on-call');
 
 /** @type {(env: string, project?: string) => boolean} */
 export const mayApprove = (env, project) => hasRole('approver', env, project);
@@ -66,11 +73,12 @@ export const mayOverride = () => Object.values(session.roles).includes('admin');
 export const ownRoles = (env) => {
   const limited = limitedRoles(env).map((role) => role.replace(':', ' of '));
   const isImplied = session.roles[env] === 'viewer' && limited.length > 0;
-  return [...isImplied ? [] : [session.roles[env]], ...limited].join(', ');
+  return [...(isImplied ? [] : [session.roles[env]]), ...limited].join(', ');
 };
 
 /** The projects that a limited role may edit. @param {string} env */
-export const ownProjects = (env) => [...new Set(limitedRoles(env).flatMap((role) => role.split(':').slice(1)))].sort();
+export const ownProjects = (env) =>
+  [...new Set(limitedRoles(env).flatMap((role) => role.split(':').slice(1)))].sort();
 
 /** Whether the user may edit anything there, in whichever project. @param {string} env */
 export const mayCreate = (env) => mayEdit(env) || ownProjects(env).length > 0;
@@ -85,14 +93,26 @@ export const roleWords = (role, env, project) => {
 const redirectUri = () => new URL('.', document.baseURI).href;
 
 /** Whether the node has an identity provider. @returns {Promise<boolean>} */
-export const hasProvider = () => api.ask(api.path('sign-in')).then(({ oidc }) => oidc, () => false);
+export const hasProvider = () =>
+  api.ask(api.path('sign-in')).then(
+    ({ oidc }) => oidc,
+    () => false,
+  );
 
 /** Drafts are in this page's memory. To keep them, another tab signs in, shares the result, and closes. @param {boolean} inNewTab */
 export async function startSignIn(inNewTab) {
-  const { url, ...started } = await api.evaluate('v1/sign-in:start', { redirect_uri: redirectUri() });
+  const { url, ...started } = await api.evaluate('v1/sign-in:start', {
+    redirect_uri: redirectUri(),
+  });
   const tab = inNewTab ? window.open() : window;
-  if (!tab) throw new Error('The browser blocked the sign-in tab. Allow pop-ups for this page, and try again.');
-  tab.sessionStorage.setItem(STARTED, JSON.stringify({ ...started, inNewTab, place: location.hash }));
+  if (!tab)
+    throw new Error(
+      'The browser blocked the sign-in tab. Allow pop-ups for this page, and try again.',
+    );
+  tab.sessionStorage.setItem(
+    STARTED,
+    JSON.stringify({ ...started, inNewTab, place: location.hash }),
+  );
   tab.opener = null;
   tab.location.assign(url);
 }
@@ -101,16 +121,36 @@ export async function startSignIn(inNewTab) {
 export async function finishSignIn() {
   const query = new URLSearchParams(location.search);
   if (!query.has('code') && !query.has('error')) return undefined;
-  const { state, place = '', inNewTab, ...secrets } = JSON.parse(sessionStorage.getItem(STARTED) ?? '{}');
+  const {
+    state,
+    place = '',
+    inNewTab,
+    ...secrets
+  } = JSON.parse(sessionStorage.getItem(STARTED) ?? '{}');
   sessionStorage.removeItem(STARTED);
   history.replaceState(null, '', redirectUri() + place);
-  if (!state || query.get('state') !== state) throw new Error('This sign-in was not started in this tab. Sign in again.');
-  if (!query.has('code')) throw new Error(`The identity provider refused: ${query.get('error_description') ?? query.get('error')}`);
-  const { token = '', warning } = await api.evaluate(api.path('sign-in'), { ...secrets, code: query.get('code'), iss: query.get('iss') ?? undefined, redirect_uri: redirectUri() });
+  if (!state || query.get('state') !== state)
+    throw new Error('This sign-in was not started in this tab. Sign in again.');
+  if (!query.has('code'))
+    throw new Error(
+      `The identity provider refused: ${query.get('error_description') ?? query.get('error')}`,
+    );
+  const { token = '', warning } = await api.evaluate(api.path('sign-in'), {
+    ...secrets,
+    code: query.get('code'),
+    iss: query.get('iss') ?? undefined,
+    redirect_uri: redirectUri(),
+  });
   api.token.share(token);
   if (inNewTab && !warning) window.close();
   return warning;
 }
 
 /** Ends a sign-in on the cluster. Other tokens, and a cluster that cannot be reached, only lose this tab's copy. */
-export const endSession = () => api.write({ method: 'DELETE', where: api.path('session'), text: undefined, at: undefined }, { key: api.requestKey(), reason: 'sign-out' }).catch(() => {});
+export const endSession = () =>
+  api
+    .write(
+      { method: 'DELETE', where: api.path('session'), text: undefined, at: undefined },
+      { key: api.requestKey(), reason: 'sign-out' },
+    )
+    .catch(() => {});

@@ -29,7 +29,8 @@ const collections = { ...exported, pending: 'pending-changes' };
 const CHANGES_MAX = 200;
 
 /** @type {(kind: string, environment?: string) => string} */
-const listPath = (kind, environment) => api.path(...(environment ? ['environments', environment] : []), collections[kind] ?? `${kind}s`);
+const listPath = (kind, environment) =>
+  api.path(...(environment ? ['environments', environment] : []), collections[kind] ?? `${kind}s`);
 
 export class Store extends EventTarget {
   /** The version up to which every list is current. */
@@ -70,7 +71,10 @@ export class Store extends EventTarget {
   async #catchUp() {
     const since = this.version;
     if (since === Infinity) return;
-    const { items, next, version } = await api.read(api.path('audit'), { since_version: since, limit: CHANGES_MAX });
+    const { items, next, version } = await api.read(api.path('audit'), {
+      since_version: since,
+      limit: CHANGES_MAX,
+    });
     for (const [where, list] of next ? this.#lists : []) {
       await this.#load(where, await list).catch((why) => {
         if (why.slug !== 'not-found') throw why;
@@ -81,7 +85,14 @@ export class Store extends EventTarget {
       const map = await this.#lists.get(listPath(line.kind, line.environment));
       if (!map || (map.get(line.key)?.version ?? 0) >= line.version) continue;
       if (line.after === null) map.delete(line.key);
-      else map.set(line.key, { key: line.key, version: line.version, updated_at: line.updated_at, updated_by: line.updated_by, value: line.after });
+      else
+        map.set(line.key, {
+          key: line.key,
+          version: line.version,
+          updated_at: line.updated_at,
+          updated_by: line.updated_by,
+          value: line.after,
+        });
     }
     if (this.version === since) this.version = Math.max(since, version);
     if (next || items.length > 0) this.dispatchEvent(new Event('change'));

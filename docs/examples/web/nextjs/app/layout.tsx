@@ -5,7 +5,12 @@ import { Client } from 'pennon';
 import type { ReactNode } from 'react';
 import { Flags } from './flags';
 
-const { PENNON_URL: url = '', PENNON_ENV: environment = '', PENNON_TOKEN, PENNON_BROWSER_TOKEN } = process.env;
+const {
+  PENNON_URL: url = '',
+  PENNON_ENV: environment = '',
+  PENNON_TOKEN,
+  PENNON_BROWSER_TOKEN,
+} = process.env;
 // Next.js can load a module more than once, and a process needs only one client.
 const shared = globalThis as { pennon?: Promise<Client> };
 
@@ -27,7 +32,9 @@ export default async function Layout({ children }: { children: ReactNode }) {
   return (
     <html lang="en">
       <body>
-        <Flags options={options} context={{ targetingKey, device }}>{children}</Flags>
+        <Flags options={options} context={{ targetingKey, device }}>
+          {children}
+        </Flags>
       </body>
     </html>
   );

@@ -20,15 +20,26 @@ async function placeOrder() {
 }
 
 async function Cart() {
-  return <><p>{await loadCart()}</p><Checkout action={placeOrder} /></>;
+  return (
+    <>
+      <p>{await loadCart()}</p>
+      <Checkout action={placeOrder} />
+    </>
+  );
 }
 
 export default function Page() {
   return (
     <main>
-      <form action={logIn}><input name="user" aria-label="User" required /> <input type="submit" value="Log in" /></form>
-      <form action={logOut}><input type="submit" value="Log out" /></form>
-      <Suspense fallback={<p>Loading the cart</p>}><Cart /></Suspense>
+      <form action={logIn}>
+        <input name="user" aria-label="User" required /> <input type="submit" value="Log in" />
+      </form>
+      <form action={logOut}>
+        <input type="submit" value="Log out" />
+      </form>
+      <Suspense fallback={<p>Loading the cart</p>}>
+        <Cart />
+      </Suspense>
     </main>
   );
 }

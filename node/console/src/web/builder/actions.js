@@ -14,10 +14,26 @@ export function ruleActions(page, flag, rule, saved) {
   /** @param {string} environment */
   function copy(environment) {
     const position = saved.findIndex((one) => isSame(one, rule)) + 1;
-    if (position === 0) throw new Error('This rule has unsaved changes. Save them before you copy it.');
-    const edit = { environment, flag: flag.key, edits: [{ op: 'copy_rule', from: page.env, rule: rule.id ?? String(position) }] };
-    return review(page, `Copy a rule of ${flag.key} to ${environment}?`, { edit }, { label: 'Copy rule' });
+    if (position === 0)
+      throw new Error('This rule has unsaved changes. Save them before you copy it.');
+    const edit = {
+      environment,
+      flag: flag.key,
+      edits: [{ op: 'copy_rule', from: page.env, rule: rule.id ?? String(position) }],
+    };
+    return review(
+      page,
+      `Copy a rule of ${flag.key} to ${environment}?`,
+      { edit },
+      { label: 'Copy rule' },
+    );
   }
-  const targets = orderedEnvironments(page).filter((env) => env !== page.env && mayEdit(env, flag.value.project));
-  return targets.map((env) => ({ icon: 'copy', label: `Copy to ${env}`, run: async () => copy(env) }));
+  const targets = orderedEnvironments(page).filter(
+    (env) => env !== page.env && mayEdit(env, flag.value.project),
+  );
+  return targets.map((env) => ({
+    icon: 'copy',
+    label: `Copy to ${env}`,
+    run: async () => copy(env),
+  }));
 }

@@ -5,7 +5,18 @@ import { evaluate, requestKey } from '../api.js';
 import { problem } from '../change.js';
 import { fill, h } from '../dom.js';
 import { parse, pretty } from '../json.js';
-import { button, checkbox, explained, field, iconButton, input, option, select, setFault, tagsField } from '../ui/controls.js';
+import {
+  button,
+  checkbox,
+  explained,
+  field,
+  iconButton,
+  input,
+  option,
+  select,
+  setFault,
+  tagsField,
+} from '../ui/controls.js';
 import { editor } from '../ui/draft.js';
 import { labelsIn } from '../ui/filters.js';
 import { recordRenames, variantRenames } from '../ui/followers.js';
@@ -31,10 +42,18 @@ const CHECK_DELAY_MS = 400;
 const isStructured = (type) => ['object', 'json'].includes(type);
 
 /** @param {string} type */
-const start = (type) => ({ type, variants: { ...STARTS[type] }, off_variant: type === 'boolean' ? 'off' : 'control' });
+const start = (type) => ({
+  type,
+  variants: { ...STARTS[type] },
+  off_variant: type === 'boolean' ? 'off' : 'control',
+});
 
 /** @type {Record<string, string>} */
-const EXPECTED = { boolean: 'true or false', number: 'a number, such as 2.5', object: 'a JSON object, such as {"seats": 3}' };
+const EXPECTED = {
+  boolean: 'true or false',
+  number: 'a number, such as 2.5',
+  object: 'a JSON object, such as {"seats": 3}',
+};
 
 /** @param {string} type @param {string} text */
 function valueOf(type, text) {
@@ -47,7 +66,8 @@ function valueOf(type, text) {
     throw new Error(isStructured(type) ? `${expected} ${why.message}` : expected, { cause: why });
   }
   // The node decides where null is allowed.
-  if (type !== 'json' && value !== null && (typeof value !== type || Array.isArray(value))) throw new Error(expected);
+  if (type !== 'json' && value !== null && (typeof value !== type || Array.isArray(value)))
+    throw new Error(expected);
   return parse(text);
 }
 
@@ -65,11 +85,22 @@ function valueOf(type, text) {
 const rowsByDraft = new WeakMap();
 
 /** @type {(type: string, name: string, value: unknown) => Row} */
-const newRow = (type, name, value) => ({ name, typedName: name, value, text: type === 'string' ? String(value ?? '') : pretty(value), fault: '' });
+const newRow = (type, name, value) => ({
+  name,
+  typedName: name,
+  value,
+  text: type === 'string' ? String(value ?? '') : pretty(value),
+  fault: '',
+});
 
 /** @param {Json} flag */
 function rowsOf(flag) {
-  const rows = rowsByDraft.get(flag) ?? Object.entries(flag.variants).map(([name, value]) => ({ ...newRow(flag.type, name, value), firstName: name }));
+  const rows =
+    rowsByDraft.get(flag) ??
+    Object.entries(flag.variants).map(([name, value]) => ({
+      ...newRow(flag.type, name, value),
+      firstName: name,
+    }));
   rowsByDraft.set(flag, rows);
   return rows;
 }
@@ -88,17 +119,22 @@ function setText(one, type, text) {
 function storeRows(flag) {
   const rows = rowsOf(flag);
   if (new Set(rows.map(({ typedName }) => typedName)).size === rows.length) {
-    flag.off_variant = rows.find(({ name }) => name === flag.off_variant)?.typedName ?? flag.off_variant;
+    flag.off_variant =
+      rows.find(({ name }) => name === flag.off_variant)?.typedName ?? flag.off_variant;
     for (const one of rows) one.name = one.typedName;
   }
   flag.variants = Object.fromEntries(rows.map(({ name, value }) => [name, value]));
-  recordRenames(flag, rows.flatMap(({ name, firstName }) => (firstName === undefined ? [] : [[name, firstName]])));
+  recordRenames(
+    flag,
+    rows.flatMap(({ name, firstName }) => (firstName === undefined ? [] : [[name, firstName]])),
+  );
 }
 
 /** Edited variants stay, and a value that does not fit the type is marked. @param {Json} flag @param {string} type */
 function setType(flag, type) {
   const rows = rowsOf(flag);
-  const typed = (/** @type {Row[]} */ some) => JSON.stringify(some.map(({ typedName, text }) => [typedName, text]));
+  const typed = (/** @type {Row[]} */ some) =>
+    JSON.stringify(some.map(({ typedName, text }) => [typedName, text]));
   if (typed(rows) === typed(rowsOf(start(flag.type)))) {
     Object.assign(flag, start(type));
     rowsByDraft.delete(flag);
@@ -130,34 +166,75 @@ function variantFields(flag, redraw) {
     rows.push({ ...one, name, typedName: name, firstName: undefined });
     restructure();
   };
-  const lines = rows.map((one, at) => row(
-    input('Name', one.typedName, (name) => { one.typedName = name; }, { required: true }),
-    input('Value', one.text, (text) => setText(one, flag.type, text), { rows: 1, ...isStructured(flag.type) && { class: 'json', spellcheck: 'false' } }),
-    checkbox('Serve when off', flag.off_variant === one.name, () => { flag.off_variant = one.name; }, { type: 'radio', name: 'off', required: true }),
-    iconButton('copy', 'Copy variant', () => copy(one)), removeButton('Remove variant', rows, at, restructure),
-  ));
+  const lines = rows.map((one, at) =>
+    row(
+      input(
+        'Name',
+        one.typedName,
+        (name) => {
+          one.typedName = name;
+        },
+        { required: true },
+      ),
+      input('Value', one.text, (text) => setText(one, flag.type, text), {
+        rows: 1,
+        ...(isStructured(flag.type) && { class: 'json', spellcheck: 'false' }),
+      }),
+      checkbox(
+        'Serve when off',
+        flag.off_variant === one.name,
+        () => {
+          flag.off_variant = one.name;
+        },
+        { type: 'radio', name: 'off', required: true },
+      ),
+      iconButton('copy', 'Copy variant', () => copy(one)),
+      removeButton('Remove variant', rows, at, restructure),
+    ),
+  );
   const faults = rows.map(() => h('p', { class: 'no' }));
-  const mark = () => rows.forEach((one, at) => {
-    const [name, value] = lines[at].querySelectorAll('input, textarea');
-    const clashes = rows.some((other) => other !== one && other.typedName === one.typedName);
-    setFault(/** @type {HTMLInputElement} */ (name), clashes ? 'Another variant has this name' : '');
-    setFault(/** @type {HTMLInputElement} */ (value), one.fault);
-    fill(faults[at], isStructured(flag.type) && one.fault);
-  });
+  const mark = () =>
+    rows.forEach((one, at) => {
+      const [name, value] = lines[at].querySelectorAll('input, textarea');
+      const clashes = rows.some((other) => other !== one && other.typedName === one.typedName);
+      setFault(
+        /** @type {HTMLInputElement} */ (name),
+        clashes ? 'Another variant has this name' : '',
+      );
+      setFault(/** @type {HTMLInputElement} */ (value), one.fault);
+      fill(faults[at], isStructured(flag.type) && one.fault);
+    });
   const oninput = () => {
     storeRows(flag);
     mark();
   };
   mark();
-  return [h('div', { oninput }, lines.map((line, at) => [line, faults[at]])), button('Add variant', () => {
-    rows.push(newRow(flag.type, freeName('variant', rows.length + 1), Object.values(STARTS[flag.type])[0]));
-    restructure();
-  })];
+  return [
+    h(
+      'div',
+      { oninput },
+      lines.map((line, at) => [line, faults[at]]),
+    ),
+    button('Add variant', () => {
+      rows.push(
+        newRow(
+          flag.type,
+          freeName('variant', rows.length + 1),
+          Object.values(STARTS[flag.type])[0],
+        ),
+      );
+      restructure();
+    }),
+  ];
 }
 
 /** @type {(flag: Json, flags: Map<string, Item>) => HTMLElement} */
 const ownershipFields = (flag, flags) => {
-  const owners = () => labelsIn([...flags.values()].map(({ value }) => value), 'owner');
+  const owners = () =>
+    labelsIn(
+      [...flags.values()].map(({ value }) => value),
+      'owner',
+    );
   return row(
     projectField('*', flag, flags),
     suggesting(field('Owner', flag, 'owner', { placeholder: 'A person or team' }), owners),
@@ -166,11 +243,28 @@ const ownershipFields = (flag, flags) => {
 };
 
 /** @param {Json} flag */
-const schemaField = (flag) => folded('Schema', flag.schema !== undefined, row(
-  input('JSON Schema', flag.schema === undefined ? '' : pretty(flag.schema), (text) => {
-    flag.schema = text.trim() ? valueOf('object', text) : undefined;
-  }, { rows: 6, class: 'json', spellcheck: 'false', owner: flag, placeholder: '{"type": "integer", "minimum": 1}' }),
-), hint('A value that violates it cannot be saved.'));
+const schemaField = (flag) =>
+  folded(
+    'Schema',
+    flag.schema !== undefined,
+    row(
+      input(
+        'JSON Schema',
+        flag.schema === undefined ? '' : pretty(flag.schema),
+        (text) => {
+          flag.schema = text.trim() ? valueOf('object', text) : undefined;
+        },
+        {
+          rows: 6,
+          class: 'json',
+          spellcheck: 'false',
+          owner: flag,
+          placeholder: '{"type": "integer", "minimum": 1}',
+        },
+      ),
+    ),
+    hint('A value that violates it cannot be saved.'),
+  );
 
 /** Has the node check the values of a draft against its schema while they are typed. @param {Json} flag @param {unknown} variants */
 function withSchema(flag, variants) {
@@ -180,8 +274,16 @@ function withSchema(flag, variants) {
     const mine = timer;
     const { type, variants, off_variant: off, schema, project } = flag;
     // As a new flag, so that nothing but its values is judged.
-    const draft = { object: { kind: /** @type {const} */ ('flag'), key: requestKey() }, value: { type, variants, off_variant: off, schema, project } };
-    const why = schema && await evaluate('v1/changes:preview', { draft }).then(() => undefined, (error) => error);
+    const draft = {
+      object: { kind: /** @type {const} */ ('flag'), key: requestKey() },
+      value: { type, variants, off_variant: off, schema, project },
+    };
+    const why =
+      schema &&
+      (await evaluate('v1/changes:preview', { draft }).then(
+        () => undefined,
+        (error) => error,
+      ));
     // The review reports any other failure.
     if (mine === timer) fill(result, why?.fields?.faults && problem(why));
   };
@@ -200,19 +302,42 @@ export const definition = async (page, key) => {
   /** @param {Json} flag @param {() => void} redraw */
   const fields = (flag, redraw) => {
     const details = card(
-      'Flag definition', hint('Shared by all environments.'),
+      'Flag definition',
+      hint('Shared by all environments.'),
       row(field('Description', flag, 'description'), tagsField(flag)),
       ownershipFields(flag, flags),
-      folded('More options', setsAny(flag, ['track', 'server_only']), row(
-        explained(option('Record exposures outside experiments', flag, 'track'), 'An exposure records which subject got which variant.'),
-        explained(option('Server-only: hide from browser tokens', flag, 'server_only'), 'For flags whose key or value web pages must not see.'),
-      )),
+      folded(
+        'More options',
+        setsAny(flag, ['track', 'server_only']),
+        row(
+          explained(
+            option('Record exposures outside experiments', flag, 'track'),
+            'An exposure records which subject got which variant.',
+          ),
+          explained(
+            option('Server-only: hide from browser tokens', flag, 'server_only'),
+            'For flags whose key or value web pages must not see.',
+          ),
+        ),
+      ),
     );
-    const variants = card('Variants', key === '+' ? row(select('Type', flag.type, Object.keys(STARTS), (type) => {
-      setType(flag, type);
-      redraw();
-    })) : hint('Shared by all environments. If you rename a variant, the policies that use it follow.'), withSchema(flag, variantFields(flag, redraw)));
+    const variants = card(
+      'Variants',
+      key === '+'
+        ? row(
+            select('Type', flag.type, Object.keys(STARTS), (type) => {
+              setType(flag, type);
+              redraw();
+            }),
+          )
+        : hint(
+            'Shared by all environments. If you rename a variant, the policies that use it follow.',
+          ),
+      withSchema(flag, variantFields(flag, redraw)),
+    );
     return key === '+' ? [details, variants] : [variants, details];
   };
-  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, { followers: (before, after) => variantRenames(page, key, before, after) });
+  return editor(page, { kind: 'flag', key }, { ...start('boolean'), project }, fields, {
+    followers: (before, after) => variantRenames(page, key, before, after),
+  });
 };

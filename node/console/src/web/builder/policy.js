@@ -5,7 +5,17 @@ import { fill, h } from '../dom.js';
 import { isSame } from '../json.js';
 import { sorted } from '../store.js';
 import { isOpen } from '../ui/agenda.js';
-import { button, choices, explained, field, input, numberInput, option, select, withSlider } from '../ui/controls.js';
+import {
+  button,
+  choices,
+  explained,
+  field,
+  input,
+  numberInput,
+  option,
+  select,
+  withSlider,
+} from '../ui/controls.js';
 import { isGuard, variantLabel, variantOptions, variantTone } from '../ui/description.js';
 import { editor } from '../ui/draft.js';
 import { card, hint, live, notice, row } from '../ui/layout.js';
@@ -33,9 +43,11 @@ export const suggested = ({ variants, off_variant: off } = {}) => {
 const weightOf = (weights) => weights.reduce((sum, one) => sum + one.weight, 0);
 
 /** @type {(serve: Json, variant: string) => number} */
-export const percentage = ({ percentages, rollout }, variant) => (percentages
-  ? new Map(Object.entries(percentages)).get(variant) ?? 0
-  : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) / (weightOf(rollout.weights) || 1));
+export const percentage = ({ percentages, rollout }, variant) =>
+  percentages
+    ? (new Map(Object.entries(percentages)).get(variant) ?? 0)
+    : (weightOf([...rollout.weights].filter((one) => one.variant === variant)) * 100) /
+      (weightOf(rollout.weights) || 1);
 
 /** @param {Json} serve @param {Json} flag */
 function splitFields(serve, flag) {
@@ -43,30 +55,60 @@ function splitFields(serve, flag) {
   const tones = variants.map(([name]) => variantTone(flag, name));
   const shares = variants.map(([name]) => rounded(percentage(serve, name)));
   const total = () => rounded(shares.reduce((sum, share) => sum + share, 0));
-  if (!serve.percentages) shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
+  if (!serve.percentages)
+    shares[shares.indexOf(Math.max(...shares))] = rounded(Math.max(...shares) + 100 - total());
   const picture = h('div');
   let isMirroring = false;
-  const draw = () => fill(picture, splitBar(shares, tones), total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`));
-  const controls = variants.map(([, label], at) => numberInput(`${label} %`, shares[at], (share) => {
-    const other = variants.length === 2 && controls[1 - at].querySelector('input');
-    shares[at] = share;
-    if (other && !isMirroring) {
-      isMirroring = true;
-      other.value = String(rounded(100 - share));
-      other.dispatchEvent(new Event('input'));
-      isMirroring = false;
-    }
-    serve.percentages = Object.fromEntries(variants.map(([variant], n) => [variant, shares[n]]));
-    draw();
-  }, { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share ${tones[at]}` }));
-  const by = input('Split by', [serve.rollout?.bucket_by ?? []].flat().join(', '), (text) => {
-    const names = text.split(',').map((name) => name.trim()).filter(Boolean);
-    (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
-  }, { placeholder: 'subject_key' });
+  const draw = () =>
+    fill(
+      picture,
+      splitBar(shares, tones),
+      total() !== 100 && notice(`The total is ${total()}%. It must be 100%.`),
+    );
+  const controls = variants.map(([, label], at) =>
+    numberInput(
+      `${label} %`,
+      shares[at],
+      (share) => {
+        const other = variants.length === 2 && controls[1 - at].querySelector('input');
+        shares[at] = share;
+        if (other && !isMirroring) {
+          isMirroring = true;
+          other.value = String(rounded(100 - share));
+          other.dispatchEvent(new Event('input'));
+          isMirroring = false;
+        }
+        serve.percentages = Object.fromEntries(
+          variants.map(([variant], n) => [variant, shares[n]]),
+        );
+        draw();
+      },
+      { owner: serve, min: 0, max: 100, step: 0.001, required: true, class: `share ${tones[at]}` },
+    ),
+  );
+  const by = input(
+    'Split by',
+    [serve.rollout?.bucket_by ?? []].flat().join(', '),
+    (text) => {
+      const names = text
+        .split(',')
+        .map((name) => name.trim())
+        .filter(Boolean);
+      (serve.rollout ??= {}).bucket_by = names.length > 1 ? names : names[0];
+    },
+    { placeholder: 'subject_key' },
+  );
   const experiment = serve.rollout?.experiment?.key;
   return [
-    row(controls.map(withSlider), explained(by, 'Subjects that share this attribute get the same variant.')), draw(),
-    experiment && notice(`This splits the subjects in ${isGuard(experiment) ? 'a guarded rollout' : `experiment ${experiment}`}. Others continue with the next rule.`),
+    row(
+      controls.map(withSlider),
+      explained(by, 'Subjects that share this attribute get the same variant.'),
+    ),
+    draw(),
+    experiment &&
+      notice(
+        `This splits the subjects in ${isGuard(experiment) ? 'a guarded rollout' : `experiment ${experiment}`}. Others continue with the next rule.`,
+      ),
   ];
 }
 
@@ -74,34 +116,71 @@ function splitFields(serve, flag) {
 const serveFields = (parent, name, flag, redraw, bucketBy) => {
   const serve = parent[name];
   const isSplit = serve.rollout || serve.percentages;
-  return [row(
-    select('Serve', isSplit ? '' : serve.variant, [...variantOptions(flag), ['', 'A percentage split']], (variant) => {
-      const inherited = bucketBy && { rollout: { bucket_by: bucketBy.length > 1 ? bucketBy : bucketBy[0] } };
-      parent[name] = variant ? { variant } : { ...serve, ...inherited, percentages: { [serve.variant]: 100 } };
-      redraw();
-    }),
-    name === 'serve' && field('Rule name', parent, 'id', { placeholder: 'Optional' }),
-  ), isSplit && splitFields(serve, flag)];
+  return [
+    row(
+      select(
+        'Serve',
+        isSplit ? '' : serve.variant,
+        [...variantOptions(flag), ['', 'A percentage split']],
+        (variant) => {
+          const inherited = bucketBy && {
+            rollout: { bucket_by: bucketBy.length > 1 ? bucketBy : bucketBy[0] },
+          };
+          parent[name] = variant
+            ? { variant }
+            : { ...serve, ...inherited, percentages: { [serve.variant]: 100 } };
+          redraw();
+        },
+      ),
+      name === 'serve' && field('Rule name', parent, 'id', { placeholder: 'Optional' }),
+    ),
+    isSplit && splitFields(serve, flag),
+  ];
 };
 
 /** @type {(needed: Json, flags: Map<string, Item>, remove: HTMLElement) => HTMLElement} */
 const prerequisiteFields = (needed, flags, remove) => {
   const required = () => flags.get(needed.flag)?.value;
-  const draw = () => choices('Must serve', Object.keys(required()?.variants ?? {}), needed.variants, (name) => variantLabel(required(), name));
+  const draw = () =>
+    choices('Must serve', Object.keys(required()?.variants ?? {}), needed.variants, (name) =>
+      variantLabel(required(), name),
+    );
   const variants = h('div', null, draw());
-  return row(picker('Required flag', needed.flag, sorted(flags).map(({ key }) => key), (flag) => {
-    Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
-    fill(variants, draw());
-  }, { owner: needed }), variants, option('Require the opposite', needed, 'negate'), remove);
+  return row(
+    picker(
+      'Required flag',
+      needed.flag,
+      sorted(flags).map(({ key }) => key),
+      (flag) => {
+        Object.assign(needed, { flag, variants: [suggested(flags.get(flag)?.value)] });
+        fill(variants, draw());
+      },
+      { owner: needed },
+    ),
+    variants,
+    option('Require the opposite', needed, 'negate'),
+    remove,
+  );
 };
 
 /** @type {(target: Json, variants: string[][], remove: HTMLElement) => HTMLElement} */
 const targetFields = (target, variants, remove) => {
   const known = new Set(target.subjects);
-  return row(input('Subject keys', target.subjects.join('\n'), (text) => {
-    const keys = text.split('\n').map((line) => (known.has(line) ? line : line.trim()));
-    target.subjects = [...new Set(keys.filter(Boolean))];
-  }, { rows: 1, placeholder: 'One per line' }), select('Variant', target.variant, variants, (name) => { target.variant = name; }), remove);
+  return row(
+    input(
+      'Subject keys',
+      target.subjects.join('\n'),
+      (text) => {
+        const keys = text.split('\n').map((line) => (known.has(line) ? line : line.trim()));
+        target.subjects = [...new Set(keys.filter(Boolean))];
+      },
+      { rows: 1, placeholder: 'One per line' },
+    ),
+    select('Variant', target.variant, variants, (name) => {
+      target.variant = name;
+    }),
+    remove,
+  );
 };
 
 /**
@@ -111,10 +190,13 @@ const targetFields = (target, variants, remove) => {
 function withMovedTargets(policy, base) {
   /** @type {Json[][]} */
   const [targets, saved] = [policy.targets ?? [], base?.targets ?? []];
-  const savedVariants = new Map(saved.flatMap(({ subjects, variant }) => [...subjects].map((key) => [key, variant])));
+  const savedVariants = new Map(
+    saved.flatMap(({ subjects, variant }) => [...subjects].map((key) => [key, variant])),
+  );
   const homes = new Map();
   for (const target of targets) {
-    for (const key of target.subjects) if (!homes.has(key) || target.variant !== savedVariants.get(key)) homes.set(key, target);
+    for (const key of target.subjects)
+      if (!homes.has(key) || target.variant !== savedVariants.get(key)) homes.set(key, target);
   }
   const moved = targets.flatMap((target) => {
     const subjects = [...target.subjects].filter((key) => homes.get(key) === target);
@@ -128,19 +210,47 @@ async function returnButton(page, { key, value: { project } }) {
   const pending = await page.store.list('pending');
   const environment = page.env;
   const edit = { environment, flag: key, edits: [{ op: 'restore_default' }] };
-  const schedule = () => review(page, `Return ${key} in ${environment} to today's default?`, { edit }, { label: 'Schedule change' });
+  const schedule = () =>
+    review(
+      page,
+      `Return ${key} in ${environment} to today's default?`,
+      { edit },
+      { label: 'Schedule change' },
+    );
   return live(page, () => {
-    const writes = [...pending.values()].filter((one) => isOpen(one) && one.value.at_ms).flatMap((one) => one.value.writes);
-    const isReplaced = writes.some((one) => one.op === 'put' && one.kind === 'policy' && one.key === key && one.environment === environment
-      && !isSame(/** @type {Json} */ (one.value).default, /** @type {Json} */ (one.before)?.default));
-    return isReplaced && mayEdit(environment, project) && row(hint('A scheduled change replaces the default.'), button('Schedule a return to today\'s default', schedule));
+    const writes = [...pending.values()]
+      .filter((one) => isOpen(one) && one.value.at_ms)
+      .flatMap((one) => one.value.writes);
+    const isReplaced = writes.some(
+      (one) =>
+        one.op === 'put' &&
+        one.kind === 'policy' &&
+        one.key === key &&
+        one.environment === environment &&
+        !isSame(/** @type {Json} */ (one.value).default, /** @type {Json} */ (one.before)?.default),
+    );
+    return (
+      isReplaced &&
+      mayEdit(environment, project) &&
+      row(
+        hint('A scheduled change replaces the default.'),
+        button("Schedule a return to today's default", schedule),
+      )
+    );
   });
 }
 
 /** @param {Watched} page Its result is the flag's detailed description. @param {Item} flag */
 export async function targeting(page, flag) {
-  const [flags, segments, policies] = await Promise.all([page.store.list('flag'), page.store.list('segment', page.env), page.store.list('policy', page.env)]);
-  const [variants, off] = [variantOptions(flag.value), policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant];
+  const [flags, segments, policies] = await Promise.all([
+    page.store.list('flag'),
+    page.store.list('segment', page.env),
+    page.store.list('policy', page.env),
+  ]);
+  const [variants, off] = [
+    variantOptions(flag.value),
+    policies.get(flag.key)?.value.off_variant ?? flag.value.off_variant,
+  ];
   const variant = suggested(flag.value);
   const suggestions = await ruleSuggestions(page);
   const saved = () => policies.get(flag.key)?.value;
@@ -148,33 +258,73 @@ export async function targeting(page, flag) {
   const hooks = {
     dependsOn: () => ownersIn(page.result),
     completed: withMovedTargets,
-    isPlaceholder: (/** @type {Item} */ { version }) => version === page.result?.placeholder_version,
+    isPlaceholder: (/** @type {Item} */ { version }) =>
+      version === page.result?.placeholder_version,
   };
-  return editor(page, { kind: 'policy', environment: page.env, key: flag.key }, { enabled: false, default: { variant: off } }, (policy, redraw, base) => {
-    const managed = managedParts(page.env, page.result, saved());
-    /** @type {Json[][]} */
-    const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
-    return [
-      prerequisites.length > 0 && card('Prerequisites', hint(`A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(flag.value, off)}.`), prerequisites.map(
-        (one, at) => prerequisiteFields(one, flags, removeButton('Remove prerequisite', prerequisites, at, redraw)),
-      )),
-      targets.length > 0 && card('Individual targets', hint('These subjects get their variant whatever the rules say. A subject that you add to a second list moves there.'), targets.map(
-        (one, at) => targetFields(one, variants, removeButton('Remove target', targets, at, redraw)),
-      )),
-      row(
-        addButton('Add prerequisite', policy, 'prerequisites', { flag: '', variants: [] }, redraw),
-        addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
-      ),
-      rulesCard(policy, [...segments.keys()], redraw, {
-        outcome: (rule) => serveFields(rule, 'serve', flag.value, redraw, page.result?.bucket_by),
-        wording: { env: page.env, flag: flag.value },
-        actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
-        suggestions,
-        template: { serve: { variant }, position: 'auto' },
-        managed: (rule) => managed.rule(rule, base),
-        added: managed.added(policy, base),
-      }),
-      card('Default rule', hint('For the subjects that no rule matches.'), managed.default(policy, base, serveFields(policy, 'default', flag.value, redraw, page.result?.bucket_by)), returning),
-    ];
-  }, hooks);
+  return editor(
+    page,
+    { kind: 'policy', environment: page.env, key: flag.key },
+    { enabled: false, default: { variant: off } },
+    (policy, redraw, base) => {
+      const managed = managedParts(page.env, page.result, saved());
+      /** @type {Json[][]} */
+      const [prerequisites, targets] = [policy.prerequisites ?? [], policy.targets ?? []];
+      return [
+        prerequisites.length > 0 &&
+          card(
+            'Prerequisites',
+            hint(
+              `A prerequisite is another flag that a subject must have. Subjects that fail one get ${variantLabel(flag.value, off)}.`,
+            ),
+            prerequisites.map((one, at) =>
+              prerequisiteFields(
+                one,
+                flags,
+                removeButton('Remove prerequisite', prerequisites, at, redraw),
+              ),
+            ),
+          ),
+        targets.length > 0 &&
+          card(
+            'Individual targets',
+            hint(
+              'These subjects get their variant whatever the rules say. A subject that you add to a second list moves there.',
+            ),
+            targets.map((one, at) =>
+              targetFields(one, variants, removeButton('Remove target', targets, at, redraw)),
+            ),
+          ),
+        row(
+          addButton(
+            'Add prerequisite',
+            policy,
+            'prerequisites',
+            { flag: '', variants: [] },
+            redraw,
+          ),
+          addButton('Add individual targets', policy, 'targets', { variant, subjects: [] }, redraw),
+        ),
+        rulesCard(policy, [...segments.keys()], redraw, {
+          outcome: (rule) => serveFields(rule, 'serve', flag.value, redraw, page.result?.bucket_by),
+          wording: { env: page.env, flag: flag.value },
+          actions: (rule) => ruleActions(page, flag, rule, saved()?.rules ?? []),
+          suggestions,
+          template: { serve: { variant }, position: 'auto' },
+          managed: (rule) => managed.rule(rule, base),
+          added: managed.added(policy, base),
+        }),
+        card(
+          'Default rule',
+          hint('For the subjects that no rule matches.'),
+          managed.default(
+            policy,
+            base,
+            serveFields(policy, 'default', flag.value, redraw, page.result?.bucket_by),
+          ),
+          returning,
+        ),
+      ];
+    },
+    hooks,
+  );
 }

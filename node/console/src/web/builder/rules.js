@@ -40,7 +40,10 @@ export const OPERATORS = {
   semver_gt: ['is a version >', 'is not a version >'],
   semver_gte: ['is a version ≥', 'is not a version ≥'],
 };
-const NAMES = Object.entries(OPERATORS).flatMap(([op, [verb, negated]]) => [[op, verb], [`not ${op}`, negated]]);
+const NAMES = Object.entries(OPERATORS).flatMap(([op, [verb, negated]]) => [
+  [op, verb],
+  [`not ${op}`, negated],
+]);
 const TEXT = ['in', 'contains', 'starts_with', 'ends_with', 'matches'];
 const COMPARING = Object.keys(OPERATORS).filter((op) => !['exists', 'in_segment'].includes(op));
 
@@ -48,7 +51,12 @@ const COMPARING = Object.keys(OPERATORS).filter((op) => !['exists', 'in_segment'
 export const OPTIONS = [
   ['ignore_case', 'Ignore case', TEXT, 'Treats DE and de as the same.'],
   ['inclusive', 'Include the exact time', ['before', 'after'], 'Also matches at that very moment.'],
-  ['lenient', 'Accept loose formats', COMPARING, 'Also reads numbers sent as text, and versions such as 24.04.'],
+  [
+    'lenient',
+    'Accept loose formats',
+    COMPARING,
+    'Also reads numbers sent as text, and versions such as 24.04.',
+  ],
   ['if_missing', 'Match if missing', COMPARING, 'Also matches subjects without this attribute.'],
   ['whole_items', 'Whole list items', ['contains'], 'In a list, an item must equal the value.'],
 ];
@@ -56,11 +64,18 @@ export const OPTIONS = [
 /** The words that give these values. An unquoted number stands for the number and its digits. @param {Json} clause */
 export function valueWords({ attribute, op, values: list = [] }) {
   // A saved time names its zone, or an edit beside it would make it local.
-  const values = [...list].map((one) => (isTemporal({ op }) && typeof one === 'string' ? withZone(one, attribute, () => 'Z') : one));
-  const typed = new Set(values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)));
-  const needsQuotes = (/** @type {string} */ text) => /^$|^["\s]|\s$|[\r\n]/.test(text)
-    || (op !== 'matches' && text.includes(',')) || (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
-  return values.filter((one) => !typed.has(one))
+  const values = [...list].map((one) =>
+    isTemporal({ op }) && typeof one === 'string' ? withZone(one, attribute, () => 'Z') : one,
+  );
+  const typed = new Set(
+    values.filter((one) => typeof one !== 'string').map((one) => JSON.stringify(one)),
+  );
+  const needsQuotes = (/** @type {string} */ text) =>
+    /^$|^["\s]|\s$|[\r\n]/.test(text) ||
+    (op !== 'matches' && text.includes(',')) ||
+    (op === 'in' && /^(-?[\d.]+|true|false)$/.test(text));
+  return values
+    .filter((one) => !typed.has(one))
     .map((one) => (typeof one === 'string' && !needsQuotes(one) ? one : JSON.stringify(one)));
 }
 
@@ -68,9 +83,8 @@ export function valueWords({ attribute, op, values: list = [] }) {
 const separatorOf = ({ op }) => (op === 'matches' ? '\n' : ', ');
 
 /** @type {(clause: Json) => string} */
-const valuesText = (clause) => (
-  Array.isArray(clause.values ?? []) ? valueWords(clause).join(separatorOf(clause)) : clause.values
-);
+const valuesText = (clause) =>
+  Array.isArray(clause.values ?? []) ? valueWords(clause).join(separatorOf(clause)) : clause.values;
 
 /** @param {string} op @param {string} text */
 export function typedWords(op, text) {
@@ -80,7 +94,9 @@ export function typedWords(op, text) {
 
 /** @param {Json} clause @param {string} text */
 function setLocalTimes(clause, text) {
-  clause.values = typedWords(clause.op, text).map((word) => withZone(word, clause.attribute, localOffset)).join(', ');
+  clause.values = typedWords(clause.op, text)
+    .map((word) => withZone(word, clause.attribute, localOffset))
+    .join(', ');
 }
 
 /**
@@ -93,19 +109,35 @@ const valueButtons = (clause, known, control) => {
   const last = text.endsWith(typed.at(-1) ?? ',') ? typed.at(-1) : undefined;
   const unused = known.filter((word) => !typed.includes(word));
   const isOpen = last && !known.includes(last);
-  const completions = isOpen ? unused.filter((word) => word.toLowerCase().startsWith(last.toLowerCase())) : [];
+  const completions = isOpen
+    ? unused.filter((word) => word.toLowerCase().startsWith(last.toLowerCase()))
+    : [];
   const kept = completions.length > 0 ? typed.slice(0, -1) : typed;
   const words = (completions.length > 0 ? completions : unused).slice(0, SUGGESTED_VALUES_MAX);
-  return words.length > 0 && ['In use: ', words.map((word) => button(word, () => {
-    control.value = [...kept, word].join(separatorOf(clause));
-    control.focus();
-    control.dispatchEvent(new Event('input', { bubbles: true }));
-  }, { 'aria-label': `Add ${word}` }))];
+  return (
+    words.length > 0 && [
+      'In use: ',
+      words.map((word) =>
+        button(
+          word,
+          () => {
+            control.value = [...kept, word].join(separatorOf(clause));
+            control.focus();
+            control.dispatchEvent(new Event('input', { bubbles: true }));
+          },
+          { 'aria-label': `Add ${word}` },
+        ),
+      ),
+    ]
+  );
 };
 
 /** @param {Json} clause @param {string} op */
 function setOperator(clause, op) {
-  clause.values = op === 'exists' || [op, clause.op].includes('in_segment') ? [] : valuesText(clause).replaceAll(/"([\d.]+)"/g, '$1');
+  clause.values =
+    op === 'exists' || [op, clause.op].includes('in_segment')
+      ? []
+      : valuesText(clause).replaceAll(/"([\d.]+)"/g, '$1');
   clause.op = op;
   if (isTemporal(clause)) setLocalTimes(clause, valuesText(clause));
   if (op === 'in_segment') delete clause.attribute;
@@ -120,13 +152,34 @@ function setOperator(clause, op) {
 const clauseFields = (clause, segments, redraw, remove, conjunction, known) => {
   const { op } = clause;
   const options = OPTIONS.filter(([, , operators]) => operators.includes(op));
-  const placeholder = { before: '2030-01-31 09:00', after: '2030-01-31 09:00', in_cidr: '10.0.0.0/8', matches: 'One per line' }[String(op)];
+  const placeholder = {
+    before: '2030-01-31 09:00',
+    after: '2030-01-31 09:00',
+    in_cidr: '10.0.0.0/8',
+    matches: 'One per line',
+  }[String(op)];
   const isChoice = op === 'in_segment' && Array.isArray(clause.values) && clause.values.length <= 1;
   const values = isChoice
-    ? picker('Segment', clause.values[0] ?? '', segments, (key) => { clause.values = [key]; }, { owner: clause })
-    : input('Values', valuesText(clause), (text) => { clause.values = text; }, { rows: 1, placeholder: placeholder ?? 'Values, separated by commas' });
+    ? picker(
+        'Segment',
+        clause.values[0] ?? '',
+        segments,
+        (key) => {
+          clause.values = [key];
+        },
+        { owner: clause },
+      )
+    : input(
+        'Values',
+        valuesText(clause),
+        (text) => {
+          clause.values = text;
+        },
+        { rows: 1, placeholder: placeholder ?? 'Values, separated by commas' },
+      );
   const attribute = field('Attribute', clause, 'attribute', {
-    required: true, placeholder: 'Attribute, such as email or $now',
+    required: true,
+    placeholder: 'Attribute, such as email or $now',
   });
   attribute.addEventListener('input', () => {
     if (clause.attribute !== '$now' || clause.op !== 'in') return;
@@ -135,55 +188,85 @@ const clauseFields = (clause, segments, redraw, remove, conjunction, known) => {
   });
   const control = values.querySelector('textarea');
   const suggested = h('div', { class: 'suggested' });
-  const suggest = () => control && op !== 'exists' && refill(
-    suggested, valueButtons(clause, op === 'in_segment' ? segments : known?.values(clause) ?? [], control),
-  );
+  const suggest = () =>
+    control &&
+    op !== 'exists' &&
+    refill(
+      suggested,
+      valueButtons(clause, op === 'in_segment' ? segments : (known?.values(clause) ?? []), control),
+    );
   const oninput = () => {
-    if (control && isTemporal(clause) && typeof clause.values === 'string') setLocalTimes(clause, control.value);
+    if (control && isTemporal(clause) && typeof clause.values === 'string')
+      setLocalTimes(clause, control.value);
     suggest();
   };
-  return h('div', { class: 'clause', oninput }, row(
-    h('b', null, conjunction), op === 'in_segment' ? 'the subject' : suggesting(attribute, () => known?.attributes() ?? []),
-    select('Operator', clause.negate ? `not ${op}` : op, NAMES, (chosen) => {
-      const next = chosen.replace('not ', '');
-      clause.negate = next !== chosen || undefined;
-      if (next === op) return;
-      setOperator(clause, next);
-      if (next === 'in_segment') clause.values = segments.length === 1 ? [segments[0]] : [];
-      redraw();
-    }),
-    op !== 'exists' && values, remove,
-  ), suggest(), options.length > 0 && h(
-    'details', { open: options.some(([name]) => name !== 'lenient' && clause[name]) },
-    h('summary', null, 'Options'), row(options.map(([name, label, , text]) => explained(option(label, clause, name), text))),
-  ));
+  return h(
+    'div',
+    { class: 'clause', oninput },
+    row(
+      h('b', null, conjunction),
+      op === 'in_segment' ? 'the subject' : suggesting(attribute, () => known?.attributes() ?? []),
+      select('Operator', clause.negate ? `not ${op}` : op, NAMES, (chosen) => {
+        const next = chosen.replace('not ', '');
+        clause.negate = next !== chosen || undefined;
+        if (next === op) return;
+        setOperator(clause, next);
+        if (next === 'in_segment') clause.values = segments.length === 1 ? [segments[0]] : [];
+        redraw();
+      }),
+      op !== 'exists' && values,
+      remove,
+    ),
+    suggest(),
+    options.length > 0 &&
+      h(
+        'details',
+        { open: options.some(([name]) => name !== 'lenient' && clause[name]) },
+        h('summary', null, 'Options'),
+        row(options.map(([name, label, , text]) => explained(option(label, clause, name), text))),
+      ),
+  );
 };
 
 /** @type {(label: string, list: unknown[], at: number, redraw: () => void) => HTMLElement} */
-export const removeButton = (label, list, at, redraw) => iconButton('x', label, () => {
-  list.splice(at, 1);
-  redraw();
-});
+export const removeButton = (label, list, at, redraw) =>
+  iconButton('x', label, () => {
+    list.splice(at, 1);
+    redraw();
+  });
 
 /** @type {(label: string, object: Json, name: string, item: Json, redraw: () => void) => HTMLElement} */
-export const addButton = (label, object, name, item, redraw) => button(label, () => {
-  (object[name] ??= []).push(item);
-  redraw();
-});
+export const addButton = (label, object, name, item, redraw) =>
+  button(label, () => {
+    (object[name] ??= []).push(item);
+    redraw();
+  });
 
 /** The conditions in `owner.when`. @type {(owner: Json, segments: string[], redraw: () => void, suggestions?: Suggestions) => unknown} */
 export const conditionFields = (owner, segments, redraw, suggestions) => [
   owner.when?.length > 0
-    ? [...owner.when].map((clause, at) => clauseFields(clause, segments, redraw, removeButton('Remove condition', owner.when, at, redraw), at > 0 ? 'and' : 'If', suggestions))
+    ? [...owner.when].map((clause, at) =>
+        clauseFields(
+          clause,
+          segments,
+          redraw,
+          removeButton('Remove condition', owner.when, at, redraw),
+          at > 0 ? 'and' : 'If',
+          suggestions,
+        ),
+      )
     : hint('No conditions.'),
   addButton('Add condition', owner, 'when', { op: 'in', values: '' }, redraw),
 ];
 
 /** @type {(at: number, actions: unknown, ...content: unknown[]) => HTMLElement} */
-const ruleBox = (at, actions, ...content) => h(
-  'div', { class: 'rule', role: 'group', 'aria-label': `Rule ${at + 1}` },
-  h('div', { class: 'heading' }, h('h3', null, `Rule ${at + 1}`), actions), content,
-);
+const ruleBox = (at, actions, ...content) =>
+  h(
+    'div',
+    { class: 'rule', role: 'group', 'aria-label': `Rule ${at + 1}` },
+    h('div', { class: 'heading' }, h('h3', null, `Rule ${at + 1}`), actions),
+    content,
+  );
 
 /**
  * @typedef {object} RuleKind
@@ -197,7 +280,12 @@ const ruleBox = (at, actions, ...content) => h(
  */
 
 /** @type {(value: Json, segments: string[], redraw: () => void, kind: RuleKind) => HTMLElement} */
-export const rulesCard = (value, segments, redraw, { outcome, wording, actions, template, managed, suggestions, added = [] }) => {
+export const rulesCard = (
+  value,
+  segments,
+  redraw,
+  { outcome, wording, actions, template, managed, suggestions, added = [] },
+) => {
   /** @type {Json[]} */
   const rules = value.rules ?? [];
   /** @type {(at: number, step: number) => void} */
@@ -222,26 +310,43 @@ export const rulesCard = (value, segments, redraw, { outcome, wording, actions, 
       redraw();
     };
     const fields = folded(
-      [h('span', { class: 'for-editors' }, 'Edit'), h('span', { class: 'for-readers' }, 'Show')], openRules.has(rule),
+      [h('span', { class: 'for-editors' }, 'Edit'), h('span', { class: 'for-readers' }, 'Show')],
+      openRules.has(rule),
       conditionFields(rule, segments, redraw, suggestions),
       outcome(rule),
-      rule.position === 'auto' && at > 0 && hint('Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.'),
+      rule.position === 'auto' &&
+        at > 0 &&
+        hint(
+          'Unless you move it, a new rule is saved before any rollout, experiment or rule without conditions.',
+        ),
     );
-    fields.addEventListener('toggle', () => (fields.open ? openRules.add(rule) : openRules.delete(rule)));
+    fields.addEventListener('toggle', () =>
+      fields.open ? openRules.add(rule) : openRules.delete(rule),
+    );
     const box = ruleBox(
-      at, [
+      at,
+      [
         sentence,
         at > 0 && iconButton('arrow-up', 'Move up', () => move(at, -1)),
         at < rules.length - 1 && iconButton('arrow-down', 'Move down', () => move(at, 1)),
-        menu('Rule actions', () => [...actions?.(rule) ?? [], { icon: 'trash', label: 'Remove rule', run: remove, danger: true }]),
+        menu('Rule actions', () => [
+          ...(actions?.(rule) ?? []),
+          { icon: 'trash', label: 'Remove rule', run: remove, danger: true },
+        ]),
       ],
       fields,
     );
-    for (const type of ['input', 'change']) box.addEventListener(type, () => refill(sentence, ruleSentence(rule, wording)));
+    for (const type of ['input', 'change'])
+      box.addEventListener(type, () => refill(sentence, ruleSentence(rule, wording)));
     return box;
   };
-  const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map(
-    (view, at) => (view ? ruleBox(at, badge('read-only', 'warn'), view) : editable(rules[at], at)),
+  const boxes = [...rules.map((rule) => managed?.(rule)), ...added].map((view, at) =>
+    view ? ruleBox(at, badge('read-only', 'warn'), view) : editable(rules[at], at),
   );
-  return card('Rules', hint('The first rule whose conditions all match applies.'), boxes, button('Add rule', add));
+  return card(
+    'Rules',
+    hint('The first rule whose conditions all match applies.'),
+    boxes,
+    button('Add rule', add),
+  );
 };

@@ -9,7 +9,9 @@ export const isTemporal = ({ op }) => op === 'before' || op === 'after';
 /** The user's offset at that local time, which daylight saving can make differ from today's. @param {string} local */
 export function localOffset(local) {
   const minutes = -new Date(local).getTimezoneOffset() || 0;
-  const parts = [Math.abs(minutes) / 60, Math.abs(minutes) % 60].map((part) => String(Math.floor(part)).padStart(2, '0'));
+  const parts = [Math.abs(minutes) / 60, Math.abs(minutes) % 60].map((part) =>
+    String(Math.floor(part)).padStart(2, '0'),
+  );
   return (minutes < 0 ? '-' : '+') + parts.join(':');
 }
 

@@ -13,17 +13,33 @@ import { badge, heading, hint, linkTo, notice, pagedTable, refill, row } from '.
 /** @import { CleanupItem, CleanupList } from '../openapi.js' */
 /** @import { Item, Json, Page } from '../store.js' */
 
-const REASONS = [['', 'Any reason'], ['overdue', 'Overdue'], ['unused', 'Unused'], ['rolled_out', 'Rolled out']];
+const REASONS = [
+  ['', 'Any reason'],
+  ['overdue', 'Overdue'],
+  ['unused', 'Unused'],
+  ['rolled_out', 'Rolled out'],
+];
 
 /** The address may hold any other period that the node accepts. */
-const PERIODS = [['7d', '7 days'], ['', '30 days'], ['90d', '90 days']];
+const PERIODS = [
+  ['7d', '7 days'],
+  ['', '30 days'],
+  ['90d', '90 days'],
+];
 
 /** A flag's project, owner and removal date. @param {Json} flag */
 function ownership({ project, owner, remove_by: date }) {
   const isOverdue = date < new Date().toISOString().slice(0, 10);
   return [
-    project ?? hint('No project'), owner && hint(`Owner: ${owner}`),
-    date && h('p', { class: isOverdue ? 'warn' : 'about' }, isOverdue ? 'Overdue since ' : 'Remove by ', h('span', { class: 'date' }, date)),
+    project ?? hint('No project'),
+    owner && hint(`Owner: ${owner}`),
+    date &&
+      h(
+        'p',
+        { class: isOverdue ? 'warn' : 'about' },
+        isOverdue ? 'Overdue since ' : 'Remove by ',
+        h('span', { class: 'date' }, date),
+      ),
   ];
 }
 
@@ -33,7 +49,9 @@ function advice({ can_archive: canArchive, needed_by: users, usage, variant }, f
   if (users) return `Still needed by ${users.join(', ')}.`;
   if (usage === 'unknown') return 'It may still be in use.';
   if (usage === 'new') return 'It changed within the period, so it is too early to tell.';
-  return variant ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.` : 'Remove it from the code first.';
+  return variant
+    ? `Replace it in the code with the variant ${variantLabel(flag, variant)}.`
+    : 'Remove it from the code first.';
 }
 
 /** Each doubt once, with the environments that have it. @param {string[]} doubts Each is `environment: text`. */
@@ -47,7 +65,14 @@ function joinedDoubts(doubts) {
 
 /** @param {Page} page */
 export async function cleanupPage(page) {
-  const allowed = { project: null, owner: null, no: null, reason: REASONS, period: null, page: null };
+  const allowed = {
+    project: null,
+    owner: null,
+    no: null,
+    reason: REASONS,
+    period: null,
+    page: null,
+  };
   const filters = new Filters(page, 'cleanup', allowed);
   const flags = await page.store.list('flag');
   const definitions = () => [...flags.values()].map(({ value }) => value);
@@ -60,7 +85,9 @@ export async function cleanupPage(page) {
   async function load() {
     latest += 1;
     const mine = latest;
-    const found = await read(path('cleanup'), { period: filters.get('period') }, page.signal).catch((why) => why);
+    const found = await read(path('cleanup'), { period: filters.get('period') }, page.signal).catch(
+      (why) => why,
+    );
     if (mine === latest) {
       survey = found;
       redraw();
@@ -79,18 +106,34 @@ export async function cleanupPage(page) {
     const safe = new Set(found.items.filter((item) => item.can_archive).map(({ key }) => key));
     const refused = keys.filter((key) => !safe.has(key));
     if (refused.length === 0) return;
-    throw new Error(`Nothing was changed. No longer safe to archive: ${refused.join(', ')}. Clear the selection.`);
+    throw new Error(
+      `Nothing was changed. No longer safe to archive: ${refused.join(', ')}. Clear the selection.`,
+    );
   }
   const selection = await bulkSelection(page, flags, redraw, { actions: ['Archive'], check });
 
   /** @param {{item: CleanupItem, flag: Item}} entry */
   const cells = ({ item, flag }) => [
-    [selection.box(flag), linkTo(page, 'flags', flag.key),
-      item.created_at && hint('Created ', moment(item.created_at), ` by ${actorName(item.created_by ?? 'an unknown actor')}`)],
+    [
+      selection.box(flag),
+      linkTo(page, 'flags', flag.key),
+      item.created_at &&
+        hint(
+          'Created ',
+          moment(item.created_at),
+          ` by ${actorName(item.created_by ?? 'an unknown actor')}`,
+        ),
+    ],
     ownership(flag.value),
-    REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [badge(label, 'warn'), ' ']),
+    REASONS.filter(([reason]) => item.reasons.includes(reason)).map(([, label]) => [
+      badge(label, 'warn'),
+      ' ',
+    ]),
     [badge(item.usage), item.last_used_at && hint('Last used ', moment(item.last_used_at))],
-    [advice(item, flag.value), item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null],
+    [
+      advice(item, flag.value),
+      item.services?.length ? hint(`Change the code of: ${item.services.join(', ')}`) : null,
+    ],
   ];
   function draw() {
     const fault = filters.fault(definitions());
@@ -100,17 +143,22 @@ export async function cleanupPage(page) {
     const reason = filters.get('reason');
     const found = survey.items.flatMap((item) => {
       const flag = flags.get(item.key);
-      const isWanted = flag && filters.matchesLabels(flag.value) && (!reason || item.reasons.includes(reason));
+      const isWanted =
+        flag && filters.matchesLabels(flag.value) && (!reason || item.reasons.includes(reason));
       return isWanted && !flag.value.archived ? [{ item, flag }] : [];
     });
     const doubts = joinedDoubts(survey.unknown_because);
     return [
-      doubts.length > 0 && notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
+      doubts.length > 0 &&
+        notice(`Usage is unknown, so no flag counts as unused: ${doubts.join('; ')}.`),
       h(
-        'div', { class: 'heading' }, hint(counted(found.length, 'flag'), ' ', filters.clearLink()),
+        'div',
+        { class: 'heading' },
+        hint(counted(found.length, 'flag'), ' ', filters.clearLink()),
         selection.offer(found.filter(({ item }) => item.can_archive).map(({ flag }) => flag)),
       ),
-      found.length > 0 && pagedTable(['Flag', 'Ownership', 'Reason', 'Usage', 'Next step'], found, cells, filters),
+      found.length > 0 &&
+        pagedTable(['Flag', 'Ownership', 'Reason', 'Usage', 'Next step'], found, cells, filters),
     ];
   }
   function redraw() {
@@ -122,10 +170,18 @@ export async function cleanupPage(page) {
   return [
     heading('Cleanup', button('Refresh', reload)),
     hint('Flags that are overdue, unused or fully rolled out, judged across all environments.'),
-    h('div', { class: 'filters' }, row(
-      ['project', 'owner'].map((name) => filters.labelSelect(name, labelsIn(definitions(), name), redraw)),
-      filters.select('Listed as', 'reason', redraw), filters.select('Period', 'period', reload, PERIODS),
-    )),
-    list, selection.bar,
+    h(
+      'div',
+      { class: 'filters' },
+      row(
+        ['project', 'owner'].map((name) =>
+          filters.labelSelect(name, labelsIn(definitions(), name), redraw),
+        ),
+        filters.select('Listed as', 'reason', redraw),
+        filters.select('Period', 'period', reload, PERIODS),
+      ),
+    ),
+    list,
+    selection.bar,
   ];
 }

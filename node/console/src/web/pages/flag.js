@@ -12,11 +12,30 @@ import { isOpen, upcomingRow } from '../ui/agenda.js';
 import { actorName } from '../ui/authors.js';
 import { orderedEnvironments } from '../ui/columns.js';
 import { KEY, button, explained, field, form, option, select, submit } from '../ui/controls.js';
-import { activityList, describe, killSwitch, statusBadge, variantLabel } from '../ui/description.js';
+import {
+  activityList,
+  describe,
+  killSwitch,
+  statusBadge,
+  variantLabel,
+} from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
 import { policyDeletions } from '../ui/followers.js';
 import { icon } from '../ui/icons.js';
-import { badge, card, environmentBadge, folded, heading, hint, linkTo, live, notice, row, tabs, watch } from '../ui/layout.js';
+import {
+  badge,
+  card,
+  environmentBadge,
+  folded,
+  heading,
+  hint,
+  linkTo,
+  live,
+  notice,
+  row,
+  tabs,
+  watch,
+} from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
 import { proceed, review, reviewButton, reviewItem } from '../ui/review.js';
 import { lackNotice, lackedEditor, lackedRole } from '../ui/rights.js';
@@ -33,46 +52,86 @@ import { flagUsage } from './usage.js';
 /** @import { Watched } from '../ui/layout.js' */
 
 /** The addresses of former tabs still work. */
-const FORMER_TABS = new Map([['history', 'overview'], ['usage', 'overview'], ['test', 'explain']]);
+const FORMER_TABS = new Map([
+  ['history', 'overview'],
+  ['usage', 'overview'],
+  ['test', 'explain'],
+]);
 
 /** The first steps for a flag without targeting. @param {Page} page @param {string} key */
 function tasks(page, key) {
   /** @type {(symbol: string, name: string, href: string, text: string) => HTMLElement} */
-  const task = (symbol, name, href, text) => h('a', { href }, h('b', null, icon(symbol), name), h('span', { class: 'about' }, text));
-  return [h('h2', null, 'What do you want to do?'), h(
-    'div', { class: 'tasks' },
-    task('target', 'Target', page.link('flags', key, 'targeting'), 'Choose who gets it: named users, a group or a fixed percentage.'),
-    task('rocket', 'Roll out', page.link('flags', key, 'releases'), 'Raise the percentage in steps. A guard can roll it back.'),
-    task('flask-conical', 'Run a test', page.link('experiments', '+', key), 'Start an experiment that measures which variant does better.'),
-  )];
+  const task = (symbol, name, href, text) =>
+    h('a', { href }, h('b', null, icon(symbol), name), h('span', { class: 'about' }, text));
+  return [
+    h('h2', null, 'What do you want to do?'),
+    h(
+      'div',
+      { class: 'tasks' },
+      task(
+        'target',
+        'Target',
+        page.link('flags', key, 'targeting'),
+        'Choose who gets it: named users, a group or a fixed percentage.',
+      ),
+      task(
+        'rocket',
+        'Roll out',
+        page.link('flags', key, 'releases'),
+        'Raise the percentage in steps. A guard can roll it back.',
+      ),
+      task(
+        'flask-conical',
+        'Run a test',
+        page.link('experiments', '+', key),
+        'Start an experiment that measures which variant does better.',
+      ),
+    ),
+  ];
 }
 
 /** @param {Page} page @param {string} key */
 function duplication(page, key) {
   const duplicate = { flag: key, to: `${key}-copy` };
   const save = async () => {
-    const written = await review(page, `Duplicate ${key} as ${duplicate.to}?`, { duplicate }, { label: 'Duplicate' });
+    const written = await review(
+      page,
+      `Duplicate ${key} as ${duplicate.to}?`,
+      { duplicate },
+      { label: 'Duplicate' },
+    );
     proceed(page, written, page.link('flags', duplicate.to));
   };
   return [
     heading(`Duplicate ${key}`),
-    hint('The copy has the same variants, and the same targeting in every environment. It starts turned off, and its percentages pick subjects anew.'),
+    hint(
+      'The copy has the same variants, and the same targeting in every environment. It starts turned off, and its percentages pick subjects anew.',
+    ),
     form(save, row(field('New key', duplicate, 'to', KEY), submit('Review and save'))),
   ];
 }
 
 /** @param {Page} page @param {string[]} [keys] */
 function dependents(page, keys = []) {
-  return keys.length > 0 && [
-    h('h3', null, `Dependent flags in ${page.env}`),
-    h('p', { class: 'dependents' }, keys.map((other, at) => [at > 0 && ', ', linkTo(page, 'flags', other)])),
-  ];
+  return (
+    keys.length > 0 && [
+      h('h3', null, `Dependent flags in ${page.env}`),
+      h(
+        'p',
+        { class: 'dependents' },
+        keys.map((other, at) => [at > 0 && ', ', linkTo(page, 'flags', other)]),
+      ),
+    ]
+  );
 }
 
 /** Makes links of the web addresses in a text, such as that of a ticket. */
-const withLinks = (text = '') => text.split(/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)])/).map(
-  (part, at) => (at % 2 === 1 ? h('a', { href: part, target: '_blank', rel: 'noreferrer' }, part) : part),
-);
+const withLinks = (text = '') =>
+  text
+    .split(/(https?:\/\/[^\s<>"]*[^\s<>".,;:!?)])/)
+    .map((part, at) =>
+      at % 2 === 1 ? h('a', { href: part, target: '_blank', rel: 'noreferrer' }, part) : part,
+    );
 
 /** @type {(symbol: string, label: string, href: string) => HTMLElement} */
 const taskLink = (symbol, label, href) => h('a', { class: 'button', href }, icon(symbol), label);
@@ -85,42 +144,85 @@ function nextCard(page, key, agenda, isEditable) {
   const entries = agenda.entries().filter((entry) => isOpen(entry) && entry.key !== rollout?.key);
   const experiments = page.result?.activity.filter(({ experiment }) => experiment) ?? [];
   const isIdle = entries.length + experiments.length === 0;
-  return !(isIdle && isRolling) && card(
-    'What happens next', isIdle && hint('Nothing is scheduled.'), activityList(page.env, { activity: experiments }), entries.map((entry) => upcomingRow(page, entry)),
-    isEditable && !isRolling && experiments.length === 0
-      && row(taskLink('rocket', 'Roll out', page.link('flags', key, 'releases')), taskLink('flask-conical', 'Run a test', page.link('experiments', '+', key))),
+  return (
+    !(isIdle && isRolling) &&
+    card(
+      'What happens next',
+      isIdle && hint('Nothing is scheduled.'),
+      activityList(page.env, { activity: experiments }),
+      entries.map((entry) => upcomingRow(page, entry)),
+      isEditable &&
+        !isRolling &&
+        experiments.length === 0 &&
+        row(
+          taskLink('rocket', 'Roll out', page.link('flags', key, 'releases')),
+          taskLink('flask-conical', 'Run a test', page.link('experiments', '+', key)),
+        ),
+    )
   );
 }
 
 /** @param {Watched<FlagDescription>} page @param {string} key @param {() => FlagConfig} flag */
 async function overview(page, key, flag) {
   const [flags, policies, agenda, past] = await Promise.all([
-    page.store.list('flag'), page.store.list('policy', page.env),
-    flagAgenda(page, key, page.result?.created_at), changeList(page, { environment: page.env, flag: key, limit: 20 }),
+    page.store.list('flag'),
+    page.store.list('policy', page.env),
+    flagAgenda(page, key, page.result?.created_at),
+    changeList(page, { environment: page.env, flag: key, limit: 20 }),
   ]);
   const isEditable = () => mayEdit(page.env, flag().project) && !flag().archived;
   const isBlank = () => !policies.has(key) || page.result?.placeholder_version !== undefined;
   const targetingCard = () => {
     const policy = policies.get(key)?.value;
     return card(
-      `Who gets what in ${page.env}`, unsavedNotice(page.env, key), policy ? sentences(page, flag(), policy, flags, page.result) : hint('No targeting yet.'),
-      dependents(page, page.result?.dependents), isEditable() && !isBlank() && row(taskLink('target', 'Edit targeting', page.link('flags', key, 'targeting'))),
+      `Who gets what in ${page.env}`,
+      unsavedNotice(page.env, key),
+      policy ? sentences(page, flag(), policy, flags, page.result) : hint('No targeting yet.'),
+      dependents(page, page.result?.dependents),
+      isEditable() &&
+        !isBlank() &&
+        row(taskLink('target', 'Edit targeting', page.link('flags', key, 'targeting'))),
     );
   };
-  const drawNext = () => (agenda.page.error ? problem(agenda.page.error) : nextCard(page, key, agenda, isEditable() && !isBlank()));
+  const drawNext = () =>
+    agenda.page.error
+      ? problem(agenda.page.error)
+      : nextCard(page, key, agenda, isEditable() && !isBlank());
   return [
     live(page, () => isEditable() && isBlank() && tasks(page, key)),
-    h('div', { class: 'columns' }, live(page, targetingCard), h('div', { class: 'next' }, live(agenda.page, drawNext), await rolloutCard(page, agenda, key))),
-    live(page, () => facts(page, flag(), page.result)), flagUsage(page, key, flag, page.result?.created_at),
-    h('h2', null, 'History'), hint('With the segments and prerequisites that it uses. Open a change to see or undo it.'), h('div', { class: 'story' }, past),
+    h(
+      'div',
+      { class: 'columns' },
+      live(page, targetingCard),
+      h(
+        'div',
+        { class: 'next' },
+        live(agenda.page, drawNext),
+        await rolloutCard(page, agenda, key),
+      ),
+    ),
+    live(page, () => facts(page, flag(), page.result)),
+    flagUsage(page, key, flag, page.result?.created_at),
+    h('h2', null, 'History'),
+    hint('With the segments and prerequisites that it uses. Open a change to see or undo it.'),
+    h('div', { class: 'story' }, past),
   ];
 }
 
 /** Whether another environment differs, and in which objects. @param {string} env @param {FlagDescription['differences']} differences */
 function differenceNote(env, differences) {
-  const names = differences.filter(({ lines }) => lines.some((line) => line[0] !== ' '))
-    .map(({ object }) => (object.kind === 'policy' ? 'its targeting' : `the ${object.kind} ${object.key}`));
-  return names.length > 0 ? h('p', { class: 'warn' }, `Differs from ${env} in ${new Intl.ListFormat('en').format(names)}.`) : hint(`Same as ${env}.`);
+  const names = differences
+    .filter(({ lines }) => lines.some((line) => line[0] !== ' '))
+    .map(({ object }) =>
+      object.kind === 'policy' ? 'its targeting' : `the ${object.kind} ${object.key}`,
+    );
+  return names.length > 0
+    ? h(
+        'p',
+        { class: 'warn' },
+        `Differs from ${env} in ${new Intl.ListFormat('en').format(names)}.`,
+      )
+    : hint(`Same as ${env}.`);
 }
 
 /** @param {Page} page @param {string} key @param {string} [project] */
@@ -129,42 +231,88 @@ async function comparison(page, key, project) {
   /** @param {string} to */
   async function load(to) {
     const [[own], [compared], policies] = await Promise.all([
-      describe(page, to, [key], { detailed: true }), to === page.env ? [] : describe(page, page.env, [key], { compare_with: to }), page.store.list('policy', to),
+      describe(page, to, [key], { detailed: true }),
+      to === page.env ? [] : describe(page, page.env, [key], { compare_with: to }),
+      page.store.list('policy', to),
     ]);
     return { to, own, compared, policy: policies.get(key)?.value };
   }
-  const states = await watch(page, () => Promise.all([...new Set([page.env, ...orderedEnvironments(page)])].map(load)));
+  const states = await watch(page, () =>
+    Promise.all([...new Set([page.env, ...orderedEnvironments(page)])].map(load)),
+  );
   /** @type {Omit<PromoteEdit, 'to'>} */
   const edit = { flag: key, from: page.env };
   /** @param {Awaited<ReturnType<typeof load>>} state */
   const column = ({ to, own, compared, policy }) => {
     const flag = flags.get(key)?.value;
-    return flag && own && h(
-      'section', { class: 'card', 'aria-label': to }, h('div', { class: 'heading' }, h('h2', null, to), statusBadge(own)),
-      compared && differenceNote(page.env, compared.differences),
-      policy ? sentences({ ...page, env: to }, flag, policy, flags, own) : hint('All subjects get the default in the code.'), activityList(to, own),
-      compared && compared.enabled !== null
-        && row(lackNotice(lackedEditor(to, project), 'Promoting') || reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } }))),
+    return (
+      flag &&
+      own &&
+      h(
+        'section',
+        { class: 'card', 'aria-label': to },
+        h('div', { class: 'heading' }, h('h2', null, to), statusBadge(own)),
+        compared && differenceNote(page.env, compared.differences),
+        policy
+          ? sentences({ ...page, env: to }, flag, policy, flags, own)
+          : hint('All subjects get the default in the code.'),
+        activityList(to, own),
+        compared &&
+          compared.enabled !== null &&
+          row(
+            lackNotice(lackedEditor(to, project), 'Promoting') ||
+              reviewButton(page, `Promote to ${to}`, () => ({ promote: { ...edit, to } })),
+          ),
+      )
     );
   };
-  const segments = [['', 'Overwrite unless other flags use them'], ['keep', 'Keep'], ['overwrite', 'Overwrite']];
+  const segments = [
+    ['', 'Overwrite unless other flags use them'],
+    ['keep', 'Keep'],
+    ['overwrite', 'Overwrite'],
+  ];
   return [
     unsavedNotice(page.env, key),
-    hint(`Promotion copies the targeting of ${page.env} and the segments that it needs, and its review shows each difference. To copy one rule, use its menu under Targeting.`),
-    live(states, () => (states.error ? problem(states.error) : h('div', { class: 'columns' }, states.result?.map(column)))),
-    [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) && folded('Promotion options', false, row(
-      select('Segments that differ', '', segments, (word) => { edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined); }),
-      explained(option('Leave the flag on or off as it is', edit, 'keep_state'), 'Copies the rules, but not the position of the switch.'),
-    )),
+    hint(
+      `Promotion copies the targeting of ${page.env} and the segments that it needs, and its review shows each difference. To copy one rule, use its menu under Targeting.`,
+    ),
+    live(states, () =>
+      states.error
+        ? problem(states.error)
+        : h('div', { class: 'columns' }, states.result?.map(column)),
+    ),
+    [...page.environments.keys()].some((to) => to !== page.env && mayEdit(to, project)) &&
+      folded(
+        'Promotion options',
+        false,
+        row(
+          select('Segments that differ', '', segments, (word) => {
+            edit.segments = /** @type {PromoteEdit['segments']} */ (word || undefined);
+          }),
+          explained(
+            option('Leave the flag on or off as it is', edit, 'keep_state'),
+            'Copies the rules, but not the position of the switch.',
+          ),
+        ),
+      ),
   ];
 }
 
 /** @param {Page} page @param {string} key @param {FlagConfig} flag */
 async function delivery(page, key, flag) {
   const element = h('div');
-  const load = () => ask(path('environments', page.env, 'status', key)).then((status) => fill(
-    element, receipts(status), status.exposures?.map((one) => hint(`${variantLabel(flag, one.variant)}: ${counted(one.count, 'exposure')}`)),
-  ), (why) => fill(element, hint(why.message)));
+  const load = () =>
+    ask(path('environments', page.env, 'status', key)).then(
+      (status) =>
+        fill(
+          element,
+          receipts(status),
+          status.exposures?.map((one) =>
+            hint(`${variantLabel(flag, one.variant)}: ${counted(one.count, 'exposure')}`),
+          ),
+        ),
+      (why) => fill(element, hint(why.message)),
+    );
   await load();
   page.onChange(load);
   return [card('Latest change', element, button('Refresh', load)), await flagSnippet(page, key)];
@@ -184,73 +332,162 @@ const idleText = (env, off, { state, default: first, placeholder_version: placeh
 const facts = (page, { project, owner, tags = [], remove_by: removeBy }, description) => {
   const { created_at: at, created_by: by } = description ?? {};
   /** @type {(name: string, value?: string) => unknown} */
-  const filterLink = (name, value) => (value ? h('a', { href: `${page.link('flags')}?${new URLSearchParams({ [name]: value })}` }, value) : 'None');
+  const filterLink = (name, value) =>
+    value
+      ? h('a', { href: `${page.link('flags')}?${new URLSearchParams({ [name]: value })}` }, value)
+      : 'None';
   const isOverdue = removeBy && removeBy < new Date().toISOString().slice(0, 10);
   const rows = {
     Project: filterLink('project', project),
     Owner: filterLink('owner', owner),
-    ...tags.length > 0 && { Tags: tags.map((tag, at) => [at > 0 && ', ', filterLink('tag', tag)]) },
-    ...description?.directories && { 'Files in': description.directories.join(', ') },
+    ...(tags.length > 0 && {
+      Tags: tags.map((tag, at) => [at > 0 && ', ', filterLink('tag', tag)]),
+    }),
+    ...(description?.directories && { 'Files in': description.directories.join(', ') }),
     Created: at ? [moment(at), by && h('span', { title: by }, ` by ${actorName(by)}`)] : 'Unknown',
     'Remove by': [removeBy ?? 'No date', ' ', isOverdue && badge('overdue', 'no')],
   };
-  const pairs = Object.entries(rows).map(([name, value]) => h('div', null, h('dt', null, name), h('dd', null, value)));
+  const pairs = Object.entries(rows).map(([name, value]) =>
+    h('div', null, h('dt', null, name), h('dd', null, value)),
+  );
   return h('div', { class: 'card facts' }, h('dl', null, pairs));
 };
 
 /** @param {Page} page @param {string} key @param {string} [tab] */
 export async function flagPage(page, key, tab) {
   if (key === '+') return [heading('Create flag'), await definition(page, key)];
-  const [flags, policies] = await Promise.all([page.store.list('flag'), page.store.list('policy', page.env)]);
+  const [flags, policies] = await Promise.all([
+    page.store.list('flag'),
+    page.store.list('policy', page.env),
+  ]);
   const flag = flags.get(key);
-  if (!flag) return [heading(key), hint('This flag does not exist. ', h('a', { href: `${page.link('history')}?${new URLSearchParams({ key })}` }, 'Search the history'), ' to undo a deletion.')];
+  if (!flag)
+    return [
+      heading(key),
+      hint(
+        'This flag does not exist. ',
+        h(
+          'a',
+          { href: `${page.link('history')}?${new URLSearchParams({ key })}` },
+          'Search the history',
+        ),
+        ' to undo a deletion.',
+      ),
+    ];
   if (tab === 'duplicate') return duplication(page, key);
   const now = () => flags.get(key) ?? flag;
   const object = /** @type {const} */ ({ kind: 'flag', key });
   const [described, lacked] = await Promise.all([
-    watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]), lackedRole(page, object),
+    watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]),
+    lackedRole(page, object),
   ]);
-  const deletion = async () => ({ drafts: [...await policyDeletions(page, key), { object, base: now().value }] });
-  const actions = !lacked && menu('More actions', () => [
-    { icon: 'pencil', label: 'Edit details', run: () => location.assign(page.link('flags', key, 'variants')) },
-    { icon: 'copy', label: 'Duplicate', run: () => location.assign(page.link('flags', key, 'duplicate')) },
-    archiveItem(page, now()),
-    reviewItem(page, 'Delete flag', deletion, page.link('flags')),
-  ]);
-  const headline = live(described, () => !described.error && described.result && statusBadge(described.result));
+  const deletion = async () => ({
+    drafts: [...(await policyDeletions(page, key)), { object, base: now().value }],
+  });
+  const actions =
+    !lacked &&
+    menu('More actions', () => [
+      {
+        icon: 'pencil',
+        label: 'Edit details',
+        run: () => location.assign(page.link('flags', key, 'variants')),
+      },
+      {
+        icon: 'copy',
+        label: 'Duplicate',
+        run: () => location.assign(page.link('flags', key, 'duplicate')),
+      },
+      archiveItem(page, now()),
+      reviewItem(page, 'Delete flag', deletion, page.link('flags')),
+    ]);
+  const headline = live(
+    described,
+    () => !described.error && described.result && statusBadge(described.result),
+  );
   const header = [
-    heading(key, headline, live(page, () => h('span', { class: 'switch-in' }, flagSwitch(page, page.env, now(), policies), environmentBadge(page, page.env))), actions),
-    live(page, () => hint(badge(now().value.type), now().value.server_only && badge('server-only', 'warn'), withLinks(now().value.description))),
+    heading(
+      key,
+      headline,
+      live(page, () =>
+        h(
+          'span',
+          { class: 'switch-in' },
+          flagSwitch(page, page.env, now(), policies),
+          environmentBadge(page, page.env),
+        ),
+      ),
+      actions,
+    ),
+    live(page, () =>
+      hint(
+        badge(now().value.type),
+        now().value.server_only && badge('server-only', 'warn'),
+        withLinks(now().value.description),
+      ),
+    ),
   ];
   // The other tabs name the missing role beside their own controls.
   const hasOwnNotice = ['targeting', 'variants', 'releases'].includes(tab ?? '');
   const rights = () => {
     const { project } = now().value;
-    if (mayDisable(page.env, project) && !mayEdit(page.env, project)) return hint('As on-call, you can turn this flag off.');
+    if (mayDisable(page.env, project) && !mayEdit(page.env, project))
+      return hint('As on-call, you can turn this flag off.');
     return !hasOwnNotice && lackNotice(lackedEditor(page.env, project));
   };
   // The overview says what happens next.
-  const isNews = (/** @type {{obstacle?: string}} */ one) => (tab && tab !== 'overview') || one.obstacle;
+  const isNews = (/** @type {{obstacle?: string}} */ one) =>
+    (tab && tab !== 'overview') || one.obstacle;
   const status = live(described, () => {
     const { result, error } = described;
-    const idle = result && idleText(page.env, variantLabel(now().value, policies.get(key)?.value.off_variant ?? now().value.off_variant), result);
-    const text = error ? `Cannot update the state, rollouts, experiments and pending changes of this flag: ${error.message}` : idle;
-    const restore = now().value.archived && !lacked && form(archiveItem(page, now()).run, h('button', null, 'Restore'));
+    const idle =
+      result &&
+      idleText(
+        page.env,
+        variantLabel(now().value, policies.get(key)?.value.off_variant ?? now().value.off_variant),
+        result,
+      );
+    const text = error
+      ? `Cannot update the state, rollouts, experiments and pending changes of this flag: ${error.message}`
+      : idle;
+    const restore =
+      now().value.archived &&
+      !lacked &&
+      form(archiveItem(page, now()).run, h('button', null, 'Restore'));
     return h(
-      'div', { class: 'notice flag-state' }, result && killSwitch(result), text && h('p', null, text), restore,
+      'div',
+      { class: 'notice flag-state' },
+      result && killSwitch(result),
+      text && h('p', null, text),
+      restore,
       result && activityList(page.env, { activity: result.activity.filter(isNews) }),
     );
   });
-  return [header, live(described, rights), status, await tabs(page, ['flags', key], {
-    Overview: () => overview(described, key, () => now().value),
-    Targeting: () => targeting(described, flag),
-    Variants: async () => {
-      const own = policies.get(key)?.value.off_variant;
-      return [own && notice(`When turned off, ${page.env} serves ${variantLabel(now().value, own)}, whatever you choose here: its policy has its own off variant.`), await definition(page, key)];
-    },
-    Releases: () => flagReleases(page, flag, described.result),
-    Explain: () => [unsavedNotice(page.env, key), tester(page, key)],
-    Compare: () => comparison(page, key, flag.value.project),
-    Delivery: () => delivery(page, key, now().value),
-  }, FORMER_TABS.get(tab ?? '') ?? tab)];
+  return [
+    header,
+    live(described, rights),
+    status,
+    await tabs(
+      page,
+      ['flags', key],
+      {
+        Overview: () => overview(described, key, () => now().value),
+        Targeting: () => targeting(described, flag),
+        Variants: async () => {
+          const own = policies.get(key)?.value.off_variant;
+          return [
+            own &&
+              notice(
+                `When turned off, ${page.env} serves ${variantLabel(now().value, own)}, whatever you choose here: its policy has its own off variant.`,
+              ),
+            await definition(page, key),
+          ];
+        },
+        Releases: () => flagReleases(page, flag, described.result),
+        Explain: () => [unsavedNotice(page.env, key), tester(page, key)],
+        Compare: () => comparison(page, key, flag.value.project),
+        Delivery: () => delivery(page, key, now().value),
+      },
+      FORMER_TABS.get(tab ?? '') ?? tab,
+    ),
+  ];
 }

@@ -18,12 +18,30 @@ import { reviewButton } from '../ui/review.js';
 /** The node's diff of one change. That of a large value is fetched on request. @param {Json} line @param {Map<string, Item>} flags */
 function diffOf({ kind, key, environment, version, ...line }, flags) {
   const place = h('div', { class: 'difference', tabindex: 0 });
-  const show = (/** @type {Json} */ { before, after, lines = [] }) => fill(
-    place, before === undefined && hint('The previous value is no longer retained.'),
-    lines.length > 0 ? differenceBody({ object: { kind, key, environment }, lines, before, after }, flags) : hint('No difference.'),
-  );
-  const load = async () => show((await read(path('audit'), { kind, key, environment, before: Number(version) + 1, limit: 1, diff: 'lines' })).items[0]);
-  return line.values_omitted ? fill(place, form(load, h('button', null, 'Show the change'))) : show(line);
+  const show = (/** @type {Json} */ { before, after, lines = [] }) =>
+    fill(
+      place,
+      before === undefined && hint('The previous value is no longer retained.'),
+      lines.length > 0
+        ? differenceBody({ object: { kind, key, environment }, lines, before, after }, flags)
+        : hint('No difference.'),
+    );
+  const load = async () =>
+    show(
+      (
+        await read(path('audit'), {
+          kind,
+          key,
+          environment,
+          before: Number(version) + 1,
+          limit: 1,
+          diff: 'lines',
+        })
+      ).items[0],
+    );
+  return line.values_omitted
+    ? fill(place, form(load, h('button', null, 'Show the change')))
+    : show(line);
 }
 
 /** @param {Json} line @param {Json} scope The flag and environment that the page already names. */
@@ -31,36 +49,57 @@ function sentence({ kind, environment, key, op, title, short_title, after }, sco
   if (kind === 'pending' && title) return pendingTitle({ title, short_title }, after, scope);
   if (key === scope.flag) {
     if (kind === 'kill-switch') return op === 'delete' ? 'Lifted the kill switch' : 'Turned off';
-    if (kind === 'policy') return title && op !== 'delete' ? capitalized(title) : `${capitalized(op)}d the targeting`;
-    if (kind === 'flag') return [`${capitalized(op)}d the flag`, title && op === 'change' && `: ${title}`];
+    if (kind === 'policy')
+      return title && op !== 'delete' ? capitalized(title) : `${capitalized(op)}d the targeting`;
+    if (kind === 'flag')
+      return [`${capitalized(op)}d the flag`, title && op === 'change' && `: ${title}`];
   }
-  const name = [h('b', null, key), environment && environment !== scope.environment && ` in ${environment}`];
-  if (kind === 'kill-switch') return [op === 'delete' ? 'Lifted the kill switch of ' : 'Turned off ', name];
+  const name = [
+    h('b', null, key),
+    environment && environment !== scope.environment && ` in ${environment}`,
+  ];
+  if (kind === 'kill-switch')
+    return [op === 'delete' ? 'Lifted the kill switch of ' : 'Turned off ', name];
   if (title && op !== 'delete' && kind === 'policy') return [name, `: ${title}`];
-  return [`${capitalized(op)}d ${kindLabel({ kind, key })} `, name, title && op === 'change' && `: ${title}`];
+  return [
+    `${capitalized(op)}d ${kindLabel({ kind, key })} `,
+    name,
+    title && op === 'change' && `: ${title}`,
+  ];
 }
 
 /** Whether a line is more than the record of a pending change, an experiment or a credential. @param {Json} line */
-export const affectsFlags = ({ kind }) => !['pending', 'experiment', 'token', 'webhook', 'autopilot'].includes(kind);
+export const affectsFlags = ({ kind }) =>
+  !['pending', 'experiment', 'token', 'webhook', 'autopilot'].includes(kind);
 
 /** @type {(kind: string, op: string) => boolean} */
-const isOwnChange = (kind, op) => kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind));
+const isOwnChange = (kind, op) =>
+  kind !== 'kill-switch' && (op === 'create' || !['pending', 'experiment'].includes(kind));
 
 /** The change that names a change set. Pending changes, experiments and kill switches mostly follow from another. @param {Json[]} lines */
-const headline = (lines) => lines.find(({ kind, op }) => kind === 'environment' && op !== 'change')
-  ?? lines.find(({ kind, op }) => kind === 'flag' && op === 'delete')
+const headline = (lines) =>
+  lines.find(({ kind, op }) => kind === 'environment' && op !== 'change') ??
+  lines.find(({ kind, op }) => kind === 'flag' && op === 'delete') ??
   // The experiment that a guard creates follows from its rollout.
-  ?? lines.find(({ kind, op }) => (op === 'create' && kind === 'experiment' ? lines.every((one) => one.kind !== 'pending') : isOwnChange(kind, op)))
-  ?? lines.find(({ kind }) => kind === 'kill-switch')
-  ?? lines.find(({ kind, event }) => kind === 'pending' && !['suspended', 'lapsed'].includes(event))
-  ?? lines[0];
+  lines.find(({ kind, op }) =>
+    op === 'create' && kind === 'experiment'
+      ? lines.every((one) => one.kind !== 'pending')
+      : isOwnChange(kind, op),
+  ) ??
+  lines.find(({ kind }) => kind === 'kill-switch') ??
+  lines.find(({ kind, event }) => kind === 'pending' && !['suspended', 'lapsed'].includes(event)) ??
+  lines[0];
 
 /** @param {Page} page @param {Json} line */
 async function mayUndo(page, { kind, environment = '*', key, before, after }) {
   if (mayEdit(environment)) return true;
   if (!['flag', 'policy', 'segment'].includes(kind)) return false;
-  const owners = await (kind === 'segment' ? page.store.list(kind, environment) : page.store.list('flag'));
-  const values = [owners.get(key)?.value, ...kind === 'policy' ? [] : [before, after]].filter(Boolean);
+  const owners = await (kind === 'segment'
+    ? page.store.list(kind, environment)
+    : page.store.list('flag'));
+  const values = [owners.get(key)?.value, ...(kind === 'policy' ? [] : [before, after])].filter(
+    Boolean,
+  );
   return values.length > 0 && values.every(({ project }) => mayEdit(environment, project));
 }
 
@@ -69,20 +108,30 @@ const changeSetOf = (line) => `${line.version} ${line.request_id} ${line.updated
 
 /** All lines of the change set, including those that a search left out. @param {Json} line @returns {Promise<Json[]>} */
 const wholeSet = async (line) => {
-  const { items } = await read(path('audit'), { before: Number(line.version) + 1, limit: 1, values: 'small' });
+  const { items } = await read(path('audit'), {
+    before: Number(line.version) + 1,
+    limit: 1,
+    values: 'small',
+  });
   return items.filter((other) => changeSetOf(other) === changeSetOf(line));
 };
 
 /** Whether a change deleted a flag, or renamed or removed one of its variants. @param {Json} line */
-const takesVariants = ({ kind, op, before, after }) => kind === 'flag'
-  && (op === 'delete' || (before && after && Object.keys(before.variants).some((name) => !Object.hasOwn(after.variants, name))));
+const takesVariants = ({ kind, op, before, after }) =>
+  kind === 'flag' &&
+  (op === 'delete' ||
+    (before &&
+      after &&
+      Object.keys(before.variants).some((name) => !Object.hasOwn(after.variants, name))));
 
 /** The opened entry. @param {Page} page @param {Json[]} lines Those that are shown. @param {Json[]} all */
 async function entryBody(page, lines, all) {
   const [{ version, updated_by: by, reason }] = lines;
-  const isUndoable = (/** @type {Json} */ { kind }) => !['token', 'experiment', 'pending', 'kill-switch'].includes(kind);
+  const isUndoable = (/** @type {Json} */ { kind }) =>
+    !['token', 'experiment', 'pending', 'kill-switch'].includes(kind);
   // If the rights cannot be read, the node still checks them.
-  const judge = (/** @type {Json[]} */ some) => Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
+  const judge = (/** @type {Json[]} */ some) =>
+    Promise.all(some.map((line) => isUndoable(line) && mayUndo(page, line).catch(() => true)));
   const [allowed, allowedOfAll] = await Promise.all([judge(lines), judge(all.filter(isUndoable))]);
   const flags = await page.store.list('flag');
   const reducedFlags = new Set(all.filter(takesVariants).map(({ key }) => key));
@@ -93,38 +142,82 @@ async function entryBody(page, lines, all) {
     const scope = kind === 'policy' && reducedFlags.has(key) ? undefined : environment;
     return [
       [h('b', null, objectTitle({ kind, key, environment })), diffOf(line, flags)],
-      isAllowed && reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
+      isAllowed &&
+        reviewButton(page, 'Undo', () => ({ undo: { version, key, environment: scope } })),
     ];
   };
   return [
     hint(`Version ${version} by ${by}`, reason && h('q', null, reason)),
-    all.length > lines.length && hint(`This change also wrote ${counted(all.length - lines.length, 'other object')}.`),
-    reducedFlags.size > 0 && all.some(({ kind }) => kind === 'policy') && hint(
-      'A policy needs the variants that it names, so its Undo also reverts its flag and that flag\'s other policies. If another flag requires this one, use Undo all.',
+    all.length > lines.length &&
+      hint(`This change also wrote ${counted(all.length - lines.length, 'other object')}.`),
+    reducedFlags.size > 0 &&
+      all.some(({ kind }) => kind === 'policy') &&
+      hint(
+        "A policy needs the variants that it names, so its Undo also reverts its flag and that flag's other policies. If another flag requires this one, use Undo all.",
+      ),
+    allowedOfAll.length > 1 &&
+      allowedOfAll.every(Boolean) &&
+      reviewButton(page, 'Undo all', () => ({ undo: { version } })),
+    pagedTable(
+      ['Change', 'Action'],
+      lines.map((line, at) => ({ line, isAllowed: allowed[at] })),
+      cells,
     ),
-    allowedOfAll.length > 1 && allowedOfAll.every(Boolean) && reviewButton(page, 'Undo all', () => ({ undo: { version } })),
-    pagedTable(['Change', 'Action'], lines.map((line, at) => ({ line, isAllowed: allowed[at] })), cells),
   ];
 }
 
 /** @param {Page} page @param {Json[]} lines @param {boolean} isWhole Whether they are all of their change set. @param {Json} scope */
 function entry(page, lines, isWhole, scope) {
-  const [{ updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride }] = lines;
+  const [
+    { updated_at: at, updated_by: by, reason, approved_by: approver, is_override: isOverride },
+  ] = lines;
   // A hold has a line beside that of its policy, and so has the rollout that takes a step.
-  const more = new Set(lines.filter((line) => line === headline(lines) || affectsFlags(line)).map(({ kind, environment, key }) => [kind === 'kill-switch' ? 'policy' : kind, environment, key].join())).size - 1;
-  const details = h('details', null, h('summary', null, clock(at), h(
-    'span', null, sentence(headline(lines), scope), more > 0 && ` (and ${counted(more, 'other object')})`,
-    h('span', { class: 'about' }, `By ${actorName(by)} `,
-      approver && badge(`${isOverride ? 'override' : 'approved'} by ${actorName(approver)}`, isOverride ? 'warn' : 'yes'), quotedReason(reason)),
-  )));
-  details.addEventListener('toggle', async () => {
-    const body = details.appendChild(h('div'));
-    try {
-      fill(body, await entryBody(page, lines, isWhole ? lines : await wholeSet(lines[0])));
-    } catch (why) {
-      fill(body, problem(why));
-    }
-  }, { once: true });
+  const more =
+    new Set(
+      lines
+        .filter((line) => line === headline(lines) || affectsFlags(line))
+        .map(({ kind, environment, key }) =>
+          [kind === 'kill-switch' ? 'policy' : kind, environment, key].join(),
+        ),
+    ).size - 1;
+  const details = h(
+    'details',
+    null,
+    h(
+      'summary',
+      null,
+      clock(at),
+      h(
+        'span',
+        null,
+        sentence(headline(lines), scope),
+        more > 0 && ` (and ${counted(more, 'other object')})`,
+        h(
+          'span',
+          { class: 'about' },
+          `By ${actorName(by)} `,
+          approver &&
+            badge(
+              `${isOverride ? 'override' : 'approved'} by ${actorName(approver)}`,
+              isOverride ? 'warn' : 'yes',
+            ),
+          quotedReason(reason),
+        ),
+      ),
+    ),
+  );
+  details.addEventListener(
+    'toggle',
+    async () => {
+      const body = details.appendChild(h('div'));
+      try {
+        fill(body, await entryBody(page, lines, isWhole ? lines : await wholeSet(lines[0])));
+      } catch (why) {
+        fill(body, problem(why));
+      }
+    },
+    { once: true },
+  );
   return details;
 }
 
@@ -159,18 +252,36 @@ function changes(page, query, fits, isSearch) {
     const wanted = query();
     isPaged = Boolean(before);
     try {
-      const { items, next } = await read(path('audit'), { limit: 50, ...wanted, before, values: 'small', diff: 'lines' }, page.signal);
+      const { items, next } = await read(
+        path('audit'),
+        { limit: 50, ...wanted, before, values: 'small', diff: 'lines' },
+        page.signal,
+      );
       if (mine !== latest) return;
       if (!before) newer.hidden = !(unlessReading && list.querySelector('[open]'));
       if (!before && !newer.hidden) return;
       const lines = [...items].filter(fits);
       const sets = Map.groupBy(lines, changeSetOf);
-      const areWhole = !wanted.key && !wanted.search && !wanted.environment && lines.length === items.length;
+      const areWhole =
+        !wanted.key && !wanted.search && !wanted.environment && lines.length === items.length;
       matches = (before ? matches : 0) + sets.size;
-      refill(list, [before && [...list.children], [...sets.values()].map((set) => entry(page, set, areWhole, wanted))]);
-      refill(footer, wanted.from && !next && !isSearch() ? matches === 0 && hint('Nothing has changed since then.') : ending(isSearch(), matches, next, () => load(next)));
+      refill(list, [
+        before && [...list.children],
+        [...sets.values()].map((set) => entry(page, set, areWhole, wanted)),
+      ]);
+      refill(
+        footer,
+        wanted.from && !next && !isSearch()
+          ? matches === 0 && hint('Nothing has changed since then.')
+          : ending(isSearch(), matches, next, () => load(next)),
+      );
     } catch (why) {
-      if (mine === latest) fill(footer, problem(why), button('Retry', () => load(before)));
+      if (mine === latest)
+        fill(
+          footer,
+          problem(why),
+          button('Retry', () => load(before)),
+        );
     }
   }
   page.onChange(() => {
@@ -187,7 +298,12 @@ function changes(page, query, fits, isSearch) {
 
 /** @param {Page} page @param {Json} query @param {(line: Json) => boolean} [fits] */
 export async function changeList(page, query, fits = () => true) {
-  const { elements, restart } = changes(page, () => query, fits, () => false);
+  const { elements, restart } = changes(
+    page,
+    () => query,
+    fits,
+    () => false,
+  );
   await restart();
   return elements;
 }
@@ -195,25 +311,59 @@ export async function changeList(page, query, fits = () => true) {
 /** @param {Page} page */
 export async function historyPage(page) {
   const names = ['search', 'actor', 'key', 'environment', 'from', 'to'];
-  const filters = new Filters(page, 'history', Object.fromEntries(names.map((name) => [name, null])));
+  const filters = new Filters(
+    page,
+    'history',
+    Object.fromEntries(names.map((name) => [name, null])),
+  );
   const fault = filters.fault();
   if (fault) return [heading('History'), fault];
   const query = () => Object.fromEntries(names.map((name) => [name, filters.get(name)]));
   const typed = query();
-  const { elements, restart } = changes(page, query, () => true, () => names.some((name) => filters.get(name)));
+  const { elements, restart } = changes(
+    page,
+    query,
+    () => true,
+    () => names.some((name) => filters.get(name)),
+  );
   const clear = h('p', null, filters.clearLink());
   const search = () => {
-    if (new Date(typed.from) >= new Date(typed.to)) throw new Error('"From" must be earlier than "Before".');
+    if (new Date(typed.from) >= new Date(typed.to))
+      throw new Error('"From" must be earlier than "Before".');
     filters.set(Object.fromEntries(names.map((name) => [name, typed[name]?.trim() ?? ''])));
     fill(clear, filters.clearLink());
     restart();
   };
   await restart();
-  return [heading('History'), form(search, h('div', { class: 'filters' }, row(
-    field('Text', typed, 'search', { type: 'search', placeholder: 'In key, actor or reason' }),
-    field('Actor', typed, 'actor', { placeholder: 'Exact name' }),
-    field('Key', typed, 'key', { placeholder: 'Exact key' }),
-    select('Limit to', typed.environment, [['', 'All environments'], ...page.environments.keys()], (env) => { typed.environment = env; }),
-    timeField('From', typed, 'from'), timeField('Before', typed, 'to'), submit('Search'),
-  ))), clear, elements];
+  return [
+    heading('History'),
+    form(
+      search,
+      h(
+        'div',
+        { class: 'filters' },
+        row(
+          field('Text', typed, 'search', {
+            type: 'search',
+            placeholder: 'In key, actor or reason',
+          }),
+          field('Actor', typed, 'actor', { placeholder: 'Exact name' }),
+          field('Key', typed, 'key', { placeholder: 'Exact key' }),
+          select(
+            'Limit to',
+            typed.environment,
+            [['', 'All environments'], ...page.environments.keys()],
+            (env) => {
+              typed.environment = env;
+            },
+          ),
+          timeField('From', typed, 'from'),
+          timeField('Before', typed, 'to'),
+          submit('Search'),
+        ),
+      ),
+    ),
+    clear,
+    elements,
+  ];
 }

@@ -5,7 +5,16 @@ import * as api from '../api.js';
 import { change } from '../change.js';
 import { fill, h, moment } from '../dom.js';
 import { hasProvider, startSignIn } from '../session.js';
-import { button, choices, copyable, field, form, numberField, select, submit } from '../ui/controls.js';
+import {
+  button,
+  choices,
+  copyable,
+  field,
+  form,
+  numberField,
+  select,
+  submit,
+} from '../ui/controls.js';
 import { hasDrafts, keptForm } from '../ui/draft.js';
 import { card, heading, hint, notice, objectTable, row } from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
@@ -29,8 +38,13 @@ import { reviewItem } from '../ui/review.js';
  */
 
 const ROLES = [
-  ['viewer', 'Viewer: read'], ['editor', 'Editor: change flags'], ['approver', 'Approver: edit and approve'], ['on-call', 'On-call: turn flags off'],
-  ['admin', 'Admin: everything'], ['server', 'Server: stream rules'], ['browser', 'Browser: values only'],
+  ['viewer', 'Viewer: read'],
+  ['editor', 'Editor: change flags'],
+  ['approver', 'Approver: edit and approve'],
+  ['on-call', 'On-call: turn flags off'],
+  ['admin', 'Admin: everything'],
+  ['server', 'Server: stream rules'],
+  ['browser', 'Browser: values only'],
 ];
 
 /** @param {string} role */
@@ -50,31 +64,46 @@ const rightsOf = ({ role, environments, environment, projects, application, serv
   const writer = { kind: 'writer', environments: environments.length > 0 ? environments : ['*'] };
   if (role === 'on-call') return { ...writer, limited_roles: { '*': [role] } };
   const names = takesProjects(role) ? new Set(projects?.match(/[^\s,]+/g)) : new Set();
-  if (names.size > 0) return { ...writer, limited_roles: { '*': [...names].map((name) => `${role}:${name}`) } };
+  if (names.size > 0)
+    return { ...writer, limited_roles: { '*': [...names].map((name) => `${role}:${name}`) } };
   return role === 'editor' ? writer : { ...writer, roles: { '*': role } };
 };
 
 /** A token's roles in words. @type {(token: Omit<Token, 'sha256'>) => string[]} */
 const rolesOf = ({ kind, roles, limited_roles: limited }) => {
   if (!roles && !limited) return [kind === 'writer' ? 'editor' : kind];
-  const pairs = [...Object.entries(roles ?? {}), ...Object.entries(limited ?? {}).flatMap(([env, list]) => list.map((role) => [env, role]))];
-  return pairs.map(([env, role]) => `${role.replace(':', ' of ')}${env === '*' ? '' : ` in ${env}`}`);
+  const pairs = [
+    ...Object.entries(roles ?? {}),
+    ...Object.entries(limited ?? {}).flatMap(([env, list]) => list.map((role) => [env, role])),
+  ];
+  return pairs.map(
+    ([env, role]) => `${role.replace(':', ' of ')}${env === '*' ? '' : ` in ${env}`}`,
+  );
 };
 
 /** @param {{environments?: string[]}} token */
-const scopeOf = ({ environments = ['*'] }) => (environments.includes('*') ? 'all environments' : environments.join(', '));
+const scopeOf = ({ environments = ['*'] }) =>
+  environments.includes('*') ? 'all environments' : environments.join(', ');
 
 /** @param {TokenForm} values */
 async function create(values) {
-  if (!crypto.subtle) throw new Error('Creating a token needs HTTPS or localhost. Use pennon token create instead.');
+  if (!crypto.subtle)
+    throw new Error('Creating a token needs HTTPS or localhost. Use pennon token create instead.');
   const { name, description, days, rate_limit: rateLimit } = values;
   const rights = rightsOf(values);
   const [id, random] = [6, 32].map((length) => hex(crypto.getRandomValues(new Uint8Array(length))));
   const secret = `pn_${rights.kind}_${id}_${random}`;
-  const sha256 = hex(new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))));
+  const sha256 = hex(
+    new Uint8Array(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(secret))),
+  );
   /** @type {Token} */
   const token = {
-    ...rights, sha256, name, description, rate_limit: rateLimit, expires_at: days ? new Date(Date.now() + days * 86_400_000).toISOString() : undefined,
+    ...rights,
+    sha256,
+    name,
+    description,
+    rate_limit: rateLimit,
+    expires_at: days ? new Date(Date.now() + days * 86_400_000).toISOString() : undefined,
   };
   // The first token is needed from the moment it exists, even to retry its own creation.
   const isFirst = !api.token.get();
@@ -84,7 +113,8 @@ async function create(values) {
     about: [
       h('p', null, 'Role: ', h('b', null, rolesOf(rights).join(', ')), `, in ${scopeOf(rights)}.`),
       isFirst && notice('Creating the first token turns on authentication for all clients.'),
-      hint('This token works once you choose Create.'), copyable('token', secret),
+      hint('This token works once you choose Create.'),
+      copyable('token', secret),
     ],
     after: [hint('Copy the token now. It cannot be shown again.'), copyable('token', secret)],
     label: 'Create',
@@ -100,15 +130,29 @@ const scopeFields = (page, values) => {
   const environments = [...page.environments.keys()];
   if (isForClients(values.role)) {
     return row(
-      select('Token environment', values.environment, [...environments, ['*', 'All environments']], (env) => { values.environment = env; }),
+      select(
+        'Token environment',
+        values.environment,
+        [...environments, ['*', 'All environments']],
+        (env) => {
+          values.environment = env;
+        },
+      ),
       field('Application', values, 'application', { placeholder: 'All flags' }),
       field('Service', values, 'service', { placeholder: 'Named by each client' }),
     );
   }
-  return values.role !== 'admin' && [
-    choices('Environments (all, if none is chosen)', environments, values.environments),
-    takesProjects(values.role) && row(field('Projects', values, 'projects', { placeholder: 'All projects, or a list: checkout, search' })),
-  ];
+  return (
+    values.role !== 'admin' && [
+      choices('Environments (all, if none is chosen)', environments, values.environments),
+      takesProjects(values.role) &&
+        row(
+          field('Projects', values, 'projects', {
+            placeholder: 'All projects, or a list: checkout, search',
+          }),
+        ),
+    ]
+  );
 };
 
 /** @param {Page} page @param {Kept<TokenForm>} kept */
@@ -127,7 +171,9 @@ function creationForm(page, { values, reset }) {
     scope,
     row(
       numberField('Expires after (days)', values, 'days', { min: 1, max: 36_500 }),
-      numberField('Requests per second', values, 'rate_limit'), submit('Create token'), button('Discard', reset),
+      numberField('Requests per second', values, 'rate_limit'),
+      submit('Create token'),
+      button('Discard', reset),
     ),
   );
 }
@@ -136,35 +182,82 @@ function creationForm(page, { values, reset }) {
 export async function tokensPage(page) {
   const tokens = await page.store.list('token');
   /** @type {TokenForm} */
-  const initial = { role: tokens.size > 0 ? 'server' : 'admin', environment: page.env, environments: page.env ? [page.env] : [] };
+  const initial = {
+    role: tokens.size > 0 ? 'server' : 'admin',
+    environment: page.env,
+    environments: page.env ? [page.env] : [],
+  };
   const creation = keptForm('token', initial, (kept) => creationForm(page, kept));
   const columns = ['Token', 'Role', 'Environments', 'Restrictions', 'Updated', 'Action'];
-  return [heading('Tokens'), card('New token', creation), objectTable(page, tokens, columns, ({ key, value, updated_at: at }) => [
-    [key, (value.person ?? value).name && ` (${(value.person ?? value).name})`, hint(value.description)],
-    rolesOf(value).join(', '), scopeOf(value),
-    [
-      value.application && hint(`Application ${value.application}`), value.expires_at && hint(`Until ${value.expires_at}`),
-      value.relay && hint('For relays'), value.service && hint(`Service ${value.service}`), value.rate_limit && hint(`${value.rate_limit} requests per second`),
-    ],
-    moment(at),
-    menu(`Actions for ${key}`, () => [reviewItem(page, 'Revoke token', () => ({ draft: { object: { kind: 'token', key }, base: value } }))]),
-  ])];
+  return [
+    heading('Tokens'),
+    card('New token', creation),
+    objectTable(page, tokens, columns, ({ key, value, updated_at: at }) => [
+      [
+        key,
+        (value.person ?? value).name && ` (${(value.person ?? value).name})`,
+        hint(value.description),
+      ],
+      rolesOf(value).join(', '),
+      scopeOf(value),
+      [
+        value.application && hint(`Application ${value.application}`),
+        value.expires_at && hint(`Until ${value.expires_at}`),
+        value.relay && hint('For relays'),
+        value.service && hint(`Service ${value.service}`),
+        value.rate_limit && hint(`${value.rate_limit} requests per second`),
+      ],
+      moment(at),
+      menu(`Actions for ${key}`, () => [
+        reviewItem(page, 'Revoke token', () => ({
+          draft: { object: { kind: 'token', key }, base: value },
+        })),
+      ]),
+    ]),
+  ];
 }
 
 /** @param {string | null} error @param {() => unknown} proceed */
 export function signInPage(error, proceed) {
   const typed = { token: '' };
-  const provider = h('div', { hidden: true }, form(() => startSignIn(hasDrafts()), row(submit('Sign in with SSO'))));
-  hasProvider().then((has) => { provider.hidden = !has; });
-  const kept = hasDrafts() && h('p', null, 'Your unsaved edits are kept. Sign in again to continue, and do not reload this page.');
-  return h('div', { class: 'alone' }, heading('Sign in'), kept, provider, hint('Enter your token. It is kept until you close this tab.'), form(
-    () => {
-      api.token.set(typed.token.trim());
-      return proceed();
-    },
-    // Password managers need a user name.
-    h('input', { autocomplete: 'username', value: 'Pennon', hidden: true }),
-    field('Token', typed, 'token', { type: 'password', required: true, autocomplete: 'current-password', pattern: '\\s*[!-~]+\\s*', title: 'A token has only ASCII characters, and no spaces.' }),
-    submit('Sign in'), error && notice(error),
-  ));
+  const provider = h(
+    'div',
+    { hidden: true },
+    form(() => startSignIn(hasDrafts()), row(submit('Sign in with SSO'))),
+  );
+  hasProvider().then((has) => {
+    provider.hidden = !has;
+  });
+  const kept =
+    hasDrafts() &&
+    h(
+      'p',
+      null,
+      'Your unsaved edits are kept. Sign in again to continue, and do not reload this page.',
+    );
+  return h(
+    'div',
+    { class: 'alone' },
+    heading('Sign in'),
+    kept,
+    provider,
+    hint('Enter your token. It is kept until you close this tab.'),
+    form(
+      () => {
+        api.token.set(typed.token.trim());
+        return proceed();
+      },
+      // Password managers need a user name.
+      h('input', { autocomplete: 'username', value: 'Pennon', hidden: true }),
+      field('Token', typed, 'token', {
+        type: 'password',
+        required: true,
+        autocomplete: 'current-password',
+        pattern: '\\s*[!-~]+\\s*',
+        title: 'A token has only ASCII characters, and no spaces.',
+      }),
+      submit('Sign in'),
+      error && notice(error),
+    ),
+  );
 }

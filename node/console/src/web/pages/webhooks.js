@@ -6,7 +6,18 @@ import { change } from '../change.js';
 import { fill, h } from '../dom.js';
 import { KEY, button, choices, copyable, field, form, option, submit } from '../ui/controls.js';
 import { keptForm } from '../ui/draft.js';
-import { badge, card, heading, hint, linkTo, notice, objectTable, pagedTable, polled, row } from '../ui/layout.js';
+import {
+  badge,
+  card,
+  heading,
+  hint,
+  linkTo,
+  notice,
+  objectTable,
+  pagedTable,
+  polled,
+  row,
+} from '../ui/layout.js';
 import { menu } from '../ui/menu.js';
 import { reviewItem } from '../ui/review.js';
 /** @import { Webhook, WebhookDelivery, WebhookStatus } from '../openapi.js' */
@@ -23,7 +34,12 @@ const saveWithNewSecret = (key, value, at, plan) => {
   return change({
     ...plan,
     after: [hint('The receiver verifies signatures with this secret.'), copyable('secret', secret)],
-    request: { method: 'PUT', where: api.path('webhooks', key), text: JSON.stringify({ ...value, secret }), at },
+    request: {
+      method: 'PUT',
+      where: api.path('webhooks', key),
+      text: JSON.stringify({ ...value, secret }),
+      at,
+    },
     environments: [],
   });
 };
@@ -31,27 +47,40 @@ const saveWithNewSecret = (key, value, at, plan) => {
 /** @param {string} key */
 async function rotateSecret(key) {
   const { value, version } = await api.read(api.path('webhooks', key));
-  await saveWithNewSecret(key, { ...value, previous_secret: value.secret, previous_secret_until_ms: Date.now() + OVERLAP_MS }, version, {
-    title: `Rotate the secret of ${key}?`,
-    about: hint('For 24 hours, requests are signed with both the current secret and the new one. Older secrets stop signing now.'),
-    label: 'Rotate',
-  });
+  await saveWithNewSecret(
+    key,
+    { ...value, previous_secret: value.secret, previous_secret_until_ms: Date.now() + OVERLAP_MS },
+    version,
+    {
+      title: `Rotate the secret of ${key}?`,
+      about: hint(
+        'For 24 hours, requests are signed with both the current secret and the new one. Older secrets stop signing now.',
+      ),
+      label: 'Rotate',
+    },
+  );
 }
 
 /** @param {WebhookStatus} status */
 const summary = (status) => [
   h('p', null, `Version ${status.delivered_version} of ${status.version}`),
-  status.disabled && h('p', { class: 'no' }, 'Disabled after 410 Gone. Events wait until it is enabled.'),
+  status.disabled &&
+    h('p', { class: 'no' }, 'Disabled after 410 Gone. Events wait until it is enabled.'),
   !status.disabled && status.error && h('p', { class: 'no' }, `Retrying: ${status.error}`),
   status.failed > 0 && h('p', { class: 'no' }, `Failed events: ${status.failed}`),
-  status.dropped > 0 && h('p', { class: 'no' }, `Failed events that are no longer kept: ${status.dropped}`),
-  status.history_gaps > 0 && h('p', { class: 'no' }, 'The history lost changes before they were sent.'),
+  status.dropped > 0 &&
+    h('p', { class: 'no' }, `Failed events that are no longer kept: ${status.dropped}`),
+  status.history_gaps > 0 &&
+    h('p', { class: 'no' }, 'The history lost changes before they were sent.'),
 ];
 
 /** @param {string} key */
 function delivery(key) {
   const element = h('div');
-  api.read(api.path('webhooks', key, 'status')).then((status) => fill(element, summary(status)), (why) => fill(element, why.message));
+  api.read(api.path('webhooks', key, 'status')).then(
+    (status) => fill(element, summary(status)),
+    (why) => fill(element, why.message),
+  );
   return element;
 }
 
@@ -59,29 +88,59 @@ function delivery(key) {
 function creationForm(page) {
   /** @type {{key?: string, url?: string, slack?: boolean, teams?: boolean, events: string[], environments: string[]}} */
   const initial = { events: [], environments: [] };
-  return keptForm('webhook', initial, ({ values, reset }) => form(
-    async () => {
-      const { key = '', url = '', ...fields } = values;
-      if (await saveWithNewSecret(key, { url, ...fields }, 0, { title: `Create the webhook ${key}?`, label: 'Create' })) reset();
-      await page.refresh();
-    },
-    row(field('Key', values, 'key', KEY), field('URL', values, 'url', { required: true, type: 'url' }), option('Slack format', values, 'slack'), option('Teams format', values, 'teams')),
-    choices('Only these events (default: all except token)', [...DEFAULT_GROUPS, 'token'], values.events),
-    choices('Only these environments', [...page.environments.keys()], values.environments),
-    row(submit('Create webhook'), button('Discard', reset)),
-  ));
+  return keptForm('webhook', initial, ({ values, reset }) =>
+    form(
+      async () => {
+        const { key = '', url = '', ...fields } = values;
+        if (
+          await saveWithNewSecret(key, { url, ...fields }, 0, {
+            title: `Create the webhook ${key}?`,
+            label: 'Create',
+          })
+        )
+          reset();
+        await page.refresh();
+      },
+      row(
+        field('Key', values, 'key', KEY),
+        field('URL', values, 'url', { required: true, type: 'url' }),
+        option('Slack format', values, 'slack'),
+        option('Teams format', values, 'teams'),
+      ),
+      choices(
+        'Only these events (default: all except token)',
+        [...DEFAULT_GROUPS, 'token'],
+        values.events,
+      ),
+      choices('Only these environments', [...page.environments.keys()], values.environments),
+      row(submit('Create webhook'), button('Discard', reset)),
+    ),
+  );
 }
 
 /** @param {Page} page */
 export async function webhooksPage(page) {
   return [
-    heading('Webhooks'), hint('Events arrive at least once. The nodes\' --webhook-allow must cover the URL.'),
+    heading('Webhooks'),
+    hint("Events arrive at least once. The nodes' --webhook-allow must cover the URL."),
     card('New webhook', creationForm(page)),
-    objectTable(page, await page.store.list('webhook'), ['Webhook', 'Events', 'Delivered', 'Action'], ({ key, value }) => [
-      [linkTo(page, 'webhooks', key), hint(value.url)],
-      [...value.events ?? DEFAULT_GROUPS, ...value.environments ?? []].map((name) => badge(name)), delivery(key),
-      menu(`Actions for ${key}`, () => [reviewItem(page, 'Delete webhook', () => ({ draft: { object: { kind: 'webhook', key }, base: value } }))]),
-    ]),
+    objectTable(
+      page,
+      await page.store.list('webhook'),
+      ['Webhook', 'Events', 'Delivered', 'Action'],
+      ({ key, value }) => [
+        [linkTo(page, 'webhooks', key), hint(value.url)],
+        [...(value.events ?? DEFAULT_GROUPS), ...(value.environments ?? [])].map((name) =>
+          badge(name),
+        ),
+        delivery(key),
+        menu(`Actions for ${key}`, () => [
+          reviewItem(page, 'Delete webhook', () => ({
+            draft: { object: { kind: 'webhook', key }, base: value },
+          })),
+        ]),
+      ],
+    ),
   ];
 }
 
@@ -92,34 +151,83 @@ export async function webhookPage(page, key) {
   const outcome = h('div', { role: 'status' });
   const position = { at: 0 };
   /** @type {(text: string, run: () => unknown) => HTMLElement} */
-  const action = (text, run) => form(run, h('button', { class: text.startsWith('Discard') && 'destructive' }, text));
+  const action = (text, run) =>
+    form(run, h('button', { class: text.startsWith('Discard') && 'destructive' }, text));
   /** @type {(text: string, verb: string, done: string, id?: string) => HTMLElement} */
-  const command = (text, verb, done, id) => action(text, async () => {
-    if (verb === 'discard' && !window.confirm(`${text}? This cannot be undone.`)) return;
-    const { events } = await api.evaluate(`${where}:${verb}${id ? `?id=${encodeURIComponent(id)}` : ''}`);
-    fill(outcome, notice(`${done}: ${events}`));
-  });
+  const command = (text, verb, done, id) =>
+    action(text, async () => {
+      if (verb === 'discard' && !window.confirm(`${text}? This cannot be undone.`)) return;
+      const { events } = await api.evaluate(
+        `${where}:${verb}${id ? `?id=${encodeURIComponent(id)}` : ''}`,
+      );
+      fill(outcome, notice(`${done}: ${events}`));
+    });
   const test = async () => {
     const { node, error } = await api.evaluate(`${where}:test`);
-    fill(outcome, h('p', { class: error ? 'no' : 'yes' }, error ? `${node} could not deliver a test event: ${error}` : `${node} delivered a test event.`));
+    fill(
+      outcome,
+      h(
+        'p',
+        { class: error ? 'no' : 'yes' },
+        error
+          ? `${node} could not deliver a test event: ${error}`
+          : `${node} delivered a test event.`,
+      ),
+    );
   };
   /** @param {WebhookDelivery} item */
   const cells = (item) => [
-    [item.event, hint(`Version ${item.version}`), h('details', null, h('summary', null, 'Request'), h('pre', null, `webhook-id: ${item.id}\n\n${item.body}`))],
-    [badge(item.state, item.state === 'queued' ? '' : 'warn'), item.next_attempt_ms !== undefined && item.next_attempt_ms > 0 && hint(`Next attempt: ${new Date(item.next_attempt_ms).toLocaleString()}`)],
-    String(item.attempts), item.error ?? '',
-    row(command('Redeliver', 'redeliver', 'Events queued', item.id), command('Discard', 'discard', 'Events discarded', item.id)),
+    [
+      item.event,
+      hint(`Version ${item.version}`),
+      h(
+        'details',
+        null,
+        h('summary', null, 'Request'),
+        h('pre', null, `webhook-id: ${item.id}\n\n${item.body}`),
+      ),
+    ],
+    [
+      badge(item.state, item.state === 'queued' ? '' : 'warn'),
+      item.next_attempt_ms !== undefined &&
+        item.next_attempt_ms > 0 &&
+        hint(`Next attempt: ${new Date(item.next_attempt_ms).toLocaleString()}`),
+    ],
+    String(item.attempts),
+    item.error ?? '',
+    row(
+      command('Redeliver', 'redeliver', 'Events queued', item.id),
+      command('Discard', 'discard', 'Events discarded', item.id),
+    ),
   ];
   return [
-    heading(key), hint(value.url),
-    row(action('Send test event', test), action('Rotate secret', () => rotateSecret(key).then(page.refresh))), outcome,
-    card('Delivery', await polled(page, api.path('webhooks', key, 'status'), POLL_MS, (status) => [summary(status), row(
-      status.disabled && command('Enable', 'enable', 'Enabled. Events to send'),
-      status.waiting + status.failed > 0 && command('Redeliver all', 'redeliver', 'Events queued'),
-      status.failed + status.dropped + status.history_gaps > 0 && command('Discard failed events', 'discard', 'Events discarded'),
-    )])),
-    card('Undelivered events', await polled(page, api.path('webhooks', key, 'deliveries'), POLL_MS, ({ items }) => (
-      items.length > 0 ? pagedTable(['Event', 'State', 'Attempts', 'Error', 'Actions'], items, cells, position) : h('p', { class: 'nothing' }, 'None.')
-    ))),
+    heading(key),
+    hint(value.url),
+    row(
+      action('Send test event', test),
+      action('Rotate secret', () => rotateSecret(key).then(page.refresh)),
+    ),
+    outcome,
+    card(
+      'Delivery',
+      await polled(page, api.path('webhooks', key, 'status'), POLL_MS, (status) => [
+        summary(status),
+        row(
+          status.disabled && command('Enable', 'enable', 'Enabled. Events to send'),
+          status.waiting + status.failed > 0 &&
+            command('Redeliver all', 'redeliver', 'Events queued'),
+          status.failed + status.dropped + status.history_gaps > 0 &&
+            command('Discard failed events', 'discard', 'Events discarded'),
+        ),
+      ]),
+    ),
+    card(
+      'Undelivered events',
+      await polled(page, api.path('webhooks', key, 'deliveries'), POLL_MS, ({ items }) =>
+        items.length > 0
+          ? pagedTable(['Event', 'State', 'Attempts', 'Error', 'Actions'], items, cells, position)
+          : h('p', { class: 'nothing' }, 'None.'),
+      ),
+    ),
   ];
 }

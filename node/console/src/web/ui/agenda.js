@@ -23,7 +23,13 @@ import { badge, hint, live, watch } from './layout.js';
 export const OPEN = ['awaiting_approval', 'active', 'paused', 'suspended'];
 
 /** @type {Record<string, string>} */
-const TONES = { awaiting_approval: 'warn', suspended: 'warn', applied: 'yes', rolled_back: 'no', lapsed: 'no' };
+const TONES = {
+  awaiting_approval: 'warn',
+  suspended: 'warn',
+  applied: 'yes',
+  rolled_back: 'no',
+  lapsed: 'no',
+};
 
 /** @param {{value: PendingChange}} entry */
 export const isOpen = ({ value }) => OPEN.includes(value.state);
@@ -35,12 +41,14 @@ export const isOpen = ({ value }) => OPEN.includes(value.state);
 export function pendingTitle({ title, short_title: short }, change, scope = {}) {
   const [write, ...others] = change?.writes ?? [];
   if (!short || write?.kind !== 'policy' || others.length > 0) return capitalized(title);
-  if (write.environment !== scope.environment) return `${write.key} in ${write.environment}: ${short}`;
+  if (write.environment !== scope.environment)
+    return `${write.key} in ${write.environment}: ${short}`;
   return write.key === scope.flag ? capitalized(short) : `${write.key}: ${short}`;
 }
 
 /** A canary is a step of 0%. @param {Pick<PendingChange, 'rollout' | 'step'>} value */
-export const isAtCanary = ({ rollout, step }) => withPlainNumbers(rollout?.steps ?? [])[step - 1] === 0;
+export const isAtCanary = ({ rollout, step }) =>
+  withPlainNumbers(rollout?.steps ?? [])[step - 1] === 0;
 
 /** A state or event. On screen, only a kill switch is "held". @param {string} name */
 export const words = (name) => (name === 'held' ? 'waiting' : name.replace('_', ' '));
@@ -51,39 +59,93 @@ const time = (ms) => shortTime(Number(ms));
 /** @param {Entry} entry */
 export function status({ value, outcome }) {
   const { state, step, held, blind, rollout, timeline: events, due_ms: due, at_ms: at } = value;
-  if (blind) return [state !== 'active' && badge(words(state), TONES[state]), badge('guard is blind', 'no'), blind];
+  if (blind)
+    return [
+      state !== 'active' && badge(words(state), TONES[state]),
+      badge('guard is blind', 'no'),
+      blind,
+    ];
   if (['suspended', 'lapsed'].includes(state)) {
-    return [badge(state, TONES[state]), at && !step && `for ${time(at)}: `, [...events].findLast(({ event }) => event === state)?.detail];
+    return [
+      badge(state, TONES[state]),
+      at && !step && `for ${time(at)}: `,
+      [...events].findLast(({ event }) => event === state)?.detail,
+    ];
   }
-  const isOverdue = step > 0 ? state === 'awaiting_approval' : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
-  if (rollout && step > 0 && state === 'applied') return [badge(state, TONES[state]), `ended at ${withPlainNumbers(rollout.steps)[step - 1]}%`];
-  if (state !== 'active') return [badge(outcome ?? words(state), TONES[state]), isOverdue && badge('overdue', 'no'), at && !step && OPEN.includes(state) && `for ${time(at)}`];
+  const isOverdue =
+    step > 0
+      ? state === 'awaiting_approval'
+      : OPEN.includes(state) && Number(at ?? Infinity) < Date.now();
+  if (rollout && step > 0 && state === 'applied')
+    return [badge(state, TONES[state]), `ended at ${withPlainNumbers(rollout.steps)[step - 1]}%`];
+  if (state !== 'active')
+    return [
+      badge(outcome ?? words(state), TONES[state]),
+      isOverdue && badge('overdue', 'no'),
+      at && !step && OPEN.includes(state) && `for ${time(at)}`,
+    ];
   if (held) return [badge('waiting', 'warn'), held];
   if (isAtCanary({ rollout, step })) return [badge('running', 'yes'), 'at the canary step'];
-  if (step > 0 && step === rollout?.steps.length) return [badge('watching the last step', 'yes'), `until ${time(due)}`];
+  if (step > 0 && step === rollout?.steps.length)
+    return [badge('watching the last step', 'yes'), `until ${time(due)}`];
   if (step > 0) return [badge('running', 'yes'), `next step ${time(due)}`];
   return at ? [badge('scheduled'), time(due)] : [badge('due'), 'not applied yet'];
 }
 
 /** @param {Page} page @param {Query} [query] @param {Query} [scope] What the page already names. @returns {Promise<Agenda>} */
 export async function watchAgenda(page, query, scope = query) {
-  const [all, watched] = await Promise.all([page.store.list('pending'), watch(page, () => read(path('agenda'), query, page.signal))]);
-  const entries = () => (watched.result?.items ?? []).flatMap(({ pending, outcome, at, approver_environments, ...titles }) => {
-    const item = all.get(pending);
-    return item ? [{ ...item, title: pendingTitle(titles, item.value), label: pendingTitle(titles, item.value, scope), shortTitle: titles.short_title, outcome, at, approver_environments }] : [];
-  });
-  return { page: watched, entries, live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))) };
+  const [all, watched] = await Promise.all([
+    page.store.list('pending'),
+    watch(page, () => read(path('agenda'), query, page.signal)),
+  ]);
+  const entries = () =>
+    (watched.result?.items ?? []).flatMap(
+      ({ pending, outcome, at, approver_environments, ...titles }) => {
+        const item = all.get(pending);
+        return item
+          ? [
+              {
+                ...item,
+                title: pendingTitle(titles, item.value),
+                label: pendingTitle(titles, item.value, scope),
+                shortTitle: titles.short_title,
+                outcome,
+                at,
+                approver_environments,
+              },
+            ]
+          : [];
+      },
+    );
+  return {
+    page: watched,
+    entries,
+    live: (draw) => live(watched, () => (watched.error ? problem(watched.error) : draw(entries()))),
+  };
 }
 
 /** @type {(page: Page, entry: Entry) => HTMLElement} */
-export const entryLink = (page, { key, label }) => h('a', { href: page.link('releases', key) }, label);
+export const entryLink = (page, { key, label }) =>
+  h('a', { href: page.link('releases', key) }, label);
 
 /** A row of a timeline. Its time says all about a change that only waits for it. @type {(page: Page, entry: Entry) => HTMLElement} */
 export const upcomingRow = (page, entry) => {
   const { state, step, held, blind, at_ms: at, reason, authors } = entry.value;
   const isPlain = state === 'active' && !step && !held && !blind && at;
-  return h('div', { class: 'upcoming' }, at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'), h(
-    'div', null, entryLink(page, entry), !isPlain && hint(status(entry)),
-    hint(isPlain ? [badge('scheduled'), ' by '] : 'Requested by ', authorNames(authors), quotedReason(reason)),
-  ));
+  return h(
+    'div',
+    { class: 'upcoming' },
+    at || step > 0 ? clock(entry.at) : h('span', { class: 'clock' }, 'No time'),
+    h(
+      'div',
+      null,
+      entryLink(page, entry),
+      !isPlain && hint(status(entry)),
+      hint(
+        isPlain ? [badge('scheduled'), ' by '] : 'Requested by ',
+        authorNames(authors),
+        quotedReason(reason),
+      ),
+    ),
+  );
 };

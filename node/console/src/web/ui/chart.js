@@ -28,9 +28,14 @@ function timeTicks(start, spanMs) {
   const stepMs = minutes * 60_000;
   const offsetMs = new Date(start).getTimezoneOffset() * 60_000;
   /** @type {Intl.DateTimeFormatOptions} */
-  const format = minutes < 1440 ? { hour: 'numeric', minute: '2-digit' } : { month: 'short', day: 'numeric' };
+  const format =
+    minutes < 1440 ? { hour: 'numeric', minute: '2-digit' } : { month: 'short', day: 'numeric' };
   const ticks = [];
-  for (let at = Math.ceil((start - offsetMs) / stepMs) * stepMs + offsetMs; at < start + spanMs; at += stepMs) {
+  for (
+    let at = Math.ceil((start - offsetMs) / stepMs) * stepMs + offsetMs;
+    at < start + spanMs;
+    at += stepMs
+  ) {
     ticks.push({ at, label: new Date(at).toLocaleString(undefined, format) });
   }
   return ticks;
@@ -64,7 +69,12 @@ export class TimeChart {
   #cursor = svg('rect', { class: 'cursor', width: 1, height: HEIGHT });
   #grid = svg('svg', { class: 'axes', 'aria-hidden': true });
   /** In this picture a bucket is 1 wide. Text would be stretched in it, so axes and marks have their own. */
-  #picture = svg('svg', { preserveAspectRatio: 'none', 'aria-hidden': true }, this.#bars, this.#cursor);
+  #picture = svg(
+    'svg',
+    { preserveAspectRatio: 'none', 'aria-hidden': true },
+    this.#bars,
+    this.#cursor,
+  );
   #empty = h('p', { class: 'nothing' });
   #scale = h('p', { class: 'about' });
   #events = h('ol', { class: 'events', 'aria-label': 'Changes in this period' });
@@ -74,21 +84,42 @@ export class TimeChart {
   /** @param {string} label @param {string} unit What is counted, in the plural. */
   constructor(label, unit) {
     this.#unit = unit;
-    this.#plot = h('div', {
-      class: 'plot', role: 'slider', tabindex: 0, 'aria-label': label, 'aria-valuemin': 0,
-      onkeydown: (/** @type {KeyboardEvent} */ event) => this.#onKey(event),
-      onpointerdown: (/** @type {PointerEvent} */ event) => this.#onPointer(event),
-      onpointermove: (/** @type {PointerEvent} */ event) => this.#onPointer(event),
-    }, this.#grid, this.#picture, this.#marks, this.#empty);
-    this.element = h('div', { class: 'chart' }, this.#scale, this.#plot, this.#readout, this.#events);
+    this.#plot = h(
+      'div',
+      {
+        class: 'plot',
+        role: 'slider',
+        tabindex: 0,
+        'aria-label': label,
+        'aria-valuemin': 0,
+        onkeydown: (/** @type {KeyboardEvent} */ event) => this.#onKey(event),
+        onpointerdown: (/** @type {PointerEvent} */ event) => this.#onPointer(event),
+        onpointermove: (/** @type {PointerEvent} */ event) => this.#onPointer(event),
+      },
+      this.#grid,
+      this.#picture,
+      this.#marks,
+      this.#empty,
+    );
+    this.element = h(
+      'div',
+      { class: 'chart' },
+      this.#scale,
+      this.#plot,
+      this.#readout,
+      this.#events,
+    );
   }
 
   /** @param {ChartData} data */
   update(data) {
-    if (data.stepMs !== this.#data.stepMs || data.buckets !== this.#data.buckets) this.#selectedAt = undefined;
+    if (data.stepMs !== this.#data.stepMs || data.buckets !== this.#data.buckets)
+      this.#selectedAt = undefined;
     this.#data = data;
     const { stepMs, buckets, series } = data;
-    const sums = Array.from({ length: buckets }, (_, bucket) => series.reduce((sum, one) => sum + one.counts[bucket], 0));
+    const sums = Array.from({ length: buckets }, (_, bucket) =>
+      series.reduce((sum, one) => sum + one.counts[bucket], 0),
+    );
     const scale = scaleFor(Math.max(1, ...sums));
     const per = stepMs === 60_000 ? 'minute' : 'hour';
     this.#picture.setAttribute('viewBox', `0 0 ${buckets} ${HEIGHT}`);
@@ -114,11 +145,19 @@ export class TimeChart {
     const counts = Array.from({ length: parts + 1 }, (_, part) => {
       const y = HEIGHT * (1 - part / parts);
       const label = ((scale * part) / parts).toLocaleString(undefined, { notation: 'compact' });
-      return [svg('line', { class: 'grid', x1: 0, x2: '100%', y1: y, y2: y }), svg('text', { class: 'count', x: -8, y: y + 4 }, label)];
+      return [
+        svg('line', { class: 'grid', x1: 0, x2: '100%', y1: y, y2: y }),
+        svg('text', { class: 'count', x: -8, y: y + 4 }, label),
+      ];
     });
-    const times = timeTicks(start, buckets * stepMs).map(({ at, label }) => svg(
-      'g', { class: 'time' }, svg('line', { x1: this.#x(at), x2: this.#x(at), y1: HEIGHT, y2: HEIGHT + 5 }), svg('text', { x: this.#x(at), y: HEIGHT + 19 }, label),
-    ));
+    const times = timeTicks(start, buckets * stepMs).map(({ at, label }) =>
+      svg(
+        'g',
+        { class: 'time' },
+        svg('line', { x1: this.#x(at), x2: this.#x(at), y1: HEIGHT, y2: HEIGHT + 5 }),
+        svg('text', { x: this.#x(at), y: HEIGHT + 19 }, label),
+      ),
+    );
     fill(this.#grid, counts, times);
   }
 
@@ -126,14 +165,33 @@ export class TimeChart {
   #drawMarks() {
     const { stepMs, buckets, marks } = this.#data;
     const groups = nearGroups(marks, buckets * stepMs);
-    fill(this.#marks, groups.map((group, at) => [
-      group.map((mark) => svg('line', { x1: this.#x(mark.at), x2: this.#x(mark.at), y1: -4, y2: HEIGHT })),
-      svg('circle', { cx: this.#x(group[0].at), cy: -12, r: 9 }), svg('text', { x: this.#x(group[0].at), y: -8 }, String(at + 1)),
-    ]));
-    fill(this.#events, groups.map((group, at) => h(
-      'li', null, h('span', { class: 'number' }, String(at + 1)), h('span', { class: 'about' }, shortTime(group[0].at)), ' ',
-      group.length > NAMED_MAX && `${group.length - NAMED_MAX} earlier; `, group.slice(-NAMED_MAX).map(({ label }) => label).join('; '),
-    )));
+    fill(
+      this.#marks,
+      groups.map((group, at) => [
+        group.map((mark) =>
+          svg('line', { x1: this.#x(mark.at), x2: this.#x(mark.at), y1: -4, y2: HEIGHT }),
+        ),
+        svg('circle', { cx: this.#x(group[0].at), cy: -12, r: 9 }),
+        svg('text', { x: this.#x(group[0].at), y: -8 }, String(at + 1)),
+      ]),
+    );
+    fill(
+      this.#events,
+      groups.map((group, at) =>
+        h(
+          'li',
+          null,
+          h('span', { class: 'number' }, String(at + 1)),
+          h('span', { class: 'about' }, shortTime(group[0].at)),
+          ' ',
+          group.length > NAMED_MAX && `${group.length - NAMED_MAX} earlier; `,
+          group
+            .slice(-NAMED_MAX)
+            .map(({ label }) => label)
+            .join('; '),
+        ),
+      ),
+    );
   }
 
   /** @param {number} scale */
@@ -142,15 +200,20 @@ export class TimeChart {
     const width = isSpaced ? 0.8 : 1;
     this.#bars.classList.toggle('dense', !isSpaced);
     const tops = new Array(this.#data.buckets).fill(HEIGHT);
-    fill(this.#bars, this.#data.series.map(({ tone, counts }) => {
-      const boxes = counts.map((count, bucket) => {
-        // Even a tiny share must be visible.
-        const height = count > 0 ? Math.max(1, (HEIGHT * count) / scale) : 0;
-        tops[bucket] -= height;
-        return count > 0 ? `M${bucket + (1 - width) / 2} ${tops[bucket]}h${width}v${height}h${-width}z` : '';
-      });
-      return svg('path', { class: tone, d: boxes.join('') });
-    }));
+    fill(
+      this.#bars,
+      this.#data.series.map(({ tone, counts }) => {
+        const boxes = counts.map((count, bucket) => {
+          // Even a tiny share must be visible.
+          const height = count > 0 ? Math.max(1, (HEIGHT * count) / scale) : 0;
+          tops[bucket] -= height;
+          return count > 0
+            ? `M${bucket + (1 - width) / 2} ${tops[bucket]}h${width}v${height}h${-width}z`
+            : '';
+        });
+        return svg('path', { class: tone, d: boxes.join('') });
+      }),
+    );
   }
 
   /** The bucket that holds a time, or the nearest one. @param {number} at */
@@ -162,7 +225,9 @@ export class TimeChart {
   #selected() {
     if (this.#selectedAt !== undefined) return this.#bucketOf(this.#selectedAt);
     const { series, buckets } = this.#data;
-    const last = Math.max(...series.map(({ counts }) => counts.findLastIndex((count) => count > 0)));
+    const last = Math.max(
+      ...series.map(({ counts }) => counts.findLastIndex((count) => count > 0)),
+    );
     return last >= 0 ? last : buckets - 1;
   }
 
@@ -176,8 +241,13 @@ export class TimeChart {
     const { start, stepMs, buckets, series, marks } = this.#data;
     const bucket = this.#selected();
     const time = shortTime(start + bucket * stepMs);
-    const counts = series.map(({ label, tone, counts }) => ({ tone, label: `${label}: ${counts[bucket].toLocaleString()}` }));
-    const events = marks.filter(({ at }) => this.#bucketOf(at) === bucket).map(({ label }) => ({ tone: 'event', label }));
+    const counts = series.map(({ label, tone, counts }) => ({
+      tone,
+      label: `${label}: ${counts[bucket].toLocaleString()}`,
+    }));
+    const events = marks
+      .filter(({ at }) => this.#bucketOf(at) === bucket)
+      .map(({ label }) => ({ tone: 'event', label }));
     const entries = [...counts, ...events];
     this.#cursor.setAttribute('x', String(bucket));
     this.#plot.ariaValueMax = buckets - 1;
@@ -194,7 +264,16 @@ export class TimeChart {
 
   /** @param {KeyboardEvent} event */
   #onKey(event) {
-    const steps = { ArrowLeft: -1, ArrowDown: -1, ArrowRight: 1, ArrowUp: 1, PageDown: -10, PageUp: 10, Home: -Infinity, End: Infinity };
+    const steps = {
+      ArrowLeft: -1,
+      ArrowDown: -1,
+      ArrowRight: 1,
+      ArrowUp: 1,
+      PageDown: -10,
+      PageUp: 10,
+      Home: -Infinity,
+      End: Infinity,
+    };
     const step = steps[/** @type {keyof typeof steps} */ (event.key)];
     if (!step || event.altKey || event.metaKey) return;
     event.preventDefault();

@@ -11,10 +11,20 @@ import { dropdown } from './menu.js';
 const STORED = `pennon-columns:${new URL('.', document.baseURI).pathname}`;
 
 /** The titles of the optional columns, apart from the environments. @type {Record<string, string>} */
-export const DETAILS = { project: 'Project', owner: 'Owner', remove_by: 'Remove by', changed: 'Changed', reads: 'Reads' };
+export const DETAILS = {
+  project: 'Project',
+  owner: 'Owner',
+  remove_by: 'Remove by',
+  changed: 'Changed',
+  reads: 'Reads',
+};
 
 /** @returns {{order: string[], hidden: string[]}} */
-const stored = () => JSON.parse(localStorage.getItem(STORED) ?? 'null') ?? { order: [], hidden: ['owner', 'remove_by', 'changed'] };
+const stored = () =>
+  JSON.parse(localStorage.getItem(STORED) ?? 'null') ?? {
+    order: [],
+    hidden: ['owner', 'remove_by', 'changed'],
+  };
 
 /** @param {Partial<ReturnType<typeof stored>>} fields */
 const store = (fields) => localStorage.setItem(STORED, JSON.stringify({ ...stored(), ...fields }));
@@ -23,12 +33,12 @@ const store = (fields) => localStorage.setItem(STORED, JSON.stringify({ ...store
 export const columnOf = (env) => `in.${env}`;
 
 /** The selected environment has the switches, so it cannot be hidden. @param {Page} page @param {string} column */
-export const isChosen = (page, column) => column === columnOf(page.env) || !stored().hidden.includes(column);
+export const isChosen = (page, column) =>
+  column === columnOf(page.env) || !stored().hidden.includes(column);
 
 /** Those that the user has not placed come last. @param {Page} page */
-export const orderedEnvironments = ({ environments }) => (
-  [...new Set([...stored().order, ...environments.keys()])].filter((env) => environments.has(env))
-);
+export const orderedEnvironments = ({ environments }) =>
+  [...new Set([...stored().order, ...environments.keys()])].filter((env) => environments.has(env));
 
 /** @param {Page} page */
 export function columnChooser(page) {
@@ -40,21 +50,34 @@ export function columnChooser(page) {
     page.store.dispatchEvent(new Event('change'));
   }
   /** @param {string} title @param {string} column */
-  const box = (title, column) => checkbox(title, isChosen(page, column), (on) => {
-    const others = stored().hidden.filter((other) => other !== column);
-    save({ hidden: on ? others : [...others, column] });
-  }, { disabled: column === columnOf(page.env), 'aria-label': `Show ${title}` });
+  const box = (title, column) =>
+    checkbox(
+      title,
+      isChosen(page, column),
+      (on) => {
+        const others = stored().hidden.filter((other) => other !== column);
+        save({ hidden: on ? others : [...others, column] });
+      },
+      { disabled: column === columnOf(page.env), 'aria-label': `Show ${title}` },
+    );
   /** @type {(env: string, at: number, order: string[]) => HTMLElement} */
   const environmentRow = (env, at, order) => {
-    const move = (/** @type {number} */ to) => save({ order: order.toSpliced(at, 1).toSpliced(Math.max(0, to), 0, env) });
+    const move = (/** @type {number} */ to) =>
+      save({ order: order.toSpliced(at, 1).toSpliced(Math.max(0, to), 0, env) });
     return h(
-      'div', null, box(env, columnOf(env)),
-      iconButton('arrow-up', `Move ${env} up`, () => move(at - 1)), iconButton('arrow-down', `Move ${env} down`, () => move(at + 1)),
+      'div',
+      null,
+      box(env, columnOf(env)),
+      iconButton('arrow-up', `Move ${env} up`, () => move(at - 1)),
+      iconButton('arrow-down', `Move ${env} down`, () => move(at + 1)),
     );
   };
-  const draw = () => refill(content, [
-    hint('Environments'), orderedEnvironments(page).map(environmentRow),
-    hint('Details'), Object.entries(DETAILS).map(([column, title]) => h('div', null, box(title, column))),
-  ]);
+  const draw = () =>
+    refill(content, [
+      hint('Environments'),
+      orderedEnvironments(page).map(environmentRow),
+      hint('Details'),
+      Object.entries(DETAILS).map(([column, title]) => h('div', null, box(title, column))),
+    ]);
   return dropdown(h('button', { type: 'button' }, icon('columns-3'), 'Columns'), draw);
 }

@@ -12,13 +12,16 @@ import { hint, refill } from './layout.js';
 export const describe = async (...request) => (await descriptions(...request)).items;
 
 /** @type {(page: Page, env: string, flags: string[], options?: Omit<DescribeRequest, 'flags'>) => Promise<FlagDescriptions>} */
-export const descriptions = (page, env, flags, options) => read(path('environments', env, 'describe'), {}, page.signal, { flags, ...options });
+export const descriptions = (page, env, flags, options) =>
+  read(path('environments', env, 'describe'), {}, page.signal, { flags, ...options });
 
 /** The address of the pending change or experiment that a description names. @type {(env: string, named: {pending?: string, rollout?: string, experiment?: string}) => string} */
-export const addressOf = (env, { pending, rollout, experiment }) => address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
+export const addressOf = (env, { pending, rollout, experiment }) =>
+  address(env, experiment ? 'experiments' : 'releases', experiment ?? pending ?? rollout);
 
 /** A boolean's variants `on` and `off` read as their values, because those words name the switch. @type {(name: string, value: unknown) => string} */
-export const valueLabel = (name, value) => (typeof value === 'boolean' && ['on', 'off'].includes(name) ? String(value) : name);
+export const valueLabel = (name, value) =>
+  typeof value === 'boolean' && ['on', 'off'].includes(name) ? String(value) : name;
 
 /** @type {(flag: Json | undefined, name: string) => string} */
 export const variantLabel = (flag, name) => valueLabel(name, flag?.variants[name]);
@@ -35,32 +38,52 @@ export const variantTone = (flag, name) => {
 export const isGuard = (name) => /^rollout-\d+$/.test(name);
 
 /** @param {{kind: string, key: string}} object */
-export const kindLabel = ({ kind, key }) => (kind === 'experiment' && isGuard(key) ? 'guard' : kind);
+export const kindLabel = ({ kind, key }) =>
+  kind === 'experiment' && isGuard(key) ? 'guard' : kind;
 
 /** Each variant's name and label. @type {(flag?: Json) => string[][]} */
-export const variantOptions = (flag) => Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
+export const variantOptions = (flag) =>
+  Object.keys(flag?.variants ?? {}).map((name) => [name, variantLabel(flag, name)]);
 
 /** Who turned a flag off, when and why. @param {NonNullable<FlagDescription['turned_off']>} record */
-const turnedOffText = ({ by, at, reason, held }) => `Turned off${held ? ' and held' : ''} by ${actorName(by)} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
+const turnedOffText = ({ by, at, reason, held }) =>
+  `Turned off${held ? ' and held' : ''} by ${actorName(by)} on ${shortTime(at)}${reason ? `: ${reason}` : '.'}`;
 
 /** @type {(described: Pick<FlagDescription, 'turned_off'>) => unknown} */
-export const killSwitch = ({ turned_off: record }) => record && h('p', { class: 'kill-switch' }, turnedOffText(record));
+export const killSwitch = ({ turned_off: record }) =>
+  record && h('p', { class: 'kill-switch' }, turnedOffText(record));
 
 /** Who gets the feature. @param {FlagDescription} description */
 export function statusBadge({ status, state, summary, turned_off: record }) {
-  const title = record ? turnedOffText(record) : state === 'on' && `${status?.text}. Serves ${summary}`;
+  const title = record
+    ? turnedOffText(record)
+    : state === 'on' && `${status?.text}. Serves ${summary}`;
   return h('span', { class: 'status', 'data-code': status?.code, title }, status?.text);
 }
 
 /** @param {FlagDescription['activity'][number]} activity */
-export const activityText = ({ title = '', at }) => capitalized(title) + (at ? ` at ${shortTime(at)}` : '');
+export const activityText = ({ title = '', at }) =>
+  capitalized(title) + (at ? ` at ${shortTime(at)}` : '');
 
 /** What is happening to a flag. @type {(env: string, description: Partial<FlagDescription>) => unknown} */
-export const activityList = (env, { activity = [] }) => activity.length > 0 && h(
-  'ul', { class: 'activity' }, activity.map((one) => h('li', null, h(
-    'a', { href: addressOf(env, one) }, activityText(one), one.reason && h('small', null, one.reason),
-  ))),
-);
+export const activityList = (env, { activity = [] }) =>
+  activity.length > 0 &&
+  h(
+    'ul',
+    { class: 'activity' },
+    activity.map((one) =>
+      h(
+        'li',
+        null,
+        h(
+          'a',
+          { href: addressOf(env, one) },
+          activityText(one),
+          one.reason && h('small', null, one.reason),
+        ),
+      ),
+    ),
+  );
 
 /**
  * Makes cells that fill themselves with a flag's description. The cells of the `shown` flags share one request.
@@ -75,10 +98,16 @@ export const describedCells = (page, load, draw) => {
     if (last?.id !== id) last = { id, request: load(shown) };
     const content = () => (known.get(key) ? draw(known.get(key)) : hint('…'));
     const element = h('div', null, content());
-    last.request.then((items) => {
-      known.set(key, items.find((one) => one.key === key));
-      refill(element, content());
-    }, (why) => refill(element, hint(why.message)));
+    last.request.then(
+      (items) => {
+        known.set(
+          key,
+          items.find((one) => one.key === key),
+        );
+        refill(element, content());
+      },
+      (why) => refill(element, hint(why.message)),
+    );
     return element;
   };
 };

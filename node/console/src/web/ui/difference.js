@@ -5,7 +5,13 @@ import { h } from '../dom.js';
 import { isSame } from '../json.js';
 import { kindLabel } from './description.js';
 import { badge } from './layout.js';
-import { anyOf, prerequisiteSentence, ruleSentence, sharesOf, targetSentence } from './sentences.js';
+import {
+  anyOf,
+  prerequisiteSentence,
+  ruleSentence,
+  sharesOf,
+  targetSentence,
+} from './sentences.js';
 /** @import { Item, Json } from '../store.js' */
 /** @import { Wording } from './sentences.js' */
 
@@ -21,21 +27,34 @@ import { anyOf, prerequisiteSentence, ruleSentence, sharesOf, targetSentence } f
 const LINES_MAX = 300;
 
 /** @param {string[]} lines */
-export const diffLines = (lines) => h('div', { class: 'diff' }, lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)));
+export const diffLines = (lines) =>
+  h(
+    'div',
+    { class: 'diff' },
+    lines.map((line) => h({ '+': 'ins', '-': 'del' }[line[0]] ?? 'span', null, line)),
+  );
 
 /** @type {(tag: string, place: string, ...sentence: unknown[]) => HTMLElement} */
-const line = (tag, place, ...sentence) => h(tag, null, h('small', null, place), ' ', h('span', null, sentence));
+const line = (tag, place, ...sentence) =>
+  h(tag, null, h('small', null, place), ' ', h('span', null, sentence));
 
 /** The rule with the same name, or else the same conditions. @param {Json} rule @param {Json[]} [rules] */
-const counterpart = (rule, rules = []) => rules.find(({ id }) => id && id === rule.id) ?? rules.find(({ when }) => isSame(when, rule.when));
+const counterpart = (rule, rules = []) =>
+  rules.find(({ id }) => id && id === rule.id) ?? rules.find(({ when }) => isSame(when, rule.when));
 
 /** Whether two splits hash subjects differently, or give the same percentages to other buckets. @param {Json[]} rules @param {string} salt */
 function reassigns(rules, salt) {
   const splits = rules.map((rule) => (rule.serve ?? rule).rollout);
   if (!splits.every(Boolean)) return false;
-  const hashes = splits.map((one) => [one.salt ?? salt, one.algorithm ?? 'murmur3-v1', [one.bucket_by ?? 'subject_key'].flat()]);
+  const hashes = splits.map((one) => [
+    one.salt ?? salt,
+    one.algorithm ?? 'murmur3-v1',
+    [one.bucket_by ?? 'subject_key'].flat(),
+  ]);
   const [old, next] = rules.map(({ serve }) => (serve ? sharesOf(serve) : []));
-  return !isSame(hashes[0], hashes[1]) || (!isSame(old, next) && isSame(old.toSorted(), next.toSorted()));
+  return (
+    !isSame(hashes[0], hashes[1]) || (!isSame(old, next) && isSame(old.toSorted(), next.toSorted()))
+  );
 }
 
 /** The old rule of each new one, if it has any. Closer matches are paired first. @param {Json[]} before @param {Json[]} after */
@@ -44,7 +63,11 @@ function paired(before, after) {
   const pairs = new Map();
   const left = new Set(before);
   /** @type {((rule: Json, at: number) => Json | undefined)[]} */
-  const finders = [(rule) => [...left].find((old) => isSame(old, rule)), (rule) => counterpart(rule, [...left]), (_, at) => before[at]];
+  const finders = [
+    (rule) => [...left].find((old) => isSame(old, rule)),
+    (rule) => counterpart(rule, [...left]),
+    (_, at) => before[at],
+  ];
   for (const find of finders) {
     for (const [at, rule] of after.entries()) {
       const old = !pairs.has(rule) && find(rule, at);
@@ -64,12 +87,26 @@ function ruleLines(before, after, place, wording) {
     const now = h('span', null, ruleSentence(rule, { ...wording, other: old }));
     if (!old) return line('ins', place(at), now);
     const from = place(before.indexOf(old));
-    if (isSame(old, rule)) return oldOrder.indexOf(old) !== newOrder.indexOf(rule) && line('ins', place(at), now, ' ', badge(`was ${from.toLowerCase()}`));
+    if (isSame(old, rule))
+      return (
+        oldOrder.indexOf(old) !== newOrder.indexOf(rule) &&
+        line('ins', place(at), now, ' ', badge(`was ${from.toLowerCase()}`))
+      );
     const was = h('span', null, ruleSentence(old, { ...wording, other: rule }));
-    const note = reassigns([old, rule], wording.salt) ? 'reassigns subjects' : was.textContent === now.textContent && 'see the exact diff';
-    return [line('del', from, was), line('ins', place(at), now, note && [' ', badge(note, 'warn')])];
+    const note = reassigns([old, rule], wording.salt)
+      ? 'reassigns subjects'
+      : was.textContent === now.textContent && 'see the exact diff';
+    return [
+      line('del', from, was),
+      line('ins', place(at), now, note && [' ', badge(note, 'warn')]),
+    ];
   });
-  return [[...removed].map((rule) => line('del', place(before.indexOf(rule)), ruleSentence(rule, wording))), changed];
+  return [
+    [...removed].map((rule) =>
+      line('del', place(before.indexOf(rule)), ruleSentence(rule, wording)),
+    ),
+    changed,
+  ];
 }
 
 /** @param {string[]} [keys] @param {string[]} [others] */
@@ -77,11 +114,19 @@ const keysNotIn = (keys, others) => [...new Set(keys).difference(new Set(others)
 
 /** What one side has and the other lacks, apart from rules. @param {string} tag @param {Json} own @param {Json} other @param {Wording} wording @param {Map<string, Item>} flags */
 function ownLines(tag, own, other, wording, flags) {
-  const differs = (/** @type {string} */ name) => own[name] !== undefined && own[name] !== other[name];
-  const prerequisites = [...own.prerequisites ?? []].filter((one) => ![...other.prerequisites ?? []].some((same) => isSame(one, same)));
-  const targets = [...own.targets ?? []].map(({ variant, subjects: all }) => {
-    const subjects = keysNotIn(all, [...other.targets ?? []].flatMap((one) => (one.variant === variant ? one.subjects : [])));
-    return subjects.length > 0 && line(tag, 'Targets', targetSentence({ variant, subjects }, wording));
+  const differs = (/** @type {string} */ name) =>
+    own[name] !== undefined && own[name] !== other[name];
+  const prerequisites = [...(own.prerequisites ?? [])].filter(
+    (one) => ![...(other.prerequisites ?? [])].some((same) => isSame(one, same)),
+  );
+  const targets = [...(own.targets ?? [])].map(({ variant, subjects: all }) => {
+    const subjects = keysNotIn(
+      all,
+      [...(other.targets ?? [])].flatMap((one) => (one.variant === variant ? one.subjects : [])),
+    );
+    return (
+      subjects.length > 0 && line(tag, 'Targets', targetSentence({ variant, subjects }, wording))
+    );
   });
   const members = ['Included', 'Excluded'].map((list) => {
     const keys = keysNotIn(own[list.toLowerCase()], other[list.toLowerCase()]);
@@ -89,9 +134,14 @@ function ownLines(tag, own, other, wording, flags) {
   });
   return [
     differs('enabled') && line(tag, 'Switch', own.enabled ? 'Turned on' : 'Turned off'),
-    differs('off_variant') && line(tag, 'While off', ruleSentence({ serve: { variant: own.off_variant } }, wording)),
+    differs('off_variant') &&
+      line(tag, 'While off', ruleSentence({ serve: { variant: own.off_variant } }, wording)),
     differs('project') && line(tag, 'Project', own.project),
-    prerequisites.map((one) => line(tag, 'Prerequisite', prerequisiteSentence(one, wording.env, flags))), targets, members,
+    prerequisites.map((one) =>
+      line(tag, 'Prerequisite', prerequisiteSentence(one, wording.env, flags)),
+    ),
+    targets,
+    members,
   ];
 }
 
@@ -102,7 +152,10 @@ function sentenceLines({ object, before, after }, flags) {
   const [old, next] = [before ?? {}, after ?? {}];
   const asRules = (/** @type {Json} */ serve) => (serve ? [{ serve }] : []);
   return h(
-    'div', { class: 'worded' }, ownLines('del', old, next, wording, flags), ownLines('ins', next, old, wording, flags),
+    'div',
+    { class: 'worded' },
+    ownLines('del', old, next, wording, flags),
+    ownLines('ins', next, old, wording, flags),
     ruleLines(old.rules ?? [], next.rules ?? [], (at) => `Rule ${at + 1}`, wording),
     ruleLines(asRules(old.default), asRules(next.default), () => 'Default', wording),
   );
@@ -112,8 +165,10 @@ function sentenceLines({ object, before, after }, flags) {
 export function differenceBody(difference, flags) {
   const { object, lines, before, after } = difference;
   const changed = lines.filter((one) => one[0] !== ' ');
-  const hasValues = ['policy', 'segment'].includes(object.kind) && before !== undefined && after !== undefined;
-  const worded = hasValues && lines.length <= LINES_MAX ? sentenceLines(difference, flags) : undefined;
+  const hasValues =
+    ['policy', 'segment'].includes(object.kind) && before !== undefined && after !== undefined;
+  const worded =
+    hasValues && lines.length <= LINES_MAX ? sentenceLines(difference, flags) : undefined;
   const exact = h('details', { class: 'exact' }, h('summary', null, 'Exact diff'));
   exact.addEventListener('toggle', () => exact.append(diffLines(lines)), { once: true });
   if (worded?.hasChildNodes()) return [worded, exact];
@@ -121,7 +176,11 @@ export function differenceBody(difference, flags) {
 }
 
 /** @param {Difference['object']} object */
-export const objectTitle = (object) => `${kindLabel(object)} ${object.key}${object.environment ? ` in ${object.environment}` : ''}`;
+export const objectTitle = (object) =>
+  `${kindLabel(object)} ${object.key}${object.environment ? ` in ${object.environment}` : ''}`;
 
 /** @param {Difference} difference @param {Map<string, Item>} flags */
-export const diffView = (difference, flags) => [h('h3', null, objectTitle(difference.object)), differenceBody(difference, flags)];
+export const diffView = (difference, flags) => [
+  h('h3', null, objectTitle(difference.object)),
+  differenceBody(difference, flags),
+];

@@ -42,7 +42,8 @@ import { lackNotice, lackedRole } from './rights.js';
 const drafts = personalMap();
 
 /** @param {Draft} draft */
-const isDirty = (draft) => JSON.stringify(draft.value) !== draft.original || Boolean(draft.hasFault || draft.upload?.value);
+const isDirty = (draft) =>
+  JSON.stringify(draft.value) !== draft.original || Boolean(draft.hasFault || draft.upload?.value);
 
 /** @param {Name} name */
 const idOf = ({ kind, environment, key }) => JSON.stringify([kind, environment, key]);
@@ -66,8 +67,14 @@ function updateDrafts(follow) {
 
 /** For whatever acts on the saved flag while the user has edited it. @param {string} environment @param {string} key */
 export function unsavedNotice(environment, key) {
-  const own = [{ kind: 'policy', environment, key }, { kind: 'flag', key }].map((name) => drafts.get(idOf(name)));
-  return own.some((draft) => draft && isDirty(draft)) && notice(`You have unsaved changes to ${key}. They do not apply until you save them.`);
+  const own = [
+    { kind: 'policy', environment, key },
+    { kind: 'flag', key },
+  ].map((name) => drafts.get(idOf(name)));
+  return (
+    own.some((draft) => draft && isDirty(draft)) &&
+    notice(`You have unsaved changes to ${key}. They do not apply until you save them.`)
+  );
 }
 
 /**
@@ -77,7 +84,8 @@ export function unsavedNotice(environment, key) {
 export async function continueFirstDraft(page, environment, key) {
   const draft = drafts.get(idOf({ kind: 'policy', environment, key }));
   const launched = (await page.store.list('policy', environment)).get(key)?.value;
-  if (draft && isDirty(draft) && launched) draft.base ??= { enabled: false, default: launched.default };
+  if (draft && isDirty(draft) && launched)
+    draft.base ??= { enabled: false, default: launched.default };
 }
 
 /**
@@ -95,12 +103,20 @@ export async function continueFirstDraft(page, environment, key) {
  */
 export const keptForm = (id, initial, draw) => {
   /** @returns {Draft} */
-  const fresh = () => ({ key: '', value: structuredClone(initial), original: JSON.stringify(initial), upload: h('input', { type: 'file' }) });
+  const fresh = () => ({
+    key: '',
+    value: structuredClone(initial),
+    original: JSON.stringify(initial),
+    upload: h('input', { type: 'file' }),
+  });
   const kept = drafts.get(id);
   let draft = kept && isDirty(kept) ? kept : fresh();
   const keep = () => drafts.set(id, draft);
   const element = h('div', { oninput: keep });
-  for (const type of ['input', 'click']) element.addEventListener(type, () => { draft.hasFault = Boolean(faultIn(element)); });
+  for (const type of ['input', 'click'])
+    element.addEventListener(type, () => {
+      draft.hasFault = Boolean(faultIn(element));
+    });
   function reset() {
     forgetCancelled();
     draft = fresh();
@@ -108,8 +124,13 @@ export const keptForm = (id, initial, draw) => {
   }
   function show() {
     keep();
-    const { value, upload } = /** @type {{value: typeof initial, upload: HTMLInputElement}} */ (draft);
-    return refill(element, draw({ values: value, upload, reset, release: () => drafts.delete(id) }));
+    const { value, upload } = /** @type {{value: typeof initial, upload: HTMLInputElement}} */ (
+      draft
+    );
+    return refill(
+      element,
+      draw({ values: value, upload, reset, release: () => drafts.delete(id) }),
+    );
   }
   return show();
 };
@@ -121,17 +142,32 @@ addEventListener('beforeunload', (event) => {
 });
 
 /** @param {Draft} draft */
-const jsonField = (draft) => input('JSON', pretty(parse(JSON.stringify(draft.value))), (text) => {
-  if (!text.trim().startsWith('{')) throw new Error('Expected a JSON object');
-  draft.value = parse(text);
-}, { owner: draft.value, rows: 20, spellcheck: 'false' });
+const jsonField = (draft) =>
+  input(
+    'JSON',
+    pretty(parse(JSON.stringify(draft.value))),
+    (text) => {
+      if (!text.trim().startsWith('{')) throw new Error('Expected a JSON object');
+      draft.value = parse(text);
+    },
+    { owner: draft.value, rows: 20, spellcheck: 'false' },
+  );
 
 /**
  * With the key `+`, it creates an object. A user who may not write the object can only read the form.
  * @type {(page: Page, name: Name, initial: Json, fields: Fields, hooks?: Hooks) => Promise<HTMLElement>}
  */
-export const editor = async (page, name, initial, fields, { isPlaceholder, dependsOn, completed, followers } = {}) => {
-  const [objects, lacked] = await Promise.all([page.store.list(name.kind, name.environment), lackedRole(page, name)]);
+export const editor = async (
+  page,
+  name,
+  initial,
+  fields,
+  { isPlaceholder, dependsOn, completed, followers } = {},
+) => {
+  const [objects, lacked] = await Promise.all([
+    page.store.list(name.kind, name.environment),
+    lackedRole(page, name),
+  ]);
   const [id, isNew] = [idOf(name), name.key === '+'];
   if (isNew && lacked) return h('div', null, lackNotice(lacked, `Creating this ${name.kind}`));
   function stored() {
@@ -141,7 +177,14 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
   /** @returns {Draft} */
   const fresh = () => {
     const original = JSON.stringify(stored() ?? initial);
-    return { name, key: isNew ? '' : name.key, base: stored(), value: parse(original), original, hasFault: false };
+    return {
+      name,
+      key: isNew ? '' : name.key,
+      base: stored(),
+      value: parse(original),
+      original,
+      hasFault: false,
+    };
   };
   const kept = lacked ? undefined : drafts.get(id);
   const draft = kept && (isDirty(kept) || (isNew && kept.key)) ? kept : fresh();
@@ -153,13 +196,19 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
 
   function update() {
     draft.hasFault = Boolean(faultIn(body));
-    fill(status, isDirty(draft) && 'Unsaved changes', draft.base !== stored() && ' · The saved version has changed');
+    fill(
+      status,
+      isDirty(draft) && 'Unsaved changes',
+      draft.base !== stored() && ' · The saved version has changed',
+    );
   }
   function redraw() {
     let content;
     drawnFor = JSON.stringify(dependsOn?.());
     try {
-      content = draft.asJson ? jsonField(draft) : fields(draft.value, redraw, draft.base ?? initial);
+      content = draft.asJson
+        ? jsonField(draft)
+        : fields(draft.value, redraw, draft.base ?? initial);
     } catch {
       content = [notice('The form cannot show this JSON.'), jsonField(draft)];
     }
@@ -188,36 +237,65 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
     fill(conflict);
     try {
       const own = { object: { ...name, key }, base, value, overwrite: overwrites || undefined };
-      const { drafts: more, about, follow: edit } = base && followers ? await followers(base, value) : { drafts: [] };
-      const written = await review(page, 'Review changes', more.length > 0 ? { drafts: [own, ...more] } : { draft: own }, { about });
+      const {
+        drafts: more,
+        about,
+        follow: edit,
+      } = base && followers ? await followers(base, value) : { drafts: [] };
+      const written = await review(
+        page,
+        'Review changes',
+        more.length > 0 ? { drafts: [own, ...more] } : { draft: own },
+        { about },
+      );
       if (written) reset();
       if (written && !written.pending && edit) updateDrafts(edit);
-      if (isNew) proceed(page, written, page.link(`${name.kind}s`, key, ...name.kind === 'flag' ? ['targeting'] : []));
+      if (isNew)
+        proceed(
+          page,
+          written,
+          page.link(`${name.kind}s`, key, ...(name.kind === 'flag' ? ['targeting'] : [])),
+        );
     } catch (why) {
       if (why.slug === 'version-conflict' && !isNew) {
         await page.refresh();
-        fill(conflict, notice('Your draft is kept. ', button('Review overwriting their change', overwrite)));
+        fill(
+          conflict,
+          notice('Your draft is kept. ', button('Review overwriting their change', overwrite)),
+        );
       }
       throw why;
     }
   }
 
   /** @type {HTMLFormElement} */
-  const element = form(save, lackNotice(lacked), body, h(
-    'div', { class: 'savebar' },
-    checkbox(lacked ? 'Show as JSON' : 'Edit as JSON', draft.asJson, (on) => {
-      // Invalid text stays in view until it is corrected or discarded.
-      const fault = faultIn(body);
-      if (fault) {
-        /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = !on;
-        fault.reportValidity();
-        return;
-      }
-      draft.asJson = on;
-      redraw();
-    }),
-    status, !lacked && [name.environment && environmentBadge(page, name.environment), button('Discard', discard), submit('Review and save')],
-  ), conflict);
+  const element = form(
+    save,
+    lackNotice(lacked),
+    body,
+    h(
+      'div',
+      { class: 'savebar' },
+      checkbox(lacked ? 'Show as JSON' : 'Edit as JSON', draft.asJson, (on) => {
+        // Invalid text stays in view until it is corrected or discarded.
+        const fault = faultIn(body);
+        if (fault) {
+          /** @type {HTMLInputElement} */ (element.querySelector('.savebar input')).checked = !on;
+          fault.reportValidity();
+          return;
+        }
+        draft.asJson = on;
+        redraw();
+      }),
+      status,
+      !lacked && [
+        name.environment && environmentBadge(page, name.environment),
+        button('Discard', discard),
+        submit('Review and save'),
+      ],
+    ),
+    conflict,
+  );
   for (const type of ['input', 'change']) element.addEventListener(type, update);
   function follow() {
     if (!isDirty(draft) && draft.base !== stored() && !body.querySelector(':invalid')) reset();
@@ -233,8 +311,18 @@ export const editor = async (page, name, initial, fields, { isPlaceholder, depen
 /** @param {Page} page @param {Name} object */
 export async function deleteMenu(page, object) {
   const objects = await page.store.list(object.kind, object.environment);
-  const edit = () => (object.kind === 'environment' ? { delete_environment: { environment: object.key } } : { draft: { object, base: objects.get(object.key)?.value } });
+  const edit = () =>
+    object.kind === 'environment'
+      ? { delete_environment: { environment: object.key } }
+      : { draft: { object, base: objects.get(object.key)?.value } };
   // The address must not name an environment that is gone.
-  const next = object.kind === 'environment' && object.key === page.env ? address('', 'environments') : page.link(`${object.kind}s`);
-  return objects.has(object.key) && !await lackedRole(page, object) && menu('More actions', () => [reviewItem(page, `Delete ${object.kind}`, edit, next)]);
+  const next =
+    object.kind === 'environment' && object.key === page.env
+      ? address('', 'environments')
+      : page.link(`${object.kind}s`);
+  return (
+    objects.has(object.key) &&
+    !(await lackedRole(page, object)) &&
+    menu('More actions', () => [reviewItem(page, `Delete ${object.kind}`, edit, next)])
+  );
 }

@@ -14,7 +14,8 @@ const NONE = '\0';
 const labelsOf = (flag, name) => [(name === 'tag' ? flag.tags : flag[name]) ?? []].flat();
 
 /** The projects, owners or tags in use. @type {(flags: Json[], name: string) => string[]} */
-export const labelsIn = (flags, name) => [...new Set(flags.flatMap((flag) => labelsOf(flag, name)))].sort();
+export const labelsIn = (flags, name) =>
+  [...new Set(flags.flatMap((flag) => labelsOf(flag, name)))].sort();
 
 export class Filters {
   #page;
@@ -88,12 +89,23 @@ export class Filters {
    * @param {string} name @param {string[]} labels @param {() => void} redraw
    */
   labelSelect(name, labels, redraw) {
-    const options = [['', `All ${name}s`], [NONE, `No ${name}`], ...labels.map((label) => [label, label])];
-    return select(name[0].toUpperCase() + name.slice(1), this.#absent.includes(name) ? NONE : this.get(name), options, (value) => {
-      const absent = LABELS.filter((other) => (other === name ? value === NONE : this.#absent.includes(other)));
-      this.set({ [name]: value === NONE ? '' : value, no: absent.join(',') });
-      redraw();
-    });
+    const options = [
+      ['', `All ${name}s`],
+      [NONE, `No ${name}`],
+      ...labels.map((label) => [label, label]),
+    ];
+    return select(
+      name[0].toUpperCase() + name.slice(1),
+      this.#absent.includes(name) ? NONE : this.get(name),
+      options,
+      (value) => {
+        const absent = LABELS.filter((other) =>
+          other === name ? value === NONE : this.#absent.includes(other),
+        );
+        this.set({ [name]: value === NONE ? '' : value, no: absent.join(',') });
+        redraw();
+      },
+    );
   }
 
   /** The labels that a flag must not have. */
@@ -103,22 +115,29 @@ export class Filters {
 
   /** Whether a flag has the wanted project, owner and tag. @param {Json} flag */
   matchesLabels(flag) {
-    return LABELS.every((name) => !this.get(name) || labelsOf(flag, name).includes(this.get(name)))
-      && this.#absent.every((name) => labelsOf(flag, name).length === 0);
+    return (
+      LABELS.every((name) => !this.get(name) || labelsOf(flag, name).includes(this.get(name))) &&
+      this.#absent.every((name) => labelsOf(flag, name).length === 0)
+    );
   }
 
   /** @param {string} name @param {string} value @param {Json[]} flags */
   #faultOf(name, value, flags) {
     const options = this.#allowed.get(name);
-    if (options === undefined) return `Unknown filter "${name}". Use ${[...this.#allowed.keys()].join(', ')}.`;
+    if (options === undefined)
+      return `Unknown filter "${name}". Use ${[...this.#allowed.keys()].join(', ')}.`;
     if (this.#query.getAll(name).length > 1) return `The filter "${name}" takes only one value.`;
     if (value === '') return undefined;
     if (name === 'page' && !/^[1-9]\d*$/.test(value)) return `Invalid page number "${value}".`;
     if (options && !options.some(([known]) => known === value)) {
-      return `Unknown ${name} "${value}". Use ${options.map(([known]) => known).filter(Boolean).join(', ')}.`;
+      return `Unknown ${name} "${value}". Use ${options
+        .map(([known]) => known)
+        .filter(Boolean)
+        .join(', ')}.`;
     }
     const labels = LABELS.filter((label) => this.#allowed.has(label));
-    if (name === 'no' && !this.#absent.every((label) => labels.includes(label))) return `Unknown value "no=${value}". Use ${labels.join(', ')}.`;
+    if (name === 'no' && !this.#absent.every((label) => labels.includes(label)))
+      return `Unknown value "no=${value}". Use ${labels.join(', ')}.`;
     if (LABELS.includes(name) && !flags.some((flag) => labelsOf(flag, name).includes(value))) {
       return `No flag has the ${name} "${value}".`;
     }
@@ -127,11 +146,18 @@ export class Filters {
 
   /** What is wrong with the address, to be shown in place of the list. @param {Json[]} [flags] Their definitions. */
   fault(flags = []) {
-    const faults = new Set([...this.#query].flatMap(([name, value]) => this.#faultOf(name, value, flags) ?? []));
-    return faults.size > 0 && h('p', { class: 'notice', role: 'alert' }, [...faults].join(' '), ' ', this.clearLink());
+    const faults = new Set(
+      [...this.#query].flatMap(([name, value]) => this.#faultOf(name, value, flags) ?? []),
+    );
+    return (
+      faults.size > 0 &&
+      h('p', { class: 'notice', role: 'alert' }, [...faults].join(' '), ' ', this.clearLink())
+    );
   }
 
   clearLink() {
-    return this.#query.size > 0 && h('a', { href: this.#page.link(this.#section) }, 'Clear filters');
+    return (
+      this.#query.size > 0 && h('a', { href: this.#page.link(this.#section) }, 'Clear filters')
+    );
   }
 }

@@ -16,7 +16,13 @@ export function showHealth(warnings, hasFailed) {
   statusLine.className = isStale ? 'state warn' : 'state yes';
   fill(statusLine, `${node} · version ${version} · ${isStale ? 'stale' : 'up to date'}`);
   const sentences = warnings.map((warning) => (warning.endsWith('.') ? warning : `${warning}.`));
-  const text = [...sentences, ...stale ? ['The cluster has no quorum. This page may be stale, and changes cannot be saved.'] : []].join(' ');
+  const text = [
+    ...sentences,
+    ...(stale
+      ? ['The cluster has no quorum. This page may be stale, and changes cannot be saved.']
+      : []),
+  ].join(' ');
   // Screen readers should not hear every second that passes.
-  if (text.replace(/\d+/g, '') !== banner.textContent.replace(/\d+/g, '')) fill(banner, text || null);
+  if (text.replace(/\d+/g, '') !== banner.textContent.replace(/\d+/g, ''))
+    fill(banner, text || null);
 }

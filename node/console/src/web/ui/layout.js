@@ -18,10 +18,12 @@ const PAGE_SIZE = 50;
 export const row = (...children) => h('div', { class: 'row' }, children);
 
 /** @type {(title: string, ...children: unknown[]) => HTMLElement} */
-export const card = (title, ...children) => h('section', { class: 'card' }, h('h2', null, title), children);
+export const card = (title, ...children) =>
+  h('section', { class: 'card' }, h('h2', null, title), children);
 
 /** @type {(title: string, ...actions: unknown[]) => HTMLElement} */
-export const heading = (title, ...actions) => h('div', { class: 'heading' }, h('h1', { tabindex: -1 }, title), actions);
+export const heading = (title, ...actions) =>
+  h('div', { class: 'heading' }, h('h1', { tabindex: -1 }, title), actions);
 
 /** @param {...unknown} text */
 export const hint = (...text) => h('p', { class: 'about' }, text);
@@ -31,9 +33,20 @@ export const notice = (...text) => h('p', { class: 'notice' }, text);
 
 /** Fields that are one click away. @type {(title: unknown, isOpen: boolean, ...children: unknown[]) => HTMLDetailsElement} */
 export const folded = (title, isOpen, ...children) => {
-  const element = h('details', { class: 'folded', open: isOpen }, h('summary', null, title), children);
+  const element = h(
+    'details',
+    { class: 'folded', open: isOpen },
+    h('summary', null, title),
+    children,
+  );
   // A browser cannot point at a hidden field, so the form would refuse without saying why.
-  element.addEventListener('invalid', () => { element.open = true; }, { capture: true });
+  element.addEventListener(
+    'invalid',
+    () => {
+      element.open = true;
+    },
+    { capture: true },
+  );
   return element;
 };
 
@@ -45,7 +58,8 @@ export const badge = (text, tone = '') => h('span', { class: `tag ${tone}` }, te
 
 /** @type {(page: Page, env: string) => HTMLElement} */
 export const environmentBadge = (page, env) => {
-  const { protected: isProtected, require_approval: isGated } = page.environments.get(env)?.value ?? {};
+  const { protected: isProtected, require_approval: isGated } =
+    page.environments.get(env)?.value ?? {};
   return badge(env, isProtected || isGated ? 'environment guarded' : 'environment');
 };
 
@@ -54,8 +68,18 @@ export const linkTo = (page, collection, key) => h('a', { href: page.link(collec
 
 /** No key can be `+`, so it names the page that creates one. @type {(page: Page, kind: string) => HTMLElement | false} */
 export const createLink = (page, kind) => {
-  const isAllowed = { flag: mayCreate('*'), segment: mayCreate(page.env), experiment: mayCreate(page.env) }[kind] ?? mayEdit('*');
-  return isAllowed && h('a', { class: 'button primary', href: page.link(`${kind}s`, '+') }, icon('plus'), `Create ${kind}`);
+  const isAllowed =
+    { flag: mayCreate('*'), segment: mayCreate(page.env), experiment: mayCreate(page.env) }[kind] ??
+    mayEdit('*');
+  return (
+    isAllowed &&
+    h(
+      'a',
+      { class: 'button primary', href: page.link(`${kind}s`, '+') },
+      icon('plus'),
+      `Create ${kind}`,
+    )
+  );
 };
 
 /** Replaces the content of an element, and keeps the focus. @type {(element: HTMLElement, content: unknown) => HTMLElement} */
@@ -82,7 +106,13 @@ export const poll = async (signal, everyMs, request, show) => {
   if (signal.aborted) return;
   show(found);
   const again = () => poll(signal, everyMs, request, show);
-  setTimeout(() => (document.hidden ? document.addEventListener('visibilitychange', again, { once: true, signal }) : again()), everyMs);
+  setTimeout(
+    () =>
+      document.hidden
+        ? document.addEventListener('visibilitychange', again, { once: true, signal })
+        : again(),
+    everyMs,
+  );
 };
 
 /**
@@ -92,10 +122,16 @@ export const poll = async (signal, everyMs, request, show) => {
 export const polled = async (page, where, everyMs, draw, query) => {
   const element = h('div');
   let shown = '';
-  await poll(page.signal, everyMs, () => ask(where, query, page.signal), (found) => {
-    if (JSON.stringify(found) !== shown) refill(element, found instanceof Error ? problem(found) : draw(found));
-    shown = JSON.stringify(found);
-  });
+  await poll(
+    page.signal,
+    everyMs,
+    () => ask(where, query, page.signal),
+    (found) => {
+      if (JSON.stringify(found) !== shown)
+        refill(element, found instanceof Error ? problem(found) : draw(found));
+      shown = JSON.stringify(found);
+    },
+  );
   return element;
 };
 
@@ -114,7 +150,10 @@ export const watch = async (page, request) => {
   const load = async () => {
     started += 1;
     const number = started;
-    const outcome = await request().then((result) => ({ result, error: undefined }), (error) => ({ error }));
+    const outcome = await request().then(
+      (result) => ({ result, error: undefined }),
+      (error) => ({ error }),
+    );
     if (number < shown || page.signal.aborted) return;
     shown = number;
     Object.assign(watched, outcome);
@@ -128,21 +167,40 @@ export const watch = async (page, request) => {
 /** @typedef {{title: string, class?: string, order?: 'ascending' | 'descending', sort?: () => void}} Column */
 
 /** @param {Column} column */
-const headerCell = ({ title, class: kind, order, sort }) => h(
-  'th', { scope: 'col', class: kind, 'aria-sort': order },
-  sort ? h('button', { type: 'button', onclick: sort }, title, order && icon(order === 'ascending' ? 'arrow-up' : 'arrow-down')) : title,
-);
+const headerCell = ({ title, class: kind, order, sort }) =>
+  h(
+    'th',
+    { scope: 'col', class: kind, 'aria-sort': order },
+    sort
+      ? h(
+          'button',
+          { type: 'button', onclick: sort },
+          title,
+          order && icon(order === 'ascending' ? 'arrow-up' : 'arrow-down'),
+        )
+      : title,
+  );
 
 /** @type {(titles: (string | Column)[], rows: unknown[][]) => HTMLElement} */
 export const table = (titles, rows) => {
   const columns = titles.map((title) => (typeof title === 'string' ? { title } : title));
   /** @type {(content: unknown, at: number) => HTMLElement} */
-  const cell = (content, at) => h('td', { 'data-label': columns[at].title, class: columns[at].class }, content);
-  return h('div', { class: 'table', tabindex: 0 }, h(
-    'table', null,
-    h('thead', null, h('tr', null, columns.map(headerCell))),
-    h('tbody', null, rows.map((cells) => h('tr', null, cells.map(cell)))),
-  ));
+  const cell = (content, at) =>
+    h('td', { 'data-label': columns[at].title, class: columns[at].class }, content);
+  return h(
+    'div',
+    { class: 'table', tabindex: 0 },
+    h(
+      'table',
+      null,
+      h('thead', null, h('tr', null, columns.map(headerCell))),
+      h(
+        'tbody',
+        null,
+        rows.map((cells) => h('tr', null, cells.map(cell))),
+      ),
+    ),
+  );
 };
 
 /**
@@ -157,11 +215,15 @@ export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
     position.at = Math.min(last, position.at + step);
     const first = position.at * PAGE_SIZE;
     const shown = items.slice(first, first + PAGE_SIZE);
-    return refill(element, [table(columns, shown.map(cells)), last > 0 && row(
-      button('Previous', () => turn(-1).scrollIntoView(), { disabled: position.at === 0 }),
-      button('Next', () => turn(1).scrollIntoView(), { disabled: position.at === last }),
-      hint(`${first + 1}–${first + shown.length} of ${items.length}`),
-    )]);
+    return refill(element, [
+      table(columns, shown.map(cells)),
+      last > 0 &&
+        row(
+          button('Previous', () => turn(-1).scrollIntoView(), { disabled: position.at === 0 }),
+          button('Next', () => turn(1).scrollIntoView(), { disabled: position.at === last }),
+          hint(`${first + 1}–${first + shown.length} of ${items.length}`),
+        ),
+    ]);
   };
   return turn(0);
 };
@@ -170,21 +232,46 @@ export const pagedTable = (columns, items, cells, position = { at: 0 }) => {
 export const objectTable = (page, map, columns, cells, fits = () => true) => {
   const state = { at: 0, text: '' };
   const draw = () => {
-    const found = sorted(map).filter(fits).filter(({ key }) => key.toLowerCase().includes(state.text));
-    return found.length > 0 ? pagedTable(columns, found, cells, state) : h('p', { class: 'nothing' }, state.text ? 'No matches.' : 'None yet.');
+    const found = sorted(map)
+      .filter(fits)
+      .filter(({ key }) => key.toLowerCase().includes(state.text));
+    return found.length > 0
+      ? pagedTable(columns, found, cells, state)
+      : h('p', { class: 'nothing' }, state.text ? 'No matches.' : 'None yet.');
   };
   const list = live(page, draw);
-  return [map.size > PAGE_SIZE && row(input('Search', '', (text) => {
-    state.text = text.toLowerCase();
-    refill(list, draw());
-  }, { type: 'search' })), list];
+  return [
+    map.size > PAGE_SIZE &&
+      row(
+        input(
+          'Search',
+          '',
+          (text) => {
+            state.text = text.toLowerCase();
+            refill(list, draw());
+          },
+          { type: 'search' },
+        ),
+      ),
+    list,
+  ];
 };
 
 /** @type {(page: Page, base: string[], views: Record<string, () => unknown>, wanted?: string) => Promise<unknown>} */
 export const tabs = async (page, base, views, wanted) => {
   const names = Object.keys(views);
   const current = names.find((name) => name.toLowerCase() === wanted) ?? names[0];
-  const links = names.map((name) => h('a', { href: page.link(...base, name.toLowerCase()), 'aria-current': name === current && 'page' }, name));
+  const links = names.map((name) =>
+    h(
+      'a',
+      { href: page.link(...base, name.toLowerCase()), 'aria-current': name === current && 'page' },
+      name,
+    ),
+  );
   const isUnknown = Boolean(wanted) && wanted !== current.toLowerCase();
-  return [isUnknown && notice(`This page has no tab named ${wanted}.`), h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links), await views[current]()];
+  return [
+    isUnknown && notice(`This page has no tab named ${wanted}.`),
+    h('nav', { class: 'tabs', 'aria-label': 'Tabs' }, links),
+    await views[current](),
+  ];
 };

@@ -32,7 +32,11 @@ export function dropdown(opener, draw) {
 
 /** A menu opens again to show the error of an action. @param {string} label @param {() => (MenuItem | false)[]} items */
 export function menu(label, items) {
-  const opener = h('button', { type: 'button', class: 'icon more', 'aria-label': label, title: label }, icon('ellipsis'));
+  const opener = h(
+    'button',
+    { type: 'button', class: 'icon more', 'aria-label': label, title: label },
+    icon('ellipsis'),
+  );
   /** @param {MenuItem} item @param {HTMLElement} panel */
   async function choose(item, panel) {
     if (opener.ariaBusy) return;
@@ -46,7 +50,20 @@ export function menu(label, items) {
     }
     opener.ariaBusy = null;
   }
-  return dropdown(opener, (panel) => items().map((item) => item && h(
-    'button', { type: 'button', class: item.danger && 'destructive', onclick: () => choose(item, panel) }, icon(item.icon), item.label,
-  )));
+  return dropdown(opener, (panel) =>
+    items().map(
+      (item) =>
+        item &&
+        h(
+          'button',
+          {
+            type: 'button',
+            class: item.danger && 'destructive',
+            onclick: () => choose(item, panel),
+          },
+          icon(item.icon),
+          item.label,
+        ),
+    ),
+  );
 }

@@ -12,21 +12,37 @@ import { hint, table } from './layout.js';
 const OPEN_MAX = 3;
 
 /** The sentence with which a review begins. @param {string} [sentence] */
-export const leadView = (sentence) => sentence !== undefined && h('p', { class: 'lead' }, forPeople(sentence));
+export const leadView = (sentence) =>
+  sentence !== undefined && h('p', { class: 'lead' }, forPeople(sentence));
 
 /** The last column has the examples, if any group has one. @type {<G extends {example: string}>(titles: string[], groups: G[], cells: (group: G) => unknown[]) => HTMLElement} */
-const groupTable = (titles, groups, cells) => (groups.some(({ example }) => example)
-  ? table([...titles, 'Example'], groups.map((group) => [...cells(group), group.example && h('code', null, group.example)]))
-  : table(titles, groups.map(cells)));
+const groupTable = (titles, groups, cells) =>
+  groups.some(({ example }) => example)
+    ? table(
+        [...titles, 'Example'],
+        groups.map((group) => [...cells(group), group.example && h('code', null, group.example)]),
+      )
+    : table(titles, groups.map(cells));
 
 /** @param {MovedGroup} group */
-const movedCells = ({ direction, change, share, was, now }) => [h('b', { class: direction }, change), share, was, now];
+const movedCells = ({ direction, change, share, was, now }) => [
+  h('b', { class: direction }, change),
+  share,
+  was,
+  now,
+];
 
 /** @param {FlagMovers} flag @param {UnreachedSubjects} subjects @param {MoveButton} [moveButton] */
 const unreachedView = (flag, subjects, moveButton) => [
   h('p', null, `${capitalized(subjects.title)}:`),
-  groupTable(['Result', 'Share of group', 'Decided by'], subjects.groups, ({ result, share, by }) => [h('b', null, result), share, by]),
-  subjects.move_to && (moveButton?.(flag, subjects) || hint(`To reach them, move the rule to position ${subjects.move_to}.`)),
+  groupTable(
+    ['Result', 'Share of group', 'Decided by'],
+    subjects.groups,
+    ({ result, share, by }) => [h('b', null, result), share, by],
+  ),
+  subjects.move_to &&
+    (moveButton?.(flag, subjects) ||
+      hint(`To reach them, move the rule to position ${subjects.move_to}.`)),
 ];
 
 /** What the first sentence leaves out. @param {Movers | undefined} movers @param {MoveButton} [moveButton] */
@@ -34,15 +50,34 @@ export function moversView(movers, moveButton) {
   const { flags = [], notes = [], sentence = '' } = movers ?? {};
   const isUnsaid = (/** @type {FlagMovers} */ flag) => !sentence.includes(flag.sentence ?? '');
   const views = flags.map((flag) => [
-    (isUnsaid(flag) || flag.needs_table || (flags.length > 1 && flag.groups.length === 0))
-      && h('p', { class: 'moved-flag' }, h('b', null, flag.title), isUnsaid(flag) && `: ${flag.sentence}`),
-    flag.needs_table && groupTable(['Change', 'Share of group', 'Was', 'Now'], flag.groups, movedCells),
-    flag.unreached?.map((subjects) => unreachedView(flag, subjects, moveButton)), flag.notes.map((text) => hint(text)),
+    (isUnsaid(flag) || flag.needs_table || (flags.length > 1 && flag.groups.length === 0)) &&
+      h(
+        'p',
+        { class: 'moved-flag' },
+        h('b', null, flag.title),
+        isUnsaid(flag) && `: ${flag.sentence}`,
+      ),
+    flag.needs_table &&
+      groupTable(['Change', 'Share of group', 'Was', 'Now'], flag.groups, movedCells),
+    flag.unreached?.map((subjects) => unreachedView(flag, subjects, moveButton)),
+    flag.notes.map((text) => hint(text)),
   ]);
   const section = h(
-    'section', { class: 'movers', 'aria-label': 'Who gains and who loses' }, views.slice(0, OPEN_MAX),
-    views.length > OPEN_MAX && h('details', null, h('summary', null, `${views.length - OPEN_MAX} more`), views.slice(OPEN_MAX)), notes.map((text) => hint(text)),
-    flags.some((flag) => flag.needs_table) && hint('A group is the subjects who go from one rule to the other. It may be only a part of either rule.'),
+    'section',
+    { class: 'movers', 'aria-label': 'Who gains and who loses' },
+    views.slice(0, OPEN_MAX),
+    views.length > OPEN_MAX &&
+      h(
+        'details',
+        null,
+        h('summary', null, `${views.length - OPEN_MAX} more`),
+        views.slice(OPEN_MAX),
+      ),
+    notes.map((text) => hint(text)),
+    flags.some((flag) => flag.needs_table) &&
+      hint(
+        'A group is the subjects who go from one rule to the other. It may be only a part of either rule.',
+      ),
   );
   return section.hasChildNodes() && section;
 }

@@ -17,9 +17,11 @@ const SHOWN_MAX = 20;
 /** @type {(page: Page, kind: string) => Promise<Target[]>} */
 const objectTargets = async (page, kind) => {
   const objects = await page.store.list(kind, kind === 'flag' ? undefined : page.env);
-  return sorted(objects).map(({ key, value }) => (
-    { name: key, kind: value.archived ? `archived ${kind}` : kindLabel({ kind, key }), href: page.link(`${kind}s`, key) }
-  ));
+  return sorted(objects).map(({ key, value }) => ({
+    name: key,
+    kind: value.archived ? `archived ${kind}` : kindLabel({ kind, key }),
+    href: page.link(`${kind}s`, key),
+  }));
 };
 
 /** @param {Page} page @param {string[]} sections */
@@ -27,7 +29,11 @@ function open(page, sections) {
   /** @type {Target[]} */
   let targets = [
     ...sections.map((name) => ({ name, kind: 'page', href: page.link(name.toLowerCase()) })),
-    ...sorted(page.environments).map(({ key }) => ({ name: key, kind: 'environment', href: address(key, 'flags') })),
+    ...sorted(page.environments).map(({ key }) => ({
+      name: key,
+      kind: 'environment',
+      href: address(key, 'flags'),
+    })),
   ];
   /** @type {Target[]} */
   let shown = [];
@@ -44,15 +50,30 @@ function open(page, sections) {
   function draw() {
     const found = bestMatches(targets, search.value, ({ name }) => name);
     shown = found.slice(0, SHOWN_MAX);
-    fill(list, shown.map((target, at) => h(
-      'li', { id: `palette-${at}`, role: 'option', 'aria-selected': String(at === active), onclick: () => go(target) },
-      target.name, ' ', badge(target.kind),
-    )));
+    fill(
+      list,
+      shown.map((target, at) =>
+        h(
+          'li',
+          {
+            id: `palette-${at}`,
+            role: 'option',
+            'aria-selected': String(at === active),
+            onclick: () => go(target),
+          },
+          target.name,
+          ' ',
+          badge(target.kind),
+        ),
+      ),
+    );
     list.hidden = shown.length === 0;
     search.ariaExpanded = String(!list.hidden);
     search.setAttribute('aria-activedescendant', list.hidden ? '' : `palette-${active}`);
     list.children[active]?.scrollIntoView({ block: 'nearest' });
-    const more = found.length > shown.length && `${shown.length} of ${found.length} matches. Type more to narrow them.`;
+    const more =
+      found.length > shown.length &&
+      `${shown.length} of ${found.length} matches. Type more to narrow them.`;
     fill(status, isLoading ? 'Loading …' : more || (list.hidden && 'No matches.'));
   }
   /** @param {KeyboardEvent} event */
@@ -71,25 +92,38 @@ function open(page, sections) {
   }
 
   const search = h('input', {
-    role: 'combobox', 'aria-label': 'Go to', 'aria-controls': list.id, 'aria-autocomplete': 'list', autocomplete: 'off',
-    placeholder: 'Flag, segment, experiment, page or environment', onkeydown,
+    role: 'combobox',
+    'aria-label': 'Go to',
+    'aria-controls': list.id,
+    'aria-autocomplete': 'list',
+    autocomplete: 'off',
+    placeholder: 'Flag, segment, experiment, page or environment',
+    onkeydown,
     oninput() {
       active = 0;
       draw();
     },
   });
   const dialog = h(
-    'dialog', { class: 'palette', 'aria-label': 'Go to', closedby: 'any', onclose: () => dialog.remove() },
-    search, error, list, status,
+    'dialog',
+    { class: 'palette', 'aria-label': 'Go to', closedby: 'any', onclose: () => dialog.remove() },
+    search,
+    error,
+    list,
+    status,
   );
   const kinds = page.env ? ['flag', 'segment', 'experiment'] : [];
-  const loaded = Promise.all(kinds.map((kind) => objectTargets(page, kind))).then(
-    (lists) => { targets = targets.concat(...lists); },
-    (why) => fill(error, problem(why)),
-  ).then(() => {
-    isLoading = false;
-    draw();
-  });
+  const loaded = Promise.all(kinds.map((kind) => objectTargets(page, kind)))
+    .then(
+      (lists) => {
+        targets = targets.concat(...lists);
+      },
+      (why) => fill(error, problem(why)),
+    )
+    .then(() => {
+      isLoading = false;
+      draw();
+    });
   document.body.append(dialog);
   dialog.showModal();
   draw();
@@ -100,15 +134,22 @@ function open(page, sections) {
  * @param {Page} page @param {string[]} sections
  */
 export function paletteButton(page, sections) {
-  addEventListener('keydown', (event) => {
-    const isShortcut = (event.ctrlKey || event.metaKey) && !event.shiftKey && event.key?.toLowerCase() === 'k';
-    if (!isShortcut) return;
-    event.preventDefault();
-    // Leaving the page would abandon a review.
-    if (!document.querySelector('dialog[open]')) open(page, sections);
-  }, { signal: page.signal });
+  addEventListener(
+    'keydown',
+    (event) => {
+      const isShortcut =
+        (event.ctrlKey || event.metaKey) && !event.shiftKey && event.key?.toLowerCase() === 'k';
+      if (!isShortcut) return;
+      event.preventDefault();
+      // Leaving the page would abandon a review.
+      if (!document.querySelector('dialog[open]')) open(page, sections);
+    },
+    { signal: page.signal },
+  );
   const attributes = { class: 'go-to', 'aria-keyshortcuts': 'Control+K Meta+K' };
   const element = button('Go to …', () => open(page, sections), attributes);
-  element.append(h('kbd', { 'aria-hidden': 'true' }, navigator.userAgent.includes('Mac') ? '⌘K' : 'Ctrl K'));
+  element.append(
+    h('kbd', { 'aria-hidden': 'true' }, navigator.userAgent.includes('Mac') ? '⌘K' : 'Ctrl K'),
+  );
   return element;
 }

@@ -23,7 +23,9 @@ export const bestMatches = (items, text, nameOf) => {
     if (name.startsWith(wanted)) return 'start';
     return words.every((word) => name.includes(word)) ? 'within' : 'none';
   });
-  return /** @type {const} */ (['exact', 'start', 'within']).flatMap((rank) => ranks.get(rank) ?? []);
+  return /** @type {const} */ (['exact', 'start', 'within']).flatMap(
+    (rank) => ranks.get(rank) ?? [],
+  );
 };
 
 /**
@@ -36,7 +38,10 @@ export const suggesting = (label, options) => {
   const list = h('datalist', { id: `suggestions-${datalists}` });
   const update = () => {
     const best = bestMatches(options(), control.value, String).slice(0, OPTIONS_MAX);
-    fill(list, best.map((value) => h('option', { value })));
+    fill(
+      list,
+      best.map((value) => h('option', { value })),
+    );
   };
   control.setAttribute('list', list.id);
   for (const type of ['focus', 'input']) control.addEventListener(type, update);
@@ -49,11 +54,20 @@ export const suggesting = (label, options) => {
  * `whyNot` gives the reason for a key that exists but is not offered.
  * @type {(label: string, value: string, keys: string[], set: (key: string) => unknown, more?: Json & {whyNot?: (key: string) => string | false | undefined}) => HTMLElement}
  */
-export const picker = (label, value, keys, set, { whyNot, ...more } = {}) => suggesting(input(label, value, (text) => {
-  const key = text.trim();
-  if (key !== value && !keys.includes(key) && (key !== '' || more.required !== false)) {
-    const why = key && (whyNot?.(key) || `"${key}" does not exist.`);
-    throw new Error(`${why} Choose one of the suggestions.`.trim());
-  }
-  set(key);
-}, { required: true, placeholder: 'Type to search', ...more }), () => keys);
+export const picker = (label, value, keys, set, { whyNot, ...more } = {}) =>
+  suggesting(
+    input(
+      label,
+      value,
+      (text) => {
+        const key = text.trim();
+        if (key !== value && !keys.includes(key) && (key !== '' || more.required !== false)) {
+          const why = key && (whyNot?.(key) || `"${key}" does not exist.`);
+          throw new Error(`${why} Choose one of the suggestions.`.trim());
+        }
+        set(key);
+      },
+      { required: true, placeholder: 'Type to search', ...more },
+    ),
+    () => keys,
+  );

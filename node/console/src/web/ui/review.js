@@ -28,40 +28,80 @@ const DESTRUCTIVE = /^(Archive|Delete|Revoke|Undo)\b/;
 const dryRun = (edit) => api.evaluate('v1/changes:preview', edit);
 
 /** @type {(variant: string | null | undefined, flag?: Json) => unknown} */
-const resultView = (variant, flag) => (variant ? variantView(variant, flag?.variants[variant]) : 'default in code');
+const resultView = (variant, flag) =>
+  variant ? variantView(variant, flag?.variants[variant]) : 'default in code';
 
 /** @param {Page} page @param {Edit} edit */
 function beforeAndAfter(page, edit) {
   const results = h('div', { role: 'status' });
   /** @type {unknown[][]} */
   const rows = [];
-  return form(async () => {
-    const subject = testSubject();
-    const attributes = Object.entries(subject.attributes).map(([name, value]) => ` ${name}=${short(value)}`);
-    const { effects, changes } = await dryRun({ ...edit, subjects: [subject] });
-    await page.refresh();
-    const flags = await page.store.list('flag');
-    for (const { flag, environment, subjects: [one] } of effects) {
-      // The node names only the variants.
-      const before = flags.get(flag)?.value;
-      const after = /** @type {Json[]} */ (changes).find(({ kind, key }) => kind === 'flag' && key === flag)?.value ?? before;
-      rows.push([one.subject_key + attributes.join(''), `${flag} in ${environment}`, resultView(one.before, before), resultView(one.after, after)]);
-    }
-    fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
-  }, row(subjectFields(), h('button', null, 'Evaluate')), results);
+  return form(
+    async () => {
+      const subject = testSubject();
+      const attributes = Object.entries(subject.attributes).map(
+        ([name, value]) => ` ${name}=${short(value)}`,
+      );
+      const { effects, changes } = await dryRun({ ...edit, subjects: [subject] });
+      await page.refresh();
+      const flags = await page.store.list('flag');
+      for (const {
+        flag,
+        environment,
+        subjects: [one],
+      } of effects) {
+        // The node names only the variants.
+        const before = flags.get(flag)?.value;
+        const after =
+          /** @type {Json[]} */ (changes).find(({ kind, key }) => kind === 'flag' && key === flag)
+            ?.value ?? before;
+        rows.push([
+          one.subject_key + attributes.join(''),
+          `${flag} in ${environment}`,
+          resultView(one.before, before),
+          resultView(one.after, after),
+        ]);
+      }
+      fill(results, table(['Subject', 'Flag', 'Before', 'After'], rows));
+    },
+    row(subjectFields(), h('button', null, 'Evaluate')),
+    results,
+  );
 }
 
 /** The review of any write, as `change` takes it. @param {Preview} preview @param {Map<string, Item>} flags @param {unknown} [live] @param {unknown} [tester] @param {MoveButton} [moveButton] */
-export function presented({ summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining }, flags, live, tester, moveButton) {
-  const lead = leadView(movers?.sentence ?? (diffs.length === 0 && total === 0 ? summary : undefined));
+export function presented(
+  { summary, warnings, diffs, movers, effects_total: total, allowed, needs_approval, remaining },
+  flags,
+  live,
+  tester,
+  moveButton,
+) {
+  const lead = leadView(
+    movers?.sentence ?? (diffs.length === 0 && total === 0 ? summary : undefined),
+  );
   const views = diffs.map((diff) => diffView(diff, flags));
   const view = [
     // The dialog has its own notice of an approval.
     warningList(warnings.filter(({ code }) => code !== 'approval-required')),
     total > 0 && moversView(movers, moveButton),
-    remaining && [h('p', { class: 'notice' }, REMAINING), h('details', null, h('summary', null, 'The same as commands'), h('pre', null, remaining.join('\n')))],
+    remaining && [
+      h('p', { class: 'notice' }, REMAINING),
+      h(
+        'details',
+        null,
+        h('summary', null, 'The same as commands'),
+        h('pre', null, remaining.join('\n')),
+      ),
+    ],
     views.slice(0, DIFFS_MAX),
-    views.length > DIFFS_MAX && h('details', null, h('summary', null, counted(views.length - DIFFS_MAX, 'more object')), views.slice(DIFFS_MAX)),
+    views.length > DIFFS_MAX &&
+      h(
+        'details',
+        null,
+        h('summary', null, counted(views.length - DIFFS_MAX, 'more object')),
+        views.slice(DIFFS_MAX),
+      ),
     total > 0 && live,
     tester && h('details', null, h('summary', null, 'Test one subject'), tester),
   ];
@@ -69,28 +109,41 @@ export function presented({ summary, warnings, diffs, movers, effects_total: tot
 }
 
 /** @type {(page: Page, closed: AbortSignal, request: api.Request, preview: Preview) => HTMLElement | false} */
-const liveReviewOf = (page, closed, request, { effects_total: total }) => total > 0
-  && liveReview(page, closed, total, (signal) => api.liveCounts(request, signal));
+const liveReviewOf = (page, closed, request, { effects_total: total }) =>
+  total > 0 && liveReview(page, closed, total, (signal) => api.liveCounts(request, signal));
 
 /** @param {Preview} preview @returns {api.Request} */
-const postOf = ({ changes, base }) => ({ method: 'POST', where: api.path('changes'), text: JSON.stringify(changes), query: { base } });
+const postOf = ({ changes, base }) => ({
+  method: 'POST',
+  where: api.path('changes'),
+  text: JSON.stringify(changes),
+  query: { base },
+});
 
 /**
  * Closes the review of one policy, and asks for that of the same change with a rule moved up.
  * @param {Preview} preview @param {(edit: Edit) => void} replace @returns {MoveButton}
  */
-const moveButtonOf = ({ changes, diffs: [diff] }, replace) => ({ flag }, { rule, move_to: position }) => {
-  if (changes.length !== 1 || diff?.object.kind !== 'policy' || diff.object.key !== flag || !diff.after) return false;
-  const [base, after] = /** @type {Json[]} */ ([diff.before ?? undefined, diff.after]);
-  const rules = [...after.rules];
-  rules.splice(Number(position) - 1, 0, ...rules.splice(Number(rule) - 1, 1));
-  /** @param {Event} event */
-  const onclick = ({ target }) => {
-    replace({ draft: { object: diff.object, base, value: { ...after, rules } } });
-    /** @type {HTMLElement} */ (target).closest('dialog')?.close();
+const moveButtonOf =
+  ({ changes, diffs: [diff] }, replace) =>
+  ({ flag }, { rule, move_to: position }) => {
+    if (
+      changes.length !== 1 ||
+      diff?.object.kind !== 'policy' ||
+      diff.object.key !== flag ||
+      !diff.after
+    )
+      return false;
+    const [base, after] = /** @type {Json[]} */ ([diff.before ?? undefined, diff.after]);
+    const rules = [...after.rules];
+    rules.splice(Number(position) - 1, 0, ...rules.splice(Number(rule) - 1, 1));
+    /** @param {Event} event */
+    const onclick = ({ target }) => {
+      replace({ draft: { object: diff.object, base, value: { ...after, rules } } });
+      /** @type {HTMLElement} */ (target).closest('dialog')?.close();
+    };
+    return h('button', { type: 'button', onclick }, `Move rule ${rule} to position ${position}`);
   };
-  return h('button', { type: 'button', onclick }, `Move rule ${rule} to position ${position}`);
-};
 
 /**
  * Previews an edit and saves it once the user agrees. Returns the response, or null. Throws if the node refuses the preview.
@@ -98,9 +151,21 @@ const moveButtonOf = ({ changes, diffs: [diff] }, replace) => ({ flag }, { rule,
  */
 export const review = async (page, title, edit, action) => {
   const preview = await dryRun(edit);
-  const { changes, diffs, warnings, effects_total: total, protected: guarded, cancels = [], remaining, needs_time: needsTime } = preview;
+  const {
+    changes,
+    diffs,
+    warnings,
+    effects_total: total,
+    protected: guarded,
+    cancels = [],
+    remaining,
+    needs_time: needsTime,
+  } = preview;
   /** @type {api.Request[]} */
-  const requests = cancels.map((key) => ({ method: 'POST', where: `${api.path('pending-changes', key)}:cancel` }));
+  const requests = cancels.map((key) => ({
+    method: 'POST',
+    where: `${api.path('pending-changes', key)}:cancel`,
+  }));
   if (changes.length > 0 || needsTime) requests.push(postOf(preview));
   const request = requests.pop();
   if (!request) {
@@ -113,7 +178,9 @@ export const review = async (page, title, edit, action) => {
   }
   await page.refresh();
   if (page.signal.aborted) return null;
-  const scopes = /** @type {Change[]} */ (changes).flatMap((one) => (one.kind === 'flag' ? [...page.environments.keys()] : one.environment ?? []));
+  const scopes = /** @type {Change[]} */ (changes).flatMap((one) =>
+    one.kind === 'flag' ? [...page.environments.keys()] : (one.environment ?? []),
+  );
   const tester = total > 0 && beforeAndAfter(page, edit);
   /** @type {Edit | undefined} */
   let replacement;
@@ -122,9 +189,15 @@ export const review = async (page, title, edit, action) => {
     const shown = at ? await dryRun({ ...edit, at }) : preview;
     const own = at ? postOf(shown) : request;
     const live = cancels.length === 0 && liveReviewOf(page, closed, request, preview);
-    const moveButton = moveButtonOf(shown, (moved) => { replacement = moved; });
+    const moveButton = moveButtonOf(shown, (moved) => {
+      replacement = moved;
+    });
     const result = presented(shown, flags, live, tester, moveButton);
-    return { ...result, request: own, allowed: at && shown.changes.length === 0 ? false : result.allowed };
+    return {
+      ...result,
+      request: own,
+      allowed: at && shown.changes.length === 0 ? false : result.allowed,
+    };
   };
   const written = await change({
     title,
@@ -134,7 +207,9 @@ export const review = async (page, title, edit, action) => {
     ...action,
     review: reviewAt,
     needsTime,
-    about: needsTime ? hint('Nothing would change now. Choose a time after the change that is scheduled.') : action?.about,
+    about: needsTime
+      ? hint('Nothing would change now. Choose a time after the change that is scheduled.')
+      : action?.about,
     guarded: needsTime && page.environments.get(page.env)?.value.protected ? [page.env] : guarded,
     request,
     objects: diffs.map((/** @type {ObjectDiff} */ { object }) => object),
@@ -156,7 +231,10 @@ export const reviewItem = (page, title, edit, next) => ({
   label: title,
   danger: DESTRUCTIVE.test(title),
   async run() {
-    const written = await review(page, title, await edit(), { label: title, danger: DESTRUCTIVE.test(title) });
+    const written = await review(page, title, await edit(), {
+      label: title,
+      danger: DESTRUCTIVE.test(title),
+    });
     if (next) proceed(page, written, next);
   },
 });
@@ -177,9 +255,19 @@ export const act = async (page, env, where, { body, query, ...plan }) => {
     // A kill switch asks nothing of clients, and its diff would only repeat its sentence.
     if (plan.urgent) return presented({ ...preview, diffs: [] }, flags);
     // A move changes only a time, so there are no reads to count.
-    return presented(preview, flags, !plan.movesFrom && liveReviewOf(page, closed, request, preview));
+    return presented(
+      preview,
+      flags,
+      !plan.movesFrom && liveReviewOf(page, closed, request, preview),
+    );
   };
-  const written = await change({ ...plan, guarded, environments: [env], request, review: reviewAt });
+  const written = await change({
+    ...plan,
+    guarded,
+    environments: [env],
+    request,
+    review: reviewAt,
+  });
   await page.refresh();
   return written;
 };

@@ -11,13 +11,20 @@ import { suggesting } from './picker.js';
 /** @typedef {{kind: string, environment?: string | null, key: string}} Named */
 
 /** Attributes of an input for a project. */
-export const PROJECT = { maxlength: 64, pattern: '[A-Za-z0-9._\\-]+', title: 'Use only letters, digits and . _ -', placeholder: 'None' };
+export const PROJECT = {
+  maxlength: 64,
+  pattern: '[A-Za-z0-9._\\-]+',
+  title: 'Use only letters, digits and . _ -',
+  placeholder: 'None',
+};
 
 /** Says which role the user lacks, if any. @param {string | false | undefined} role @param {string} [action] */
-export const lackNotice = (role, action = 'Editing') => role && h('p', { class: 'read-only-notice' }, `${action} needs ${role}.`);
+export const lackNotice = (role, action = 'Editing') =>
+  role && h('p', { class: 'read-only-notice' }, `${action} needs ${role}.`);
 
 /** The editor role in words, unless the user has it. @type {(env: string, project?: string) => string | undefined} */
-export const lackedEditor = (env, project) => (mayEdit(env, project) ? undefined : roleWords('editor', env, project));
+export const lackedEditor = (env, project) =>
+  mayEdit(env, project) ? undefined : roleWords('editor', env, project);
 
 /** The same for creating something, in whichever project. @type {(env: string) => string | undefined} */
 export const lackedCreator = (env) => (mayCreate(env) ? undefined : lackedEditor(env));
@@ -27,7 +34,8 @@ const projectOf = async (page, { kind, environment, key }) => {
   const env = environment ?? undefined;
   if (kind === 'segment') return (await page.store.list('segment', env)).get(key)?.value.project;
   if (!['flag', 'policy', 'experiment'].includes(kind)) return undefined;
-  const flag = kind === 'experiment' ? (await page.store.list('experiment', env)).get(key)?.value.flag : key;
+  const flag =
+    kind === 'experiment' ? (await page.store.list('experiment', env)).get(key)?.value.flag : key;
   return (await page.store.list('flag')).get(flag ?? '')?.value.project;
 };
 
@@ -35,13 +43,19 @@ const projectOf = async (page, { kind, environment, key }) => {
 export const lackedRole = async (page, name) => {
   const { kind, key } = name;
   const env = name.environment ?? '*';
-  if (key === '+') return ['flag', 'segment', 'experiment'].includes(kind) ? lackedCreator(env) : lackedEditor(env);
+  if (key === '+')
+    return ['flag', 'segment', 'experiment'].includes(kind)
+      ? lackedCreator(env)
+      : lackedEditor(env);
   const project = await projectOf(page, name);
-  const lacked = lackedEditor(env, project) ?? (kind === 'environment' ? lackedEditor(key) : undefined);
+  const lacked =
+    lackedEditor(env, project) ?? (kind === 'environment' ? lackedEditor(key) : undefined);
   if (lacked || kind !== 'flag') return lacked;
   // A definition also needs the role wherever the flag has a policy.
   for (const other of [...page.environments.keys()].filter((one) => !mayEdit(one, project))) {
-    const { items } = await read(path('environments', other, 'describe'), {}, page.signal, { flags: [key] });
+    const { items } = await read(path('environments', other, 'describe'), {}, page.signal, {
+      flags: [key],
+    });
     if (items.some(({ enabled }) => enabled !== null)) return lackedEditor(other, project);
   }
   return undefined;
@@ -57,9 +71,13 @@ export async function lackedForPending(page, { writes, environments }, gated = e
   const lacked = {};
   for (const write of writes) {
     // An object that the change creates has only the project of its new value.
-    const project = await projectOf(page, write) ?? /** @type {{project?: string} | undefined} */ (write.value)?.project;
+    const project =
+      (await projectOf(page, write)) ??
+      /** @type {{project?: string} | undefined} */ (write.value)?.project;
     const lackedApprover = (/** @type {string[]} */ names) => {
-      const unapproved = (names.length > 0 ? names : ['*']).find((env) => !mayApprove(env, project));
+      const unapproved = (names.length > 0 ? names : ['*']).find(
+        (env) => !mayApprove(env, project),
+      );
       return unapproved && roleWords('approver', unapproved, project);
     };
     lacked.editor ??= lackedEditor(write.environment ?? '*', project);
@@ -77,7 +95,11 @@ export const firstProject = (env) => (mayEdit(env) ? undefined : ownProjects(env
  * @type {(env: string, object: {project?: string}, known: Map<string, {value: {project?: string}}>) => unknown}
  */
 export const projectField = (env, object, known) => {
-  if (firstProject(env)) return select('Project', object.project ?? '', ownProjects(env), (name) => { object.project = name; });
-  const names = () => [...new Set([...known.values()].flatMap(({ value }) => value.project ?? []))].sort();
+  if (firstProject(env))
+    return select('Project', object.project ?? '', ownProjects(env), (name) => {
+      object.project = name;
+    });
+  const names = () =>
+    [...new Set([...known.values()].flatMap(({ value }) => value.project ?? []))].sort();
   return suggesting(field('Project', object, 'project', PROJECT), names);
 };

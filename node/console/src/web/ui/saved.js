@@ -11,7 +11,9 @@ const QUIET_MS = 8000;
 export const notices = h('div', { class: 'notices', 'aria-live': 'polite' });
 
 // The page leaves room for them, so they never cover a control for good.
-new ResizeObserver(() => document.documentElement.style.setProperty('--notices', `${notices.offsetHeight}px`)).observe(notices);
+new ResizeObserver(() =>
+  document.documentElement.style.setProperty('--notices', `${notices.offsetHeight}px`),
+).observe(notices);
 
 const WARNINGS = ':is(.warn, .notice, .no, .copy)';
 
@@ -22,8 +24,9 @@ const followed = new WeakMap();
 const mustStay = (notice) => Boolean(notice.querySelector(WARNINGS));
 
 /** A client that lacks a version also lacks a later one, so the later receipt names it. @param {Element} notice @param {string[]} environments */
-const isSuperseded = (notice, environments) => !notice.firstElementChild?.querySelector(WARNINGS)
-  && followed.get(notice)?.every((key) => environments.includes(key));
+const isSuperseded = (notice, environments) =>
+  !notice.firstElementChild?.querySelector(WARNINGS) &&
+  followed.get(notice)?.every((key) => environments.includes(key));
 
 /** @param {Element} notice */
 const close = (notice) => notice.dispatchEvent(new Event('close'));
@@ -34,8 +37,10 @@ export const closeNotices = () => [...notices.children].forEach(close);
 export function showWarning(title, text) {
   const onclose = () => notice.remove();
   const notice = h(
-    'section', { class: 'saved', 'aria-label': title, onclose },
-    h('div', null, h('h2', null, title), h('p', { class: 'notice' }, text)), button('Close', onclose),
+    'section',
+    { class: 'saved', 'aria-label': title, onclose },
+    h('div', null, h('h2', null, title), h('p', { class: 'notice' }, text)),
+    button('Close', onclose),
   );
   notices.prepend(notice);
 }
@@ -45,7 +50,9 @@ export function showWarning(title, text) {
  * @param {{environments: string[], version: number}} delivery Whose receipts to follow.
  */
 export async function showSaved(title, content, { environments, version }) {
-  [...notices.children].filter((earlier) => !mustStay(earlier) || isSuperseded(earlier, environments)).forEach(close);
+  [...notices.children]
+    .filter((earlier) => !mustStay(earlier) || isSuperseded(earlier, environments))
+    .forEach(close);
   const ended = new AbortController();
   const receipts = h('div', { class: 'receipts' });
   const onclose = () => {
@@ -53,15 +60,19 @@ export async function showSaved(title, content, { environments, version }) {
     notice.remove();
   };
   const notice = h(
-    'section', { class: 'saved', 'aria-label': title, onclose },
-    h('div', null, h('h2', null, title), content), receipts, button('Close', onclose),
+    'section',
+    { class: 'saved', 'aria-label': title, onclose },
+    h('div', null, h('h2', null, title), content),
+    receipts,
+    button('Close', onclose),
   );
   followed.set(notice, environments);
   notices.prepend(notice);
   await followAll(environments, version, receipts, ended.signal);
   const closeIfQuiet = () => {
     if (ended.signal.aborted || mustStay(notice)) return;
-    if (document.hidden || notice.matches(':hover, :focus-within')) setTimeout(closeIfQuiet, QUIET_MS);
+    if (document.hidden || notice.matches(':hover, :focus-within'))
+      setTimeout(closeIfQuiet, QUIET_MS);
     else onclose();
   };
   setTimeout(closeIfQuiet, QUIET_MS);

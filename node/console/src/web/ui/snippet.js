@@ -19,7 +19,9 @@ const pairs = (attributes, between) => attributes.map((pair) => pair.join(betwee
 /** @type {Record<string, (literals: Literals) => string>} */
 const CLIENTS = {
   Go({ url, env, flag, getter, fallback, attributes }) {
-    const read = { boolean: 'Bool', integer: 'Int', number: 'Float', string: 'String', json: '' }[getter];
+    const read = { boolean: 'Bool', integer: 'Int', number: 'Float', string: 'String', json: '' }[
+      getter
+    ];
     return `flags, err := pennon.Connect(ctx, pennon.Config{URLs: []string{${url}}, Environment: ${env}})
 if err != nil {
 \tlog.Fatal(err)
@@ -29,25 +31,45 @@ ${read ? `value := flags.${read}(${flag}, user, ${fallback})` : `var value any\n
   },
   Java({ url, env, flag, getter, fallback, attributes }) {
     const [type, read] = {
-      boolean: ['boolean', 'Boolean'], integer: ['long', 'Long'], number: ['double', 'Double'], string: ['String', 'String'], json: ['Object', 'Json'],
+      boolean: ['boolean', 'Boolean'],
+      integer: ['long', 'Long'],
+      number: ['double', 'Double'],
+      string: ['String', 'String'],
+      json: ['Object', 'Json'],
     }[getter];
     return `Client flags = Client.builder(${url}).environment(${env}).connect();
 Subject user = Subject.builder("user-42")${attributes.map((pair) => `.set(${pair.join(', ')})`).join('')}.build();
 ${type} value = flags.get${read}(${flag}, user, ${fallback}${getter === 'integer' ? 'L' : ''});`;
   },
   'Node.js'({ url, env, flag, getter, fallback, attributes }) {
-    const read = { boolean: 'Boolean', integer: 'Number', number: 'Number', string: 'String', json: 'Json' }[getter];
+    const read = {
+      boolean: 'Boolean',
+      integer: 'Number',
+      number: 'Number',
+      string: 'String',
+      json: 'Json',
+    }[getter];
     return `const flags = await Client.connect([${url}], { environment: ${env} });
 const value = flags.get${read}(${flag}, "user-42", {${pairs(attributes, ': ')}}, ${fallback});`;
   },
   Python({ url, env, flag, getter, fallback, attributes }) {
-    const read = { boolean: 'bool', integer: 'int', number: 'float', string: 'str', json: 'json' }[getter];
-    const literal = (/** @type {string} */ text) => ({ true: 'True', false: 'False', null: 'None' })[text] ?? text;
+    const read = { boolean: 'bool', integer: 'int', number: 'float', string: 'str', json: 'json' }[
+      getter
+    ];
+    const literal = (/** @type {string} */ text) =>
+      ({ true: 'True', false: 'False', null: 'None' })[text] ?? text;
     return `flags = pennon.Client([${url}], environment=${env})
-value = flags.get_${read}(${flag}, "user-42", {${pairs(attributes.map((pair) => pair.map(literal)), ': ')}}, default=${literal(fallback)})`;
+value = flags.get_${read}(${flag}, "user-42", {${pairs(
+      attributes.map((pair) => pair.map(literal)),
+      ': ',
+    )}}, default=${literal(fallback)})`;
   },
   Rust({ url, env, flag, getter, fallback, attributes }) {
-    const last = { number: /[.e]/i.test(fallback) ? fallback : `${fallback}.0`, json: 'serde_json::Value::Null' }[String(getter)] ?? fallback;
+    const last =
+      {
+        number: /[.e]/i.test(fallback) ? fallback : `${fallback}.0`,
+        json: 'serde_json::Value::Null',
+      }[String(getter)] ?? fallback;
     return `let flags = Client::builder([${url}]).environment(${env}).connect().await?;
 let user = Subject::new("user-42")${attributes.map((pair) => `.with(${pair.join(', ')})`).join('')};
 let value = flags.${getter === 'boolean' ? 'bool' : getter}(${flag}, &user, ${last});`;
@@ -65,7 +87,12 @@ export const snippet = (page, { key, getter, fallback, attributes } = EXAMPLE) =
   const base = new URL('..', document.baseURI).href;
   const literal = (/** @type {unknown} */ value) => JSON.stringify(value);
   const literals = {
-    url: literal(base.slice(0, -1)), env: literal(page.env), flag: literal(key), getter, fallback: literal(fallback), attributes: [...attributes].map((pair) => pair.map(literal)),
+    url: literal(base.slice(0, -1)),
+    env: literal(page.env),
+    flag: literal(key),
+    getter,
+    fallback: literal(fallback),
+    attributes: [...attributes].map((pair) => pair.map(literal)),
   };
   const code = h('pre', { tabindex: 0 }, CLIENTS[language](literals));
   const choice = select('Language', language, Object.keys(CLIENTS), (chosen) => {
@@ -73,43 +100,68 @@ export const snippet = (page, { key, getter, fallback, attributes } = EXAMPLE) =
     refill(code, CLIENTS[language](literals));
   });
   return card(
-    'Connect a client', row(choice), code,
-    hint(attributes.size > 0 && 'The targeting needs these attributes; their values are examples. ', 'A cluster with tokens needs a server token.'),
-    hint('Other languages: give an OpenFeature OFREP provider this base URL.'), h('pre', null, `${base}${path('environments', page.env)}/`),
+    'Connect a client',
+    row(choice),
+    code,
+    hint(
+      attributes.size > 0 && 'The targeting needs these attributes; their values are examples. ',
+      'A cluster with tokens needs a server token.',
+    ),
+    hint('Other languages: give an OpenFeature OFREP provider this base URL.'),
+    h('pre', null, `${base}${path('environments', page.env)}/`),
   );
 };
 
 /** A value that a clause can read. @param {Json} clause */
 function exampleFor({ op, values = [] }) {
   const [first = 'example'] = values;
-  return { ends_with: `user${first}`, matches: 'example', in_cidr: String(first).split('/')[0] }[String(op)] ?? first;
+  return (
+    { ends_with: `user${first}`, matches: 'example', in_cidr: String(first).split('/')[0] }[
+      String(op)
+    ] ?? first
+  );
 }
 
 /** The attributes that a flag's rules, segments and prerequisites read, with examples. @param {Page} page @param {string} key */
 async function attributesOf(page, key) {
-  const [policies, segments] = await Promise.all([page.store.list('policy', page.env), page.store.list('segment', page.env)]);
+  const [policies, segments] = await Promise.all([
+    page.store.list('policy', page.env),
+    page.store.list('segment', page.env),
+  ]);
   const attributes = new Map();
   /** A set also visits what is added meanwhile. @type {Set<Json | undefined>} */
   const objects = new Set([policies.get(key)?.value]);
-  for (const { rules = [], prerequisites = [], default: last } of objects.values().map((one) => one ?? {})) {
+  for (const { rules = [], prerequisites = [], default: last } of objects
+    .values()
+    .map((one) => one ?? {})) {
     for (const { flag } of prerequisites) objects.add(policies.get(flag)?.value);
     for (const clause of rules.flatMap((/** @type {Json} */ { when = [] }) => when)) {
-      if (clause.op === 'in_segment') for (const name of clause.values) objects.add(segments.get(name)?.value);
-      else if (!attributes.has(clause.attribute)) attributes.set(clause.attribute, exampleFor(clause));
+      if (clause.op === 'in_segment')
+        for (const name of clause.values) objects.add(segments.get(name)?.value);
+      else if (!attributes.has(clause.attribute))
+        attributes.set(clause.attribute, exampleFor(clause));
     }
-    const splits = [last, ...rules.map((/** @type {Json} */ rule) => rule.serve ?? rule)].map((one) => one?.rollout?.bucket_by ?? []);
+    const splits = [last, ...rules.map((/** @type {Json} */ rule) => rule.serve ?? rule)].map(
+      (one) => one?.rollout?.bucket_by ?? [],
+    );
     for (const name of splits.flat()) if (!attributes.has(name)) attributes.set(name, 'example');
   }
   // The client supplies the key, the time and the host.
-  return new Map([...attributes].filter(([name]) => name !== 'subject_key' && !name.startsWith('$')));
+  return new Map(
+    [...attributes].filter(([name]) => name !== 'subject_key' && !name.startsWith('$')),
+  );
 }
 
 /** @param {Page} page @param {string} key */
 export async function flagSnippet(page, key) {
   const flag = (await page.store.list('flag')).get(key)?.value;
   if (!flag) return snippet(page);
-  const isWhole = Object.values(flag.variants).every((value) => /^(-?\d+|null)$/.test(JSON.stringify(value)));
-  const getter = /** @type {Getter} */ ({ object: 'json', number: isWhole ? 'integer' : 'number' }[String(flag.type)] ?? flag.type);
+  const isWhole = Object.values(flag.variants).every((value) =>
+    /^(-?\d+|null)$/.test(JSON.stringify(value)),
+  );
+  const getter = /** @type {Getter} */ (
+    { object: 'json', number: isWhole ? 'integer' : 'number' }[String(flag.type)] ?? flag.type
+  );
   const off = getter === 'json' ? null : flag.variants[flag.off_variant];
   const fallback = off ?? { boolean: false, integer: 0, number: 0, string: '', json: null }[getter];
   return snippet(page, { key, getter, fallback, attributes: await attributesOf(page, key) });

@@ -12,7 +12,8 @@ import { variantView } from './subject.js';
 /** @import { Item, Page } from '../store.js' */
 /** @import { Action } from './review.js' */
 
-export const STAYS_HIDDEN = 'An archived flag stays hidden from clients, even if it is turned on, until you restore it.';
+export const STAYS_HIDDEN =
+  'An archived flag stays hidden from clients, even if it is turned on, until you restore it.';
 
 /** Opens the dialog of a `:disable` route. @type {(page: Page, env: string, where: string, plan: Omit<Action, 'label'>) => ReturnType<typeof act>} */
 export const turnOff = (page, env, where, plan) => {
@@ -20,14 +21,30 @@ export const turnOff = (page, env, where, plan) => {
   const query = {};
   const isAlwaysHeld = page.environments.get(env)?.value.hold_disables;
   const fields = checkbox(
-    'Hold: only an explicit enable turns it on again', isAlwaysHeld, (on) => { query.hold = on || undefined; }, { disabled: isAlwaysHeld },
+    'Hold: only an explicit enable turns it on again',
+    isAlwaysHeld,
+    (on) => {
+      query.hold = on || undefined;
+    },
+    { disabled: isAlwaysHeld },
   );
-  return act(page, env, where, { ...plan, query, fields, label: 'Turn off', danger: true, urgent: true });
+  return act(page, env, where, {
+    ...plan,
+    query,
+    fields,
+    label: 'Turn off',
+    danger: true,
+    urgent: true,
+  });
 };
 
 /** Opens the dialog that turns a flag on. @param {Page} page @param {string} env @param {string} key */
 export async function turnOn(page, env, key) {
-  const written = await act(page, env, `${path('environments', env, 'flags', key)}:enable`, { title: `Turn on ${key} in ${env}?`, label: 'Turn on', about: unsavedNotice(env, key) });
+  const written = await act(page, env, `${path('environments', env, 'flags', key)}:enable`, {
+    title: `Turn on ${key} in ${env}?`,
+    label: 'Turn on',
+    about: unsavedNotice(env, key),
+  });
   if (written && !written.pending) await continueFirstDraft(page, env, key);
 }
 
@@ -39,20 +56,39 @@ export const flagSwitch = (page, env, { key, value }, policies) => {
     return h('span', { class: 'fixed-state', title }, isOn ? 'On' : 'Off');
   }
   const where = path('environments', env, 'flags', key);
-  return button(isOn ? 'On' : 'Off', () => {
-    if (!isOn) return turnOn(page, env, key);
-    const off = policies.get(key)?.value.off_variant ?? value.off_variant;
-    const served = value.variants[off] === null ? 'the default in the code' : variantView(off, value.variants[off]);
-    return turnOff(page, env, `${where}:disable`, {
-      title: `Turn off ${key} in ${env}?`,
-      lead: h('div', { class: 'lead' }, 'All subjects will get ', served, '.'),
-      about: unsavedNotice(env, key),
-      immediate: !mayEdit(env, value.project),
-    });
-  }, { role: 'switch', class: 'switch', 'aria-checked': String(isOn), 'aria-label': `${key} in ${env}`, disabled: value.archived === true, title: value.archived && STAYS_HIDDEN });
+  return button(
+    isOn ? 'On' : 'Off',
+    () => {
+      if (!isOn) return turnOn(page, env, key);
+      const off = policies.get(key)?.value.off_variant ?? value.off_variant;
+      const served =
+        value.variants[off] === null
+          ? 'the default in the code'
+          : variantView(off, value.variants[off]);
+      return turnOff(page, env, `${where}:disable`, {
+        title: `Turn off ${key} in ${env}?`,
+        lead: h('div', { class: 'lead' }, 'All subjects will get ', served, '.'),
+        about: unsavedNotice(env, key),
+        immediate: !mayEdit(env, value.project),
+      });
+    },
+    {
+      role: 'switch',
+      class: 'switch',
+      'aria-checked': String(isOn),
+      'aria-label': `${key} in ${env}`,
+      disabled: value.archived === true,
+      title: value.archived && STAYS_HIDDEN,
+    },
+  );
 };
 
 /** @param {Page} page @param {Item<FlagConfig>} flag */
-export const archiveItem = (page, { key, value }) => reviewItem(page, value.archived ? 'Restore' : 'Archive', () => (
-  { draft: { object: { kind: 'flag', key }, base: value, value: { ...value, archived: !value.archived } } }
-));
+export const archiveItem = (page, { key, value }) =>
+  reviewItem(page, value.archived ? 'Restore' : 'Archive', () => ({
+    draft: {
+      object: { kind: 'flag', key },
+      base: value,
+      value: { ...value, archived: !value.archived },
+    },
+  }));
