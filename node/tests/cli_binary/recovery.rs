@@ -224,29 +224,6 @@ fn doctor_names_the_kill_switch_of_a_returning_member_until_it_is_repeated() {
 }
 
 #[test]
-fn verify_says_what_a_backup_of_the_older_form_lacks() {
-    use std::io::{Read, Write};
-    let node = Single::with_flag();
-    let mut stream = std::net::TcpStream::connect(&node.url["http://".len()..]).unwrap();
-    stream
-        .write_all(b"GET /v1/backup HTTP/1.0\r\nuser-agent: pennon-client/0.3.0\r\n\r\n")
-        .unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).unwrap();
-    let head_len = response
-        .windows(4)
-        .position(|part| part == b"\r\n\r\n")
-        .unwrap()
-        + 4;
-    let folder = Folder::new();
-    std::fs::write(folder.path("b"), &response[head_len..]).unwrap();
-    folder
-        .run("backup verify b")
-        .exits(0)
-        .complains("lacks kill switch records, holds, pauses and erasures");
-}
-
-#[test]
 fn an_empty_node_joins_the_successor_and_not_a_member_that_is_yet_to_be_fenced() {
     let folder = Folder::new();
     let start = |options: String| {

@@ -210,38 +210,3 @@ async fn restores_that_cannot_be() {
     );
     node.shutdown().await;
 }
-
-#[tokio::test(start_paused = true)]
-async fn the_cli_of_release_0_3_gets_a_backup_that_it_can_load() {
-    let (node, api) = furnished().await;
-    api.upgraded().await;
-    let disable = "/v1/environments/prod/flags/a:disable?reason=x";
-    let from_files = [("pennon-from-files", "true")];
-    api.send("POST", disable, &from_files, None).await.ok();
-    let agent = [("user-agent", "pennon-client/0.3.0")];
-    let old = api.send("GET", "/v1/backup", &agent, None).await.ok();
-    let backup = backup_of(&old.bytes);
-    assert_eq!(backup.machine().level(), 10);
-    assert!(!old.bytes.windows(7).any(|part| part == b"\x1ffiles="));
-    let current = backup_of(&api.get("/v1/backup").await.ok().bytes);
-    let mut expected = body_of(&current);
-    let objects = expected["objects"].as_array_mut().unwrap();
-    objects.retain(|one| one["kind"] != "kill-switch");
-    assert_eq!(body_of(&backup), expected);
-    node.shutdown().await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_cli_of_release_0_4_gets_a_whole_backup_that_it_can_load() {
-    let (node, api) = furnished().await;
-    api.upgraded().await;
-    api.send("POST", "/v1/environments/prod/flags/a:disable", &[], None)
-        .await
-        .ok();
-    let agent = [("user-agent", "pennon-client/0.4.0")];
-    let backup = backup_of(&api.send("GET", "/v1/backup", &agent, None).await.ok().bytes);
-    assert_eq!(backup.machine().level(), 12);
-    let current = backup_of(&api.get("/v1/backup").await.ok().bytes);
-    assert_eq!(body_of(&backup), body_of(&current));
-    node.shutdown().await;
-}

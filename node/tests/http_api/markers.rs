@@ -24,17 +24,3 @@ async fn a_value_that_starts_with_a_marker_is_invalid() {
     assert_eq!(stored["value"], json!({"included": ["alice"]}));
     node.shutdown().await;
 }
-
-/// The responses recorded from 0.3.0 check that other clients get it.
-#[tokio::test(start_paused = true)]
-async fn the_membership_record_is_not_listed_for_clients_of_0_2() {
-    let (node, api) = furnished().await;
-    api.upgraded().await;
-    let record = json!({"change": "added n2", "id": 2, "voters": ["n1"], "learners": ["n2"]});
-    let path = "/v1/autopilots/members";
-    api.create(path, record).await;
-    let old = [("user-agent", "pennon-client/0.1.0")];
-    let listed = api.raw("GET", "/v1/autopilots", &old, String::new()).await;
-    assert_eq!(listed.ok().json["items"], json!([]));
-    node.shutdown().await;
-}

@@ -382,50 +382,6 @@ async fn a_browser_token_cannot_dilute_a_ratio_through_its_denominator() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_cli_of_release_0_2_0_lists_only_the_fields_that_it_knows() {
-    let (_node, api) = cluster().await;
-    let request = json!({"steps": [5, 100], "every_seconds": 3600, "bucket_by": "org"});
-    let started = api
-        .post(&format!("{PROD}/flags/f:rollout"), request)
-        .await
-        .ok();
-    let get = async |path: &str, agent| {
-        let reply = api.send("GET", path, &[("user-agent", agent)], None).await;
-        reply.ok().json
-    };
-    let list = "/v1/pending-changes";
-    let old = get(list, "pennon-client/0.1.0").await;
-    let known =
-        json!({"steps": [5.0, 100.0], "every_seconds": 3600, "variant": "on", "control": "off"});
-    assert_eq!(old["items"][0]["value"]["rollout"], known);
-    let new = get(list, "pennon-client/0.3.0").await;
-    assert_eq!(new["items"][0]["value"]["rollout"]["bucket_by"], "org");
-    let key = started.json["pending"].as_str().unwrap();
-    let single = get(&format!("{list}/{key}"), "pennon-client/0.1.0").await;
-    assert_eq!(single["value"]["rollout"]["bucket_by"], "org");
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_cli_of_release_0_2_0_can_read_the_result_of_an_action() {
-    let (_node, api) = cluster().await;
-    let request = json!({"steps": [5, 100], "every_seconds": 3600, "bucket_by": "org"});
-    let path = format!("{PROD}/flags/f:rollout");
-    let started = api.post(&path, request).await.ok();
-    let key = started.json["pending"].as_str().unwrap();
-    for (action, agent, bucket_by) in [
-        ("pause", "pennon-client/0.3.0", Some("org")),
-        ("cancel", "pennon-client/0.1.0", None),
-    ] {
-        let path = format!("/v1/pending-changes/{key}:{action}");
-        let headers = [("user-agent", agent)];
-        let reply = api.send("POST", &path, &headers, None).await.ok();
-        let rollout = &reply.json["change"]["rollout"];
-        assert_eq!(rollout["every_seconds"], 3600);
-        assert_eq!(rollout["bucket_by"].as_str(), bucket_by, "{action}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_write_that_serves_a_rolled_back_variant_says_so() {
     let (node, api) = cluster().await;
     let admin = admin(&api).await;

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use http::header::{ALLOW, HeaderName, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
-use pennon_client::{api, compat};
+use pennon_client::api;
 use pennon_cluster::store::writer::WriteError;
 pub(crate) use pennon_editing::present::named;
 use pennon_evaluator::{Code, Fault, Version};
@@ -764,8 +764,12 @@ impl Problem {
                 Self::new(Slug::WrongState, why).with_code(Code::KillSwitch)
             }
             Rejection::Forbidden(object, why) => {
-                // The leader's reply has the layout of release 0.3.0, which holds only the sentence.
-                let code = compat::problem_code(Code::Forbidden, &why);
+                // The leader's reply holds only the sentence, so the code is read from it.
+                let code = if why.contains("in no project") {
+                    Code::NoProject
+                } else {
+                    Code::Forbidden
+                };
                 let object = Some(named(&object));
                 Self::forbidden(format!("{why}; nothing was changed"))
                     .with_code(code)

@@ -31,7 +31,7 @@ use pennon_raft_store::window::Known;
 use tokio::sync::mpsc;
 
 use super::write::{self, Submitted};
-use super::{changes, compat, preview};
+use super::{changes, preview};
 use crate::core::Core;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -57,11 +57,10 @@ pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
     let core = call.core()?;
     let (sender, pieces) = mpsc::channel::<io::Result<Bytes>>(PIECES_MAX);
     let name = format!("attachment; filename=\"pennon-{}.backup\"", decided.version);
-    let level = compat::backup_level(&call, &view);
     let body = match core.blocking {
         // Nobody could read while it is written.
         Blocking::Inline => {
-            let written = core.raft.backup_at_level(view, level, Vec::new()).await;
+            let written = core.raft.backup(view, Vec::new()).await;
             let (bytes, _) = written.map_err(|why| Problem::internal(&why.to_string()))?;
             Body::from(bytes)
         }
@@ -69,7 +68,7 @@ pub(crate) async fn backup(call: Call) -> Result<Answer, Problem> {
             let core = core.clone();
             tokio::spawn(async move {
                 let out = Pieces(sender.clone());
-                if let Err(why) = core.raft.backup_at_level(view, level, out).await {
+                if let Err(why) = core.raft.backup(view, out).await {
                     tracing::warn!(%why, "backup interrupted");
                     let _ = sender.send(Err(why)).await;
                 }

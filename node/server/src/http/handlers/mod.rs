@@ -7,7 +7,6 @@ pub(super) mod backup;
 pub(super) mod changes;
 pub(crate) mod clients;
 pub(super) mod cluster;
-mod compat;
 pub(super) mod console;
 pub(crate) mod counts;
 pub(crate) mod earlier;

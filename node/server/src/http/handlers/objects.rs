@@ -18,10 +18,9 @@ use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Change, Expected, Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object, View};
 use pennon_raft_store::plan::Operation;
-use pennon_raft_store::values::MemberRecord;
 use serde_json::Value;
 
-use super::{compat, write};
+use super::write;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -112,10 +111,6 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
     let (core, caller) = (call.core()?, call.caller.clone());
     let filter = flag_filter(&call);
     let search = targeting_search(&call, &view)?;
-    let is_release_0_2 = compat::is_release_0_2(&call);
-    let known_fields = compat::KnownFields::of(&call, kind);
-    // That release expects only configurations in the list of autopilots.
-    let omitted = is_release_0_2.then(MemberRecord::object);
     let text = core
         .compute(move || {
             let objects = view.objects_of(kind, environment.as_ref(), after.as_deref());
@@ -123,14 +118,12 @@ pub(crate) async fn list(call: Call) -> Result<Answer, Problem> {
                 !filter.is_set() || document(&view, id).is_some_and(|flag| filter.matches(&flag))
             });
             let mut is_found = search.matcher(&view);
-            let objects =
-                objects.filter(|(id, _)| Some(*id) != omitted.as_ref() && is_found(id.key()));
+            let objects = objects.filter(|(id, _)| is_found(id.key()));
             // Of all environments, say.
             page(
                 &view,
                 objects.filter(|(id, found)| caller.may_see_value(id, Some(&found.value))),
                 limit,
-                known_fields,
             ) // I12
         })
         .await;
@@ -209,7 +202,6 @@ fn page<'a>(
     view: &View,
     mut objects: impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)>,
     limit: usize,
-    known_fields: Option<compat::KnownFields>,
 ) -> String {
     let mut text = String::from("{\"items\":[");
     let mut last = None;
@@ -222,12 +214,7 @@ fn page<'a>(
             pennon_editing::secrets::redact(Kind::Webhook, &mut webhook.value);
             text += &json::text(&webhook);
         } else {
-            let trimmed = known_fields.map(|fields| fields.listed(object));
-            write_object(
-                &mut text,
-                id.key(),
-                trimmed.flatten().as_ref().unwrap_or(object),
-            );
+            write_object(&mut text, id.key(), object);
         }
         last = Some(id.key());
     }

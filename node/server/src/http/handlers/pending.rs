@@ -23,7 +23,7 @@ use pennon_raft_store::values::{
 };
 use serde_json::Value;
 
-use super::{compat, losses, objects, preview, write};
+use super::{losses, objects, preview, write};
 use crate::http::framework::access;
 use crate::http::framework::answer::{Answer, Decided};
 use crate::http::framework::call::Call;
@@ -347,10 +347,7 @@ async fn commit(
     )
     .await;
     let view = core.view();
-    let mut value = stored::value(&view, &object);
-    if let Some(fields) = compat::KnownFields::of(call, Kind::Pending) {
-        fields.trim(&mut value);
-    }
+    let value = stored::value(&view, &object);
     let change = Some(value).filter(|value| view.version() >= decided.version && !value.is_null());
     let caller = call.caller.clone();
     let id = object.clone();
