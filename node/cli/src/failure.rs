@@ -313,7 +313,7 @@ impl Failure {
         let message = match problem {
             _ if error.proxy_message().is_some() => without_problem,
             Some(problem) if is_failed_read => problem.title().to_owned(),
-            // Released CLIs depend on this wording, so the node keeps its advice for HTTP callers.
+            // The end of this detail is advice for HTTP callers.
             Some(problem)
                 if let Some(detail) = problem
                     .detail()

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use pennon_client::api::{Cluster, Member, MemberChanged, Operation, RelayStatus, Role, ops};
-use pennon_editing::version::{mixed_releases, release, with_true_releases};
+use pennon_editing::version::mixed_releases;
 use serde_json::json;
 
 use super::lists::moment;
@@ -218,7 +218,7 @@ async fn caught_up(asking: &Asking, name: &str, joining: &Joining) -> Result<(),
 async fn once(asking: &Asking) -> Result<(), Failure> {
     let (cluster, answering) = asking.call_freshest(ops::GetCluster::new).await?;
     let relays = relays(&answering).await;
-    let mut json = with_true_releases(cluster.json());
+    let mut json = cluster.json();
     if !relays.is_empty() {
         json["relays"] = json!(relays);
     }
@@ -246,7 +246,7 @@ async fn watch(asking: &Asking, interval: Duration) -> Result<(), Failure> {
         };
         match answer {
             Ok((cluster, _)) if !asking.terminal.is_table() => {
-                asking.terminal.item(&with_true_releases(cluster.json()))?
+                asking.terminal.item(&cluster.json())?
             }
             Ok((cluster, answering)) => {
                 redraw(asking, &screen(asking, &cluster, &relays(&answering).await))?
@@ -264,7 +264,7 @@ fn redraw(asking: &Asking, screen: &str) -> Result<(), Failure> {
     }
 }
 
-/// None if the node is older than relays. The verdict does not depend on them.
+/// Empty if they cannot be read, because the verdict does not depend on them.
 async fn relays(asking: &Asking) -> Vec<RelayStatus> {
     let list = asking.call(ops::ListRelays::new()).await;
     list.map_or(Vec::new(), |list| list.items.clone())
@@ -388,8 +388,6 @@ fn member(member: &Member) -> Vec<Cell> {
         .chars()
         .take(DIGEST_CHARS)
         .collect();
-    let reported = member.release.as_deref();
-    let release = reported.map(|reported| release(reported, member.feature_level));
     vec![
         member.name.as_str().into(),
         role,
@@ -399,7 +397,7 @@ fn member(member: &Member) -> Vec<Cell> {
         digest.into(),
         or_dash(member.streams).into(),
         member.api.as_str().into(),
-        or_dash(release).into(),
+        or_dash(member.release.as_deref()).into(),
     ]
 }
 
@@ -448,31 +446,31 @@ mod tests {
             let members =
                 members.map(|(known, n)| json!({"name": format!("n{n}"), "feature_level": known}));
             upgrade(&typed(
-                &json!({"feature_level": 1, "members": members.collect::<Vec<_>>()}),
+                &json!({"feature_level": 15, "members": members.collect::<Vec<_>>()}),
             ))
         };
-        let said = cluster([Some(2), Some(1), None]).unwrap();
+        let said = cluster([Some(16), Some(15), None]).unwrap();
         assert!(said.contains("until n2, n3 is upgraded"), "{said}");
-        assert_eq!(cluster([Some(1), Some(1), None]), None);
+        assert_eq!(cluster([Some(15), Some(15), None]), None);
         // All of them know more: the leader is about to raise it.
-        assert_eq!(cluster([Some(2), Some(2), Some(2)]), None);
+        assert_eq!(cluster([Some(16), Some(16), Some(16)]), None);
     }
 
     #[test]
-    fn the_feature_level_tells_the_first_two_releases_apart() {
-        let mixed = |reported: &[(&str, u32)]| {
-            let members = reported.iter().zip(1..).map(|((release, level), n)| {
-                let name = format!("n{n}");
-                json!({"name": name, "release": release, "feature_level": level})
-            });
+    fn members_are_listed_by_release_if_they_differ() {
+        let mixed = |releases: &[&str]| {
+            let members = releases
+                .iter()
+                .zip(1..)
+                .map(|(release, n)| json!({"name": format!("n{n}"), "release": release}));
             let members = members.chain([json!({"name": "unreachable"})]);
             mixed_releases(&typed(&json!({"members": Vec::from_iter(members)})))
         };
         assert_eq!(
-            mixed(&[("0.3.0", 7), ("0.1.0", 7), ("0.1.0", 2), ("0.1.0", 7)]).unwrap(),
-            "nodes run different releases: 0.1.0 on n3; 0.2.0 on n2, n4; 0.3.0 on n1"
+            mixed(&["0.9.0", "0.8.0", "0.8.0"]).unwrap(),
+            "nodes run different releases: 0.8.0 on n2, n3; 0.9.0 on n1"
         );
-        assert_eq!(mixed(&[("0.1.0", 7), ("0.2.0", 7)]), None);
+        assert_eq!(mixed(&["0.8.0", "0.8.0"]), None);
     }
 
     #[test]

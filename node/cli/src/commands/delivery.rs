@@ -247,17 +247,11 @@ fn summary(delivery: &Delivery) -> String {
     parts.extend(part(absent.unconfirmed, "just connected"));
     parts.extend(missed(&absent).map(|missed| format!("{missed} may serve the old value")));
     parts.extend(part(absent.unknown_refused, "unknown and rejected"));
-    parts.extend(match &absent.closed_without_goodbye {
-        Some(services) => {
-            let names = shown(&some_of(&Vec::from_iter(services.keys().cloned()), 5));
-            part(
-                Some(services.values().sum()),
-                &format!("closed without a goodbye ({names})"),
-            )
-        }
-        // A node of 0.4.0.
-        None => part(Some(absent.probably_exited), "probably exited"),
-    });
+    if let Some(services) = &absent.closed_without_goodbye {
+        let names = shown(&some_of(&Vec::from_iter(services.keys().cloned()), 5));
+        let what = format!("closed without a goodbye ({names})");
+        parts.extend(part(Some(services.values().sum()), &what));
+    }
     parts.extend(part(absent.forgotten, "forgotten"));
     if absent.recovered == Some(true) {
         parts.push(
@@ -367,7 +361,6 @@ mod tests {
         let two = said(json!([node("n1", 900), node("n2", 4_260), node("n3", 10)])).unwrap();
         assert!(two.starts_with("n1, n2, n3 may have untracked") && two.ends_with("for 4.2 s"));
         assert_eq!(said(json!([node("n2", 0)])), None);
-        assert_eq!(said(json!([{"name": "n2"}])), None, "an earlier release");
     }
 
     #[test]

@@ -3,7 +3,6 @@
 pub(crate) mod environment;
 pub(crate) mod fields;
 pub(crate) mod flag;
-mod node_0_6;
 pub mod rule;
 pub(crate) mod segment;
 mod undo;
@@ -221,12 +220,7 @@ impl ReviewArgs {
 
 /// Has the node turn an edit into its change set, and review that.
 async fn preview(asking: &Asking, request: &PreviewRequest) -> Result<Response<Preview>, Failure> {
-    let response = match asking.question(ops::PreviewChanges::new(request)).await {
-        Err(failure) if node_0_6::is_unknown_field(&failure) => {
-            node_0_6::preview(asking, request).await
-        }
-        response => response,
-    };
+    let response = asking.question(ops::PreviewChanges::new(request)).await;
     response.map_err(|failure| explained(failure.with_option("at"), request))
 }
 

@@ -86,14 +86,7 @@ fn show(
         })
     ))?;
     terminal.line("")?;
-    let tree = tree(&explanation.trace, evaluation.variant.as_deref());
-    // An old node sends only the trace.
-    let lines = if explanation.lines.is_empty() {
-        &tree.lines
-    } else {
-        &explanation.lines
-    };
-    for line in lines {
+    for line in &explanation.lines {
         terminal.line(step(terminal, line))?;
     }
     if let Some(record) = &explanation.kill_switch {
@@ -102,9 +95,10 @@ fn show(
              To enable it: pennon flag enable {flag} --env {env}",
             shown(record)
         ))?;
-    } else if tree.lines.is_empty() {
+    } else if explanation.lines.is_empty() {
         terminal.line(format!("  {}", without_steps(flag, env, evaluation)))?;
     }
+    let tree = tree(&explanation.trace, evaluation.variant.as_deref());
     evaluate::suggest_text(asking, &tree);
     Ok(())
 }

@@ -425,11 +425,9 @@ fn updated(item: &Object) -> Cell {
     Cell::painted(moment(time), Paint::Dim)
 }
 
-/// Who gets the feature. An older node says only whether the flag is on.
+/// Who gets the feature.
 pub fn status(flag: &FlagDescription) -> Cell {
-    let Some(status) = &flag.status else {
-        return flag.state.as_str().into();
-    };
+    let status = flag.status.clone().unwrap_or_default();
     let paint = match status.code.as_str() {
         "rolled_back" => Paint::Bad,
         "turned_off" => Paint::Warn,

@@ -15,7 +15,6 @@ use crate::failure::{Exit, Failure};
 use crate::input::values::percent;
 use crate::output::terminal::{SHOWN_MAX, add_to_result, cut, is_interactive, shown, some_of};
 use crate::remote::connection::Asking;
-use crate::remote::upgrade::without_future;
 use serde_json::json;
 
 /// Before a question, unless `--live` says otherwise.
@@ -162,8 +161,7 @@ impl LiveArgs {
                         .live()
                         .future(self.include_future),
                 )
-                .await
-                .map_err(without_future)?
+                .await?
                 .into_inner();
             let known = first_lifts.get_or_init(|| preview.warnings.clone());
             if let Some(lift) = preview.warnings.iter().find(|lift| !known.contains(lift)) {
@@ -188,8 +186,7 @@ impl LiveArgs {
                 .question(
                     ops::ReviewPendingLive::new(id).future(self.include_future.then_some(true)),
                 )
-                .await
-                .map_err(without_future)?
+                .await?
                 .into_inner())
         };
         self.run(asking, asks, poll).await.map(drop)

@@ -58,8 +58,7 @@ pub(crate) async fn mentions(
                 flags: some.to_vec(),
                 mentions: Some(value.into())
             });
-            // A node of 0.6.0 refuses the field, and the list works as it did: its places are unknown.
-            for flag in request(asking, name, &some).await.unwrap_or_default() {
+            for flag in request(asking, name, &some).await? {
                 let places = flag.mentions.into_iter().flatten();
                 let places = places.map(|place| format!("{prefix}{place}"));
                 found.entry(flag.key).or_default().extend(places);

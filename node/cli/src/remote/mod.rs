@@ -8,4 +8,3 @@ mod freshest;
 pub mod hints;
 pub mod options;
 pub mod scope;
-pub(crate) mod upgrade;

@@ -176,7 +176,7 @@ impl InitCommand {
         Ok(())
     }
 
-    /// With the CA, and with the script, because that of an earlier release cannot renew.
+    /// Also writes the CA and the current install script, which installs the certificate.
     fn write_certificate(&self, host: &str) -> Result<(), Failure> {
         let folder = self.dir.join(host);
         create_directory(&folder)?;

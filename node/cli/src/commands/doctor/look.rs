@@ -17,7 +17,7 @@ use http::{HeaderMap, HeaderValue, Method};
 use jiff::Timestamp;
 use pennon_client::admin::{Admin, Collection};
 use pennon_client::api::{Finding, Operation, ops};
-use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector, compat};
+use pennon_client::{Connecting, Connector, Endpoint, Error, Io, TcpConnector};
 use pennon_evaluator::Code;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
@@ -384,10 +384,7 @@ fn reasons(error: &Error) -> String {
 fn refusal(error: &Error) -> Refusal {
     let caller = error
         .problem()
-        .and_then(|problem| match problem.field("caller") {
-            Some(caller) => caller.as_str(),
-            None => compat::caller(problem.detail()),
-        });
+        .and_then(|problem| problem.field("caller")?.as_str());
     Refusal {
         status: error.status(),
         caller: caller.map(Into::into),

@@ -10,7 +10,6 @@ use jiff::Timestamp;
 use pennon_client::admin::{Admin, Cluster, Member};
 use pennon_editing::limits::WRITE_MAX;
 use pennon_editing::limits::is_everywhere;
-use pennon_editing::version::release;
 
 use super::finding::{Finding, State};
 use super::judge::unreached;
@@ -231,10 +230,9 @@ fn facts(node: &Node, member: Option<&Member>) -> String {
     let stale = stale.map(|seconds| format!("at most {} behind", age((seconds * 1_000.0) as u64)));
     let free = numbers.get("pennon_disk_free_bytes");
     let free = free.map(|bytes| format!("{:.0} MiB free", bytes / MIB));
-    let level = member.and_then(|member| member.feature_level);
     let release = numbers
         .about("release")
-        .map(|reported| format!("release {}", release(reported, level)));
+        .map(|release| format!("release {release}"));
     let all = [role, ready, stale, free, release];
     all.into_iter().flatten().collect::<Vec<_>>().join(", ")
 }

@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn numbers_are_found_by_their_whole_name() {
         let page = "# TYPE pennon_term gauge\npennon_term 7.0\npennon_terminal 9\n\
-            pennon_node_info{node=\"n1\",release=\"0.1.0\",cluster=\"c 1\"} 1\n\
+            pennon_node_info{node=\"n1\",release=\"0.8.0\",cluster=\"c 1\"} 1\n\
             certificate{for=\"clients\"} 17.5\ncertificate{for=\"peers\"} 18.0 123\n# EOF\n";
         let numbers = Numbers::new(page.to_owned());
         assert_eq!(numbers.get("pennon_term"), Some(7.0));

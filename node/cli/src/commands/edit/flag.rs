@@ -7,7 +7,6 @@ use pennon_client::api::{
     DescribeRequest, DuplicateEdit, ForbiddenProblem, ObjectName, PreviewRequest, PromoteEdit,
     TargetingEdit,
 };
-use pennon_client::compat;
 use pennon_editing::present::diff::has_changes;
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{Document, Flag};
@@ -322,10 +321,8 @@ fn forbidden_segment(failure: &Failure) -> Option<String> {
         return None;
     }
     let problem: ForbiddenProblem = serde_json::from_value(failure.problem()).ok()?;
-    match problem.object {
-        Some(object) => (object.kind == Kind::Segment.as_str()).then_some(object.key),
-        None => compat::forbidden_segment(&failure.refusal().detail).map(Into::into),
-    }
+    let object = problem.object?;
+    (object.kind == Kind::Segment.as_str()).then_some(object.key)
 }
 
 impl Between {

@@ -210,7 +210,7 @@ impl StartArgs {
             canary_each: self.canary == Some(CanaryHosts::Each)
         });
         match &self.guards()?[..] {
-            // Below feature level 8, a cluster takes only the short form.
+            // One plain guard is stored in the short form.
             [only] if self.tolerate.is_empty() && only.min.is_none() => {
                 (ramp.metric, ramp.query, ramp.max) =
                     (only.metric.clone(), only.query.clone(), only.max);

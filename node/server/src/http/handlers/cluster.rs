@@ -6,7 +6,6 @@ use std::time::Duration;
 use pennon_client::api;
 use pennon_cluster::cluster::membership::{MembershipError, refusal};
 use pennon_cluster::cluster::status::MemberView;
-use pennon_editing::version::release;
 use pennon_evaluator::{Code, Digest, Version};
 use pennon_raft_store::raft::{MemberChange, MemberStatus};
 
@@ -200,7 +199,7 @@ fn shown(member: &MemberView, newest: Version) -> api::Member {
             .map(Duration::from_millis),
         digest: said.map(|said| Digest::new(said.digest).to_string()),
         streams: said.map(|said| said.streams),
-        release: said.map(|said| release(&said.release, Some(said.feature_level)).to_owned()),
+        release: said.map(|said| said.release.to_string()),
         feature_level: said.map(|said| said.feature_level),
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use pennon_raft_store::level::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use super::super::seen::{
@@ -15,7 +16,7 @@ const NOW: i64 = 1_800_000_000;
 
 fn page(n: u64) -> String {
     format!(
-        "pennon_node_info{{node=\"n{n}\",release=\"0.1.0\",cluster=\"c1\"}} 1\n\
+        "pennon_node_info{{node=\"n{n}\",release=\"0.8.0\",cluster=\"c1\"}} 1\n\
          pennon_staleness_seconds 0.012\npennon_complains 0.0\n\
          pennon_disk_free_bytes 4294967296\npennon_disk_kept_bytes 268435456\n\
          pennon_log_slow_writes_ratio 0.01\npennon_log_last_write_seconds 0.9\n\
@@ -48,7 +49,7 @@ fn cluster() -> Value {
     let member = |n: u64| {
         json!({"id": n, "name": format!("n{n}"), "api": format!("10.0.0.{n}:7400"),
             "peer": format!("10.0.0.{n}:7500"), "role": if n == 1 { "leader" } else { "follower" },
-            "voter": true, "answers": true, "applied": 90, "lag": 0, "release": "0.1.0", "feature_level": 7})
+            "voter": true, "answers": true, "applied": 90, "lag": 0, "release": "0.8.0", "feature_level": FEATURE_LEVEL})
     };
     json!({"cluster_id": "c1", "leader": 1, "term": 3, "version": 90, "failure_tolerance": 1, "verdict": "healthy",
         "members": [member(1), member(2), member(3)]})
@@ -223,7 +224,7 @@ fn of_a_cluster_that_is_well_every_line_is_good() {
     };
     assert_eq!(
         about("n1"),
-        ["leader, ready, at most 12ms behind, 4096 MiB free, release 0.2.0"]
+        ["leader, ready, at most 12ms behind, 4096 MiB free, release 0.8.0"]
     );
     assert_eq!((about("n2").len(), about("n3").len()), (1, 1));
 }
@@ -367,10 +368,10 @@ fn what_a_cluster_could_have_better_is_worth_a_look() {
     assert_has(&one, &["voters warning", "only 1 voter"]);
     let changing = changed(|all| all["changing"] = true.into());
     assert_has(&changing, &["change warning"]);
-    let releases = changed(|all| all["members"][2]["feature_level"] = 2.into());
+    let releases = changed(|all| all["members"][2]["release"] = "0.9.0".into());
     assert_has(
         &releases,
-        &["release warning", "0.1.0 on n3; 0.2.0 on n1, n2"],
+        &["release warning", "0.8.0 on n1, n2; 0.9.0 on n3"],
     );
 }
 
@@ -701,8 +702,9 @@ fn a_member_at_a_forwarded_port_is_reachable() {
 fn a_level_that_only_some_members_hold_is_a_warning() {
     let found = after(|seen| {
         let cluster = seen.given[0].cluster.as_mut().unwrap();
-        cluster.feature_level = 14;
-        for (member, level) in cluster.members.iter_mut().zip([14, 15, 14]) {
+        let held = FEATURE_LEVEL - 1;
+        cluster.feature_level = held;
+        for (member, level) in cluster.members.iter_mut().zip([held, FEATURE_LEVEL, held]) {
             member.release = Some(env!("CARGO_PKG_VERSION").into());
             member.feature_level = Some(level);
         }
