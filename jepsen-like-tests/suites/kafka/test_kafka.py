@@ -72,7 +72,7 @@ def cluster(broker):
     for name, sink in sinks.items():
         sink |= {"type": "kafka", "topic": name, "environments": [name]}
     write_sinks(sinks)
-    options = "--sinks-file sinks.toml --log info,rdkafka=trace,pennon_node=debug"
+    options = "--sinks-file sinks.toml --log info,rdkafka=trace,pennon=debug"
     with Cluster(Path.cwd(), 3, options) as started:
         started.metric("buy")
         for name in sinks:

@@ -132,7 +132,7 @@ def run(by_query: bool) -> list[Any]:
 
         until(lambda: outcomes() >= len(FAILURE_RATES))
         for flag in FAILURE_RATES:
-            print(cluster.cli(f"rollout status {flag} -e production"), end="\n\n")
+            print(cluster.cli(f"rollout get {flag} -e production"), end="\n\n")
         return list(service.events.values())
 
 

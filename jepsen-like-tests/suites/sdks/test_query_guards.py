@@ -40,7 +40,7 @@ class World:
         return self.cluster.run(f"rollout start {flag} -e production {options}", **more)
 
     def status(self, flag):
-        return self.cluster.json(f"rollout status {flag} -e production")["value"]
+        return self.cluster.json(f"rollout get {flag} -e production")["value"]
 
     def reaches(self, flag, holds):
         return until(lambda: holds(change := self.status(flag)) and change)
@@ -129,7 +129,7 @@ def test_a_partial_answer_holds(world):
     world.start("partial", guard("vector(0)or{__name__='errors',source='remote'}"))
     change = world.reaches("partial", lambda change: change.get("held"))
     assert change["step"] == 0 and "partial" in change["held"]
-    world.cluster.cli("rollout abort partial -e production")
+    world.cluster.cli("rollout cancel partial -e production")
 
 
 def test_a_lost_password_is_loud_between_steps_and_recovers(world):

@@ -93,7 +93,7 @@ def test_every_override_sends_one_event(tmp_path, receiver):
         cluster.cli(f"webhook create w {receiver.url} --events approval")
         cluster.cli("flag enable f -e production --override --reason direct")
         asked = cluster.json("flag rollout f -e production on=5 --request-approval")
-        cluster.cli(f"approval approve {asked['pending']} --override --reason late")
+        cluster.cli(f"pending approve {asked['pending']} --override --reason late")
         until(lambda: cluster.call("audit?kind=policy")["items"][1:])
         cluster.cli("segment add s -e production u --override --reason last")
         until(lambda: "last" in str(receiver.requests))

@@ -86,7 +86,7 @@ def backends(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def cluster(backends):
-    options = "--sinks-file sinks.toml --log info,pennon_node=debug"
+    options = "--sinks-file sinks.toml --log info,pennon=debug"
     with Cluster(Path.cwd(), 3, options) as started:
         started.cli("metric create buy --kind conversion --window 20m")
         started.cli("metric create spend --kind sum --cap 80")

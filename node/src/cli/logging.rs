@@ -4,7 +4,6 @@
 //! runtime that stops reading therefore costs log lines, but never stops an async worker.
 
 mod queue;
-mod targets;
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, IsTerminal};
@@ -45,11 +44,7 @@ pub(super) fn start(log: &str, format: LogFormat) -> Result<(), Failure> {
         .with_writer(move || queue);
     let set = match format {
         LogFormat::Text => logging.with_ansi(colour).with_target(false).try_init(),
-        LogFormat::Json => logging
-            .with_writer(move || targets::ReleasedTargets(queue))
-            .json()
-            .flatten_event(true)
-            .try_init(),
+        LogFormat::Json => logging.json().flatten_event(true).try_init(),
     };
     set.map_err(|why| failed(why.to_string()))?;
     let write = move || {
@@ -142,7 +137,7 @@ fn filter(log: &str) -> Result<EnvFilter, Failure> {
             || level.parse::<u8>().is_ok_and(|n| n <= 5)
             || modules.iter().any(|module| level.starts_with(module));
         match is_filter {
-            true => Ok(targets::resolve(given.trim()).replace("=warning", "=warn")),
+            true => Ok(given.trim().replace("=warning", "=warn")),
             false => Err(Failure::usage(format!(
                 "unknown --log level {given:?}; use one of {}, or MODULE=LEVEL",
                 levels.join(", ")

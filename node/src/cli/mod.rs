@@ -20,7 +20,6 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
-use pennon_cli::commands::pending::{PendingKind, PendingVerb};
 use pennon_cli::commands::{
     audit, clients, cluster, delivery, doctor, edit, evaluate, events, explain, login, objects,
     pending, replay, repository, watch, write,
@@ -94,12 +93,6 @@ enum Command {
     /// Roll out a flag in timed steps, with automatic rollback
     #[command(subcommand)]
     Rollout(pending::RolloutCommand),
-    /// Alias of pending that lists changes awaiting approval
-    #[command(subcommand, hide = true)]
-    Approval(PendingVerb),
-    /// Alias of pending that lists scheduled changes
-    #[command(subcommand, hide = true)]
-    Schedule(PendingVerb),
     /// Sign in through the identity provider
     Login(login::LoginCommand),
     /// End the sign-in
@@ -356,8 +349,6 @@ async fn dispatch(cli: Cli) -> Result<(), Failure> {
         Command::Rule(command) => command.run(&asking()?).await,
         Command::Undo(command) => command.run(&asking()?).await,
         Command::Rollout(command) => command.run(&asking()?).await,
-        Command::Approval(verb) => verb.run(&asking()?, Some(PendingKind::Approval)).await,
-        Command::Schedule(verb) => verb.run(&asking()?, Some(PendingKind::Schedule)).await,
         Command::Login(command) => command.run(&asking()?).await,
         Command::Logout => login::logout(&asking()?).await,
         Command::Whoami => login::whoami(&asking()?).await,

@@ -175,11 +175,9 @@ fn an_option_that_cannot_work_is_refused_before_anything_is_written() {
 }
 
 #[test]
-fn an_option_that_release_0_2_0_ignored_only_warns() {
+fn an_option_that_does_not_apply_only_warns() {
     let options = [
         ("--oidc-file", "missing.toml"),
-        ("--prometheus-url", "nonsense"),
-        ("--webhook-allow", "nonsense"),
         ("--token", "secret"),
         ("--url", "http://127.0.0.1:1"),
     ];

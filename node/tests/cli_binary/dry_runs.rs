@@ -93,7 +93,9 @@ fn approvals_and_schedules() {
         .exits(0)
         .prints("would be cancelled");
     node.run("pending list --kind approval").exits(0).prints(id);
-    node.run("schedule list").exits(0).complains("no results");
+    node.run("pending list --kind schedule")
+        .exits(0)
+        .complains("no results");
 }
 
 #[test]

@@ -173,35 +173,6 @@ fn every_writing_command_has_a_dry_run_and_an_example() {
 }
 
 #[test]
-fn released_verbs_are_undocumented_aliases() {
-    let documented = reference();
-    for (released, verb) in [
-        ("policy revert", "policy undo"),
-        ("pending show", "pending get"),
-        ("approval show", "pending get"),
-        ("approval approve", "pending approve"),
-        ("approval reject", "pending cancel"),
-        ("schedule cancel", "pending cancel"),
-        ("schedule resume", "pending resume"),
-        ("rollout status", "rollout get"),
-        ("rollout abort", "rollout cancel"),
-    ] {
-        let [old, new] = [released, verb].map(|name| {
-            let words = Vec::from_iter(name.split(' ').chain(["--help"]));
-            let summary = run(&words, &[])
-                .exits(0)
-                .out
-                .lines()
-                .next()
-                .map(String::from);
-            (summary, documented.iter().any(|(other, _)| other == name))
-        });
-        assert_eq!(old.0, new.0, "{released}");
-        assert!(new.1 && !old.1, "{released}");
-    }
-}
-
-#[test]
 fn the_reference_states_shared_options_once() {
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/cli.md");
     let page = std::fs::read_to_string(file).unwrap();

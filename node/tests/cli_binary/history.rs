@@ -92,7 +92,7 @@ fn a_diff_shows_what_a_change_did() {
 fn a_revert_writes_what_was_there_as_a_new_version() {
     let (node, first, second) = with_segment();
     let reverted = node
-        .run(&format!("segment revert beta --env prod --to {first}"))
+        .run(&format!("segment undo beta --env prod --to {first}"))
         .exits(0);
     let now = version(&node, "segment get beta --env prod");
     assert_eq!(reverted.out, format!("beta: version {second} -> {now}\n"));
@@ -106,7 +106,7 @@ fn a_revert_writes_what_was_there_as_a_new_version() {
     assert_eq!(line["reason"], format!("revert to version {first}"));
 
     // Against exactly what was looked at: somebody else's change is not lost.
-    let lost = format!("segment revert beta --env prod --to {second} --if-version {second}");
+    let lost = format!("segment undo beta --env prod --to {second} --if-version {second}");
     node.run(&lost)
         .exits(4)
         .complains("nothing was written")
@@ -120,12 +120,12 @@ fn a_revert_writes_what_was_there_as_a_new_version() {
         .exits(0)
         .json();
     let deleted = deleted["items"][0]["version"].as_u64().unwrap();
-    node.run(&format!("segment revert beta --env prod --to {deleted}"))
+    node.run(&format!("segment undo beta --env prod --to {deleted}"))
         .exits(3)
         .complains("did not exist at version")
         .complains("pennon segment delete beta --env prod");
     node.run_with(
-        &format!("segment revert beta --env prod --to {second} --reason"),
+        &format!("segment undo beta --env prod --to {second} --reason"),
         &["it was fine"],
     )
     .exits(0)
@@ -155,7 +155,7 @@ fn what_is_not_kept_is_not_reverted_to() {
     }
     let first = versions[0];
     for line in [
-        format!("app revert shop --to {first}"),
+        format!("app undo shop --to {first}"),
         format!("app diff shop --from {first}"),
     ] {
         node.run(&line).exits(3).complains("no longer retained");
@@ -253,12 +253,9 @@ fn a_change_between_look_and_revert_is_a_conflict() {
         ("412 Precondition Failed", lost),
     ];
     let node = std::thread::spawn(move || scripted(listener, answers));
-    run(
-        &["app", "revert", "a", "--to", "3"],
-        &[("PENNON_URL", &url)],
-    )
-    .exits(4)
-    .complains("--to 3 --if-version 8");
+    run(&["app", "undo", "a", "--to", "3"], &[("PENNON_URL", &url)])
+        .exits(4)
+        .complains("--to 3 --if-version 8");
     let asked = node.join().unwrap();
     assert!(
         asked[0].starts_with("get /v1/applications/a/history?at=3 "),
@@ -289,10 +286,10 @@ fn what_a_flag_does_somewhere_is_looked_up_and_taken_back_by_its_own_name() {
     node.run("flag diff f --env prod")
         .exits(0)
         .prints("-   \"enabled\": true");
-    node.run(&format!("flag revert f --to {on}"))
+    node.run(&format!("flag undo f --to {on}"))
         .exits(0)
         .complains("pennon flag undo f --env ENV --to VERSION");
-    node.run(&format!("flag revert f --env prod --to {on}"))
+    node.run(&format!("flag undo f --env prod --to {on}"))
         .exits(0);
     node.run("eval f --env prod --subject u")
         .exits(0)

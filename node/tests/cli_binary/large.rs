@@ -42,7 +42,7 @@ fn a_large_segment_is_edited_undone_and_listed_without_its_values() {
         )
     };
     assert_eq!(lengths(&node), [5_000, 5_001, 5_000]);
-    node.run(&format!("segment revert s -e e --to {}", added["version"]))
+    node.run(&format!("segment undo s -e e --to {}", added["version"]))
         .exits(0);
     assert_eq!(lengths(&node.restart()), [5_001, 5_000, 5_001, 5_000]);
 }

@@ -55,7 +55,7 @@ fn an_exclusion_during_a_rollout_excludes() {
         .exits(0)
         .complains("managed-rule-shadowed");
     assert_eq!(served(&node, "-e a -a country=DE"), 0);
-    node.run("rollout status f -e a")
+    node.run("rollout get f -e a")
         .exits(0)
         .prints("running at 40%");
     rule(&node, "-e a --serve off --position 3", "country in FR")
@@ -120,7 +120,7 @@ fn every_raw_write_warns_about_a_managed_rule() {
     let pending = node.run(&later).exits(0).json();
     assert_eq!(pending["warnings"][0]["code"], "managed-rule-changed");
     node.run(&format!(
-        "approval show {}",
+        "pending get {}",
         pending["pending"].as_str().unwrap()
     ))
     .complains("managed-rule-changed");
@@ -383,7 +383,7 @@ fn a_pending_change_does_not_lapse_in_silence() {
         (served(&node, "-e a") > 0).then_some(())
     });
     assert!(!add("country in DE").err.contains("lapse"));
-    node.run("rollout abort f -e a")
+    node.run("rollout cancel f -e a")
         .exits(0)
         .complains("is suspended");
 }
@@ -406,13 +406,13 @@ fn an_archived_flag_holds_its_rollout() {
     node.run("rollout start g -e a --steps 40,100 --every 1s")
         .exits(0);
     let held = || {
-        node.run("rollout status g -e a")
+        node.run("rollout get g -e a")
             .out
             .contains("the flag is archived")
             .then_some(())
     };
     crate::support::eventually("the hold", held);
-    node.run("rollout status g -e a").prints("at 40%");
+    node.run("rollout get g -e a").prints("at 40%");
 }
 
 #[test]

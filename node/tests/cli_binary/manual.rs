@@ -557,7 +557,7 @@ fn approvals() {
 /// Imports new subjects for the running rollout. Of each variant, so many out of ten succeed.
 fn traffic(node: &Single, subjects: [std::ops::Range<u32>; 2], successes: [u32; 2]) {
     let status = node
-        .run("rollout status new-search -e production -o json")
+        .run("rollout get new-search -e production -o json")
         .exits(0)
         .json();
     let experiment = format!("rollout-{}", status["value"]["timeline"][0]["version"]);

@@ -30,7 +30,7 @@ fn every_writing_command_meets_the_approval_requirement() {
         "flag promote f --from test --to prod --yes",
         "flag archive f",
         "segment add s -e prod u",
-        &format!("flag revert f -e prod --to {enabled}"),
+        &format!("flag undo f -e prod --to {enabled}"),
         &format!("undo {disabled}"),
         &format!("apply --yes --force -f {}", files.display()),
         &format!("restore --yes {}", backup.display()),
@@ -48,19 +48,19 @@ fn every_writing_command_meets_the_approval_requirement() {
         .as_str()
         .unwrap()
         .to_owned();
-    node.run("approval list")
+    node.run("pending list --kind approval")
         .exits(0)
         .prints(&id)
         .prints("change policy f in prod");
-    node.run(&format!("approval show {id}"))
+    node.run(&format!("pending get {id}"))
         .exits(0)
         .prints("10%");
-    node.run(&format!("approval approve {id}"))
+    node.run(&format!("pending approve {id}"))
         .exits(6)
         .complains("their own change");
-    node.run(&format!("approval approve {id} --override --reason alone"))
+    node.run(&format!("pending approve {id} --override --reason alone"))
         .exits(0);
-    node.run(&format!("pending show {id}"))
+    node.run(&format!("pending get {id}"))
         .exits(0)
         .prints("overridden");
 }
@@ -81,12 +81,14 @@ fn schedules_and_rollouts_are_listed_and_stopped() {
         .as_str()
         .unwrap()
         .to_owned();
-    node.run("schedule list")
+    node.run("pending list --kind schedule")
         .exits(0)
         .prints("scheduled for 2999-01-05T09:00:00Z");
     node.run("flag disable f -e e").exits(0).complains(&id);
-    node.run("schedule list").exits(0).prints("suspended");
-    node.run(&format!("schedule cancel {id}"))
+    node.run("pending list --kind schedule")
+        .exits(0)
+        .prints("suspended");
+    node.run(&format!("pending cancel {id}"))
         .exits(0)
         .prints("cancelled");
     node.run("rollout start f -e e --steps 5,1 --every 1h")
@@ -96,10 +98,10 @@ fn schedules_and_rollouts_are_listed_and_stopped() {
         .exits(0);
     node.run("rollout pause f -e e").exits(0).prints("paused");
     let node = node.restart();
-    node.run("rollout status f -e e")
+    node.run("rollout get f -e e")
         .exits(0)
         .prints("1%, 5%, 100%, one step every 1h");
-    node.run("rollout abort f -e e")
+    node.run("rollout cancel f -e e")
         .exits(0)
         .prints("cancelled");
     assert_eq!(
@@ -143,7 +145,9 @@ fn a_stuck_change_shows_wherever_its_user_looks() {
         .complains("stays suspended");
     for state in ["lapsed", "suspended"] {
         node.run("doctor").prints(&format!("is {state}"));
-        node.run("schedule list").exits(0).prints(state);
+        node.run("pending list --kind schedule")
+            .exits(0)
+            .prints(state);
         assert!(
             node.run("flag list -e e")
                 .exits(0)
@@ -243,7 +247,7 @@ fn a_scheduled_edit_starts_from_the_changes_that_are_scheduled_before_it() {
     node.run("flag rollout f -e e on=100 --at 2999-01-07T09:00Z")
         .exits(0);
     node.run("flag target f u1 -e e --serve off").exits(0);
-    let changes = node.run("schedule list").exits(0);
+    let changes = node.run("pending list --kind schedule").exits(0);
     assert_eq!(changes.out.matches("scheduled for").count(), 3);
 }
 
@@ -318,7 +322,7 @@ fn a_restore_names_the_rule_of_a_rollout_that_it_brings_back() {
         .exits(0);
     node.run_with("backup", &[backup.to_str().unwrap()])
         .exits(0);
-    node.run("rollout abort g -e e").exits(0);
+    node.run("rollout cancel g -e e").exits(0);
     // A receipt that is stored during the restore would be a conflict.
     crate::support::eventually("the receipt of the cancellation", || {
         let rollout = node.run("rollout get g -e e -o json").exits(0).json();

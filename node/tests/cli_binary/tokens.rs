@@ -66,7 +66,7 @@ fn a_token_does_what_it_is_for_until_it_is_revoked() {
     by(admin, "token create --kind server")
         .exits(1)
         .complains("--env");
-    let shop = "token create --kind server --environment prod --description shop -o json";
+    let shop = "token create --kind server --env prod --description shop -o json";
     let shop = by(admin, shop).exits(0).json();
     assert_eq!(
         (&shop["kind"], &shop["environments"], &shop["description"]),

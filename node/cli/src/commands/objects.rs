@@ -30,7 +30,7 @@ pub async fn run(command: ObjectCommand, asking: Asking) -> Result<(), Failure> 
         }
         ObjectCommand::Experiment(verb) => verb.run(&asking).await,
         ObjectCommand::Autopilot(verb) => verb.run(&asking).await,
-        ObjectCommand::Pending(verb) => verb.run(&asking, None).await,
+        ObjectCommand::Pending(verb) => verb.run(&asking).await,
         ObjectCommand::Webhook(verb) => verb.run(&asking).await,
         ObjectCommand::Metric(verb) => verb.run(&asking).await,
         ObjectCommand::Segment(verb) => verb.run(&asking).await,

@@ -84,7 +84,6 @@ pub enum PendingVerb {
         kind: Option<PendingKind>,
     },
     /// Show a change with its diff and timeline
-    #[command(alias = "show")]
     Get {
         #[command(flatten)]
         target: IdArgs,
@@ -141,7 +140,6 @@ pub enum RolloutCommand {
     /// List rollouts
     List(ListArgs),
     /// Show the latest rollout of a flag
-    #[command(alias = "status")]
     Get(PolicyArgs),
     /// Take no further steps; the guard keeps watching
     Pause(ActionArgs<PolicyArgs>),
@@ -161,7 +159,6 @@ pub enum RolloutCommand {
         live: LiveWaitArgs,
     },
     /// Stop a rollout and take it back
-    #[command(alias = "abort")]
     Cancel(CancelArgs),
 }
 
@@ -350,8 +347,7 @@ impl<T: Args> ActionArgs<T> {
 }
 
 impl PendingVerb {
-    /// The aliases `approval` and `schedule` list only their own kind.
-    pub async fn run(self, asking: &Asking, own: Option<PendingKind>) -> Result<(), Failure> {
+    pub async fn run(self, asking: &Asking) -> Result<(), Failure> {
         let (args, action) = match self {
             Self::Cancel(args) => (args, Action::Cancel),
             Self::Pause(args) => (args, Action::Pause),
@@ -362,7 +358,7 @@ impl PendingVerb {
                     .post(asking, request.reason(action.reason.as_deref()))
                     .await;
             }
-            Self::List { args, kind } => return args.run(asking, kind.or(own)).await,
+            Self::List { args, kind } => return args.run(asking, kind).await,
             Self::Get { target, live } if asking.terminal.is_table() => {
                 print::show(asking, &target.id).await?;
                 return review_live(asking, &target.id, &live).await;

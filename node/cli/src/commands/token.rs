@@ -57,13 +57,7 @@ pub struct CreateCommand {
     kind: Option<ChosenKind>,
 
     /// Environment: one for server and browser, one or several for writer and relay, or '*' for all
-    #[arg(
-        short,
-        long,
-        alias = "environment",
-        value_name = "ENV,…",
-        value_delimiter = ','
-    )]
+    #[arg(short, long, value_name = "ENV,…", value_delimiter = ',')]
     env: Vec<String>,
 
     /// Role of a writer token in its environments [default: editor]

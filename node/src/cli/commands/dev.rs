@@ -27,7 +27,6 @@ use pennon_cli::signals::Signals;
 use pennon_client::api::{WriteOperation, ops};
 use pennon_raft_store::command::Kind;
 use pennon_server::net::TcpConnect;
-use pennon_server::releases::{Prometheus, webhooks::Webhooks};
 use pennon_server::server::{Extensions, Node, NodeOptions};
 use pennon_server::settings::{Additional, LogFormat};
 use serde::{Deserialize, Serialize};
@@ -244,29 +243,15 @@ pub(crate) async fn run(command: DevCommand, terminal: Terminal) -> Result<(), F
 }
 
 /// Gives each node its own sinks and connections, before anything is opened or written.
-///
-/// Release 0.2.0 ignored the options that only warn here, so scripts may pass them with any value.
 fn configure(
     mut additional: Additional,
     nodes: u16,
     terminal: Terminal,
 ) -> Result<(Vec<Extensions>, LogFormat), Failure> {
-    let ignore = |option: &str, why: &str| {
-        terminal.note(format!("warning: pennon dev ignores {option}: {why}"))
-    };
     if additional.oidc_file.take().is_some() {
-        ignore(
-            "--oidc-file",
-            "sign-in needs pennon serve --admin-token-file FILE",
+        terminal.note(
+            "warning: pennon dev ignores --oidc-file: sign-in needs pennon serve --admin-token-file FILE",
         );
-    }
-    if let Some(Err(why)) = additional.prometheus_url.as_deref().map(Prometheus::new) {
-        ignore("--prometheus-url", &why.to_string());
-        additional.prometheus_url = None;
-    }
-    if let Some(Err(why)) = additional.webhook_allow.as_deref().map(Webhooks::new) {
-        ignore("--webhook-allow", &why.to_string());
-        additional.webhook_allow = None;
     }
     let (first, log_format) = serve::configure(additional.clone())?;
     let mut extensions = vec![first];

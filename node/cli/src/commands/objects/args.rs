@@ -100,7 +100,6 @@ pub enum Verb {
     /// Compare two versions of {object}
     Diff(DiffCommand),
     /// Undo all changes to {object} after a version, even its deletion
-    #[command(alias = "revert")]
     Undo(RevertCommand),
 }
 
