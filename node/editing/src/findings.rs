@@ -1,4 +1,4 @@
-//! Says what is wrong and what to do. A node runs these checks, and the CLI does so for a node of an earlier release.
+//! Says what is wrong and what to do. A node runs these checks for `pennon doctor` and the console.
 
 pub mod clients;
 mod webhooks;
@@ -71,7 +71,7 @@ fn or_good(found: Vec<Finding>, check: &str, text: String) -> Vec<Finding> {
 }
 
 /// The probable mistakes in a stored object.
-pub fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
+fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
     let write = stored.text(object).map(|value| Write {
         object,
         value,
@@ -100,12 +100,12 @@ pub fn of_object(stored: &dyn Objects, object: &ObjectId) -> Vec<Finding> {
     findings.collect()
 }
 
-/// Completes the results of [`of_object`].
+/// Completes the results of [`StoredWarnings::of`].
 pub fn policies(found: Vec<Finding>) -> Vec<Finding> {
     or_good(found, "policies", "no warnings in stored policies".into())
 }
 
-/// The results of [`of_object`] at one version.
+/// The probable mistakes in stored objects at one version.
 #[derive(Default)]
 pub struct StoredWarnings {
     version: Version,
@@ -153,9 +153,9 @@ pub fn events(all: &[(&str, EventStatus)]) -> Vec<Finding> {
     )
 }
 
-/// The pending changes that do not go ahead by themselves. With `view`, a lapsed one gets the command that repeats it.
+/// The pending changes that do not go ahead by themselves. A lapsed one gets the command that repeats it.
 pub fn releases(
-    view: Option<&Machine>,
+    view: &Machine,
     mut all: Vec<(&str, PendingChange)>,
     environment: Option<&str>,
     now_ms: u64,
@@ -176,17 +176,13 @@ pub fn releases(
                 Severity::Warning,
                 format!("Resume or cancel it: pennon pending resume {key}"),
             ),
-            Obstacle::Lapsed if let Some(view) = view => {
+            Obstacle::Lapsed => {
                 let remedy = lapses::remedy(view, key, change, now_ms);
                 (
                     Severity::Warning,
                     format!("{remedy}. To dismiss this: pennon pending cancel {key}"),
                 )
             }
-            Obstacle::Lapsed => (
-                Severity::Warning,
-                format!("Request it again if it is needed, then: pennon pending cancel {key}"),
-            ),
             _ => (Severity::Warning, format!("See: pennon pending get {key}")),
         };
         let mut text = format!(
@@ -194,7 +190,7 @@ pub fn releases(
             change.summary(),
             obstacle.as_str()
         );
-        if let (Obstacle::Lapsed, Some(view)) = (obstacle, view) {
+        if matches!(obstacle, Obstacle::Lapsed) {
             text += &format!(". {}", lapses::consequence(view, change));
         }
         let mut finding = severity.finding("releases", text).with_remedy(remedy);
@@ -214,12 +210,7 @@ pub fn releases(
 }
 
 /// Adds what the console shows first: the flag, one sentence, who and when.
-fn sum_up(
-    finding: &mut Finding,
-    view: Option<&Machine>,
-    change: &PendingChange,
-    obstacle: Obstacle,
-) {
+fn sum_up(finding: &mut Finding, view: &Machine, change: &PendingChange, obstacle: Obstacle) {
     let objects = Vec::from_iter(change.objects());
     if let [policy] = &objects[..]
         && policy.stored_kind() == Kind::Policy
@@ -227,10 +218,9 @@ fn sum_up(
         finding.flag = Some(policy.key().into());
         finding.environment = policy.environment().map(ToString::to_string);
     }
-    let what = match view {
-        _ if change.rollout.is_some() => "The rollout".into(),
-        Some(view) => format!("The change \"{}\"", title::short(view, change)),
-        None => "A pending change".into(),
+    let what = match change.rollout {
+        Some(_) => "The rollout".into(),
+        None => format!("The change \"{}\"", title::short(view, change)),
     };
     let state = match obstacle {
         Obstacle::Blind => "waits, because its guard has no data",

@@ -256,7 +256,8 @@ fn a_token_that_may_do_little_is_enough_to_look() {
         .prints("pennon doctor --env ENV");
     by(server, "doctor --env prod")
         .exits(0)
-        .prints("this token can fetch flags");
+        .prints("this token can fetch flags")
+        .prints("were not checked: not authorized\n         -> Use an admin or writer token.");
     by(server, "doctor --env staging")
         .exits(7)
         .prints("environment staging: this token cannot fetch flags");

@@ -13,7 +13,6 @@ mod look;
 mod member;
 mod relay;
 mod seen;
-mod shared;
 mod workloads;
 
 use clap::Args;
@@ -38,39 +37,8 @@ pub struct DoctorCommand {
 /// `pennon doctor`.
 pub async fn run(command: DoctorCommand, asking: Asking) -> Result<(), Failure> {
     let environment = command.env.as_deref();
-    let began = tokio::time::Instant::now();
     let seen = look::look(&asking, environment).await?;
-    let mut found = judge::judge(&seen);
-    if let Some(all) = &seen.findings {
-        let rest = all.iter().filter(|one| !environments::is_of_clients(one));
-        found.extend(rest.cloned().map(Finding::from));
-        if seen
-            .access
-            .with
-            .as_ref()
-            .is_err_and(seen::Refusal::is_denied)
-        {
-            found.push(Finding::new(
-                State::Unknown,
-                "webhooks",
-                shared::WEBHOOKS_UNCHECKED,
-            ));
-        }
-    } else if seen.base.is_some() && !seen.is_at_relay() {
-        let within = asking
-            .timeout
-            .saturating_sub(began.elapsed())
-            .max(look::ROUND_MIN);
-        found.extend(
-            shared::SharedChecks {
-                asking: &asking,
-                environment,
-                within,
-            }
-            .run()
-            .await,
-        );
-    }
+    let found = judge::judge(&seen);
     let overall = found.iter().map(|one| one.state).max();
     let overall = overall.unwrap_or(State::Unknown);
     let terminal = &asking.terminal;

@@ -255,6 +255,37 @@ pub fn unknown_refused(count: u64) -> String {
 mod tests {
     use serde_json::json;
 
+    use super::*;
+
+    #[test]
+    fn a_laggard_is_judged_by_its_state() {
+        for (state, severity, text) in [
+            ("disconnected", "good", "no named client is connected"),
+            ("node-unreachable", "warning", "has not reached cart"),
+            ("connected", "bad", "cart (at 70, last seen 900ms ago)"),
+        ] {
+            let laggard = json!({"id": "cart", "state": state, "version": 70, "last_seen_ms": 900});
+            let status = serde_json::from_value(json!({"laggards": [laggard]})).unwrap();
+            let found = delivery("prod", &status, Version::MAX);
+            assert_eq!(found.severity, severity);
+            assert!(found.text.contains(text), "{}", found.text);
+        }
+    }
+
+    #[test]
+    fn an_incomplete_or_truncated_list_is_not_good() {
+        let incomplete = build!(ClientList {
+            others_incomplete: Some(true)
+        });
+        let truncated = build!(ClientList { others_total: 1 });
+        for list in [incomplete, truncated] {
+            let found = of_list("prod", &list, Timestamp::UNIX_EPOCH);
+            assert_eq!(found.len(), 1);
+            assert_eq!(found[0].severity, "unknown");
+            assert_eq!(found[0].text, format!("environment prod: {INCOMPLETE}"));
+        }
+    }
+
     #[test]
     fn laggards_that_a_response_does_not_name_are_counted() {
         let laggard = json!({"id": "shop", "environment": "e", "node": "n1", "version": 6, "state": "connected", "last_seen_ms": null});

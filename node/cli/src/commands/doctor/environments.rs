@@ -2,12 +2,9 @@
 //!
 //! What must hold: whoever is connected and lacks it is named, some of them at least.
 
-use jiff::Timestamp;
-use pennon_editing::findings::clients;
-
 use super::finding::{Finding, State};
 use super::judge::unseen;
-use super::seen::{Access, ClientsSeen, EnvironmentSeen, Refusal, Seen};
+use super::seen::{Access, EnvironmentSeen, Refusal, Seen};
 use crate::output::terminal::counted;
 
 pub(super) fn environments(seen: &Seen) -> Vec<Finding> {
@@ -59,16 +56,16 @@ pub(super) fn at_relay(seen: &Seen) -> impl Iterator<Item = Finding> {
 /// What keeps this token from fetching flags takes the place of the delivery status.
 fn environment(one: &EnvironmentSeen, seen: &Seen) -> Vec<Finding> {
     let name = &one.name;
-    let mut found = match &one.details {
-        Some(details) => of_clients(name, details, seen.now),
-        None => {
-            let all = seen
-                .findings
-                .iter()
-                .flatten()
-                .filter(|finding| is_of_clients(finding));
-            let own = all.filter(|finding| finding.environment.as_ref() == Some(name));
-            own.cloned().map(Finding::from).collect()
+    let mut found: Vec<Finding> = match &seen.findings {
+        Ok(all) => all
+            .iter()
+            .filter(|finding| is_of_clients(finding) && finding.environment.as_ref() == Some(name))
+            .cloned()
+            .map(Finding::from)
+            .collect(),
+        Err(_) => {
+            let text = format!("environment {name}: this token can fetch flags");
+            vec![Finding::new(State::Good, "environment", text)]
         }
     };
     if let Err(refusal) = &one.served {
@@ -91,35 +88,6 @@ pub(super) fn is_of_clients(finding: &pennon_client::api::Finding) -> bool {
         finding.check.as_str(),
         "environment" | "clients" | "token-expiry" | "evaluations"
     )
-}
-
-fn of_clients(name: &str, seen: &ClientsSeen, now: Timestamp) -> Vec<Finding> {
-    let mut found = vec![match &seen.status {
-        Ok(status) => clients::delivery(name, &status.delivery, status.changed_at),
-        Err(refusal) if refusal.is_denied() => {
-            let text = format!(
-                "environment {name}: this token can fetch flags but cannot read delivery status"
-            );
-            State::Good.finding("environment", text)
-        }
-        Err(Refusal { why, .. }) => State::Unknown.finding(
-            "environment",
-            format!("environment {name}: could not read delivery status: {why}"),
-        ),
-    }];
-    if let Ok(list) = &seen.clients {
-        found.extend(clients::of_list(name, list, now));
-    }
-    if let Ok(list) = &seen.usage {
-        found.extend(clients::mistakes(name, &list.mistakes, list.mistakes_total));
-    }
-    // What keeps the status from being read is reported with it.
-    let failure = seen.clients.as_ref().err().or(seen.usage.as_ref().err());
-    if let (Some(Refusal { why, .. }), Ok(_)) = (failure, &seen.status) {
-        let text = format!("environment {name}: could not read its clients or their usage: {why}");
-        found.push(State::Unknown.finding("clients", text));
-    }
-    found.into_iter().map(Finding::from).collect()
 }
 
 /// What was found of an environment, and what to do.

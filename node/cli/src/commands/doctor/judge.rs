@@ -10,7 +10,7 @@ use pennon_client::admin::{Cluster, Member};
 use pennon_editing::version::{holds_level, mixed_releases};
 use pennon_evaluator::Code;
 
-use super::environments::environments;
+use super::environments::{environments, is_of_clients};
 use super::finding::{Finding, State};
 use super::member::{self, is_loopback};
 use super::seen::{Access, Given, Reached, Ready, Refusal, Seen, Silence};
@@ -44,7 +44,32 @@ pub(super) fn judge(seen: &Seen) -> Vec<Finding> {
     found.extend(member::all(seen));
     found.extend(clocks(seen));
     found.extend(environments(seen));
+    found.extend(node_findings(seen));
     found
+}
+
+/// The findings of the node that are not listed under an environment, and what it did not check.
+fn node_findings(seen: &Seen) -> Vec<Finding> {
+    let all = match &seen.findings {
+        Ok(all) => all,
+        Err(refusal) => return vec![not_checked(refusal)],
+    };
+    let others = all.iter().filter(|one| !is_of_clients(one));
+    let mut found: Vec<Finding> = others.cloned().map(Finding::from).collect();
+    if seen.access.with.as_ref().is_err_and(Refusal::is_denied) {
+        let unchecked = Finding::new(State::Unknown, "webhooks", "webhooks were not checked");
+        found.push(unchecked.todo("Use an admin token."));
+    }
+    found
+}
+
+fn not_checked(refusal: &Refusal) -> Finding {
+    const WHAT: &str = "clients, policies, events, pending changes and webhooks were not checked";
+    let finding = |reason| Finding::new(State::Unknown, "findings", format!("{WHAT}: {reason}"));
+    if refusal.is_denied() {
+        return finding("not authorized").todo("Use an admin or writer token.");
+    }
+    finding(&refusal.why)
 }
 
 fn addresses(given: &[Given]) -> Vec<Finding> {

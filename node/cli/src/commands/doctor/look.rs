@@ -22,10 +22,9 @@ use pennon_evaluator::Code;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::Instant;
 
-use super::finding::State;
 use super::seen::{
-    Access, Advertised, ClientsSeen, Clock, EnvironmentSeen, Given, Node, Numbers, Place, Reached,
-    Ready, Refusal, Seen, Silence, TokenGiven,
+    Access, Advertised, Clock, EnvironmentSeen, Given, Node, Numbers, Place, Reached, Ready,
+    Refusal, Seen, Silence, TokenGiven,
 };
 use crate::failure::Failure;
 use crate::remote::connection::Asking;
@@ -35,7 +34,7 @@ use crate::remote::connection::Asking;
 const ROUNDS: u32 = 3;
 
 /// A round takes at least so long where it has to: nodes themselves wait a second for each other.
-pub(super) const ROUND_MIN: Duration = Duration::from_millis(1_500);
+const ROUND_MIN: Duration = Duration::from_millis(1_500);
 
 /// So many environments are looked at: each costs every member a question.
 const ENVIRONMENTS_MAX: usize = 20;
@@ -68,26 +67,17 @@ pub(super) async fn look(asking: &Asking, environment: Option<&str>) -> Result<S
         asker.findings(&place.url, environment),
     )
     .await;
-    let (mut environments, environments_left) = match environments? {
+    let (environments, environments_left) = match environments? {
         Ok((all, left)) => (Ok(all), left),
         Err(refusal) => (Err(refusal), 0),
     };
-    let findings = findings?;
-    if let (None, Ok(all)) = (&findings, &mut environments) {
-        let admin = asker.with_token(&place.url)?.with_stale_reads();
-        join_all(
-            all.iter_mut()
-                .map(async |one| one.details = Some(clients(&admin, &one.name).await)),
-        )
-        .await;
-    }
     Ok(Seen {
         now: Timestamp::now(),
         access: access?,
         advertised,
         environments,
         environments_left,
-        findings,
+        findings: findings?,
         base: Some(at),
         given,
     })
@@ -111,7 +101,7 @@ fn nobody(given: Vec<Given>) -> Seen {
         advertised: Vec::new(),
         environments: Err(refusal()),
         environments_left: 0,
-        findings: None,
+        findings: Err(refusal()),
     }
 }
 
@@ -234,26 +224,18 @@ impl Asker<'_> {
         })
     }
 
-    /// `None` if the request is refused. It has the time of the last two rounds.
+    /// Reads the node's findings, in the time of the last two rounds.
     async fn findings(
         &self,
         url: &str,
         environment: Option<&str>,
-    ) -> Result<Option<Vec<Finding>>, Failure> {
+    ) -> Result<Result<Vec<Finding>, Refusal>, Failure> {
         let admin = self.with_token(url)?.with_timeout(2 * self.within);
-        Ok(
-            match admin
-                .call(ops::ListFindings::new().environment(environment))
-                .await
-            {
-                Ok(list) => Some(list.into_inner().items),
-                Err(error) if error.status().is_some() => None,
-                Err(error) => Some(vec![State::Unknown.finding(
-                    "findings",
-                    format!("could not read the node's findings: {}", said(&error)),
-                )]),
-            },
-        )
+        let request = ops::ListFindings::new().environment(environment);
+        Ok(match admin.call(request).await {
+            Ok(list) => Ok(list.into_inner().items),
+            Err(error) => Err(refusal(&error)),
+        })
     }
 
     /// Looks at one environment, or at all that the token may see; says how many are left out.
@@ -298,30 +280,7 @@ async fn environment(admin: &Admin, name: String) -> EnvironmentSeen {
         .await
         .map(drop)
         .map_err(|error| refusal(&error));
-    EnvironmentSeen {
-        name,
-        served,
-        details: None,
-    }
-}
-
-async fn clients(admin: &Admin, name: &str) -> ClientsSeen {
-    let (status, clients, usage) = tokio::join!(
-        admin.call(ops::GetStatus::new(name)),
-        admin.call(ops::ListClients::new(name)),
-        admin.call(ops::ListUsage::new(name).period(Duration::from_hours(1))),
-    );
-    ClientsSeen {
-        clients: clients
-            .map(|list| list.into_inner())
-            .map_err(|error| refusal(&error)),
-        usage: usage
-            .map(|list| list.into_inner())
-            .map_err(|error| refusal(&error)),
-        status: status
-            .map(|status| status.into_inner())
-            .map_err(|error| refusal(&error)),
-    }
+    EnvironmentSeen { name, served }
 }
 
 /// Asks a node how it is.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use pennon_client::admin::Cluster;
-use pennon_client::api::{ClientList, EnvironmentStatus, Finding, UsageList};
+use pennon_client::api::Finding;
 use pennon_evaluator::Code;
 
 /// `Date` tells whole seconds, of a clock that may have been looked at a second ago.
@@ -29,8 +29,8 @@ pub(super) struct Seen {
     pub(super) environments: Result<Vec<EnvironmentSeen>, Refusal>,
     /// How many more there are.
     pub(super) environments_left: usize,
-    /// The node's own findings, unless it is older or refuses the token.
-    pub(super) findings: Option<Vec<Finding>>,
+    /// The node's own findings.
+    pub(super) findings: Result<Vec<Finding>, Refusal>,
 }
 
 /// An address that was given.
@@ -141,16 +141,6 @@ pub(super) struct EnvironmentSeen {
     pub(super) name: String,
     /// Whether an application with this token would get its flags.
     pub(super) served: Result<(), Refusal>,
-    /// Read only without the node's findings.
-    pub(super) details: Option<ClientsSeen>,
-}
-
-#[derive(Debug)]
-pub(super) struct ClientsSeen {
-    /// Who has the last change.
-    pub(super) status: Result<EnvironmentStatus, Refusal>,
-    pub(super) clients: Result<ClientList, Refusal>,
-    pub(super) usage: Result<UsageList, Refusal>,
 }
 
 /// How far the clock of a node is ahead of the one here, at least and at most.

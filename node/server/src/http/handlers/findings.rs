@@ -241,7 +241,7 @@ impl Checks<'_> {
         let mut all = self.visible::<PendingChange>(Kind::Pending)?;
         all.sort_by_key(|(_, change)| change.created());
         Ok(findings::releases(
-            Some(&self.view),
+            &self.view,
             all,
             self.call.param("environment"),
             self.core.sharing.time_ms(),

@@ -7,7 +7,7 @@ use pennon_raft_store::level::FEATURE_LEVEL;
 use serde_json::{Value, json};
 
 use super::super::seen::{
-    Advertised, ClientsSeen, Clock, EnvironmentSeen, Node, Numbers, Place, Ready, TokenGiven,
+    Advertised, Clock, EnvironmentSeen, Node, Numbers, Place, Ready, TokenGiven,
 };
 use super::*;
 
@@ -55,11 +55,6 @@ fn cluster() -> Value {
         "members": [member(1), member(2), member(3)]})
 }
 
-fn status(laggards: Value) -> Value {
-    json!({"environment": "prod", "version": 90, "changed_at": 80, "digest": "d", "staleness_bound_ms": 10_000,
-        "connected": 3, "unnamed": 0, "laggards": laggards})
-}
-
 fn well() -> Seen {
     let given = |n| Given {
         place: place(n),
@@ -85,14 +80,9 @@ fn well() -> Seen {
         environments: Ok(vec![EnvironmentSeen {
             name: "prod".to_owned(),
             served: Ok(()),
-            details: Some(ClientsSeen {
-                clients: Ok(Default::default()),
-                usage: Ok(Default::default()),
-                status: Ok(serde_json::from_value(status(json!([]))).unwrap()),
-            }),
         }]),
         environments_left: 0,
-        findings: None,
+        findings: Ok(Vec::new()),
     }
 }
 
@@ -319,9 +309,12 @@ fn a_token_is_judged_by_what_it_may_see() {
         move |seen: &mut Seen| seen.access = Access { with, token }
     };
     let known = "the token ab is a server's for prod, and this needs an admin's";
-    assert_eq!(after(with(Err(refusal(403, known)), false)), [""; 0]);
-    let refused = one_after(with(Err(refusal(401, "it was revoked")), false));
-    assert_has(&refused, &["token bad", "it was revoked"]);
+    assert_eq!(
+        after(with(Err(refusal(403, known)), false)),
+        ["webhooks unknown: webhooks were not checked"]
+    );
+    let refused = after(with(Err(refusal(401, "it was revoked")), false));
+    assert_has(&refused[0], &["token bad", "it was revoked"]);
     let unclear = one_after(with(Err(refusal(503, "no quorum")), false));
     assert_has(
         &unclear,
@@ -337,8 +330,8 @@ fn a_token_is_judged_by_what_it_may_see() {
         &one_after(none(Ok(()))),
         &["token warning", "authentication is off"],
     );
-    let missing = one_after(none(Err(refusal(401, "send one"))));
-    assert_has(&missing, &["token warning", "none was provided"]);
+    let missing = after(none(Err(refusal(401, "send one"))));
+    assert_has(&missing[0], &["token warning", "none was provided"]);
 }
 
 #[test]
@@ -578,48 +571,11 @@ fn clocks_are_compared_with_each_other_and_with_the_one_here() {
 }
 
 #[test]
-fn applications_that_lack_a_version_are_named() {
-    let with = |laggards: Value| {
-        move |seen: &mut Seen| {
-            let status = serde_json::from_value(status(laggards)).unwrap();
-            seen.environments.as_mut().unwrap()[0]
-                .details
-                .as_mut()
-                .unwrap()
-                .status = Ok(status);
-        }
-    };
-    let laggard = |id: &str, state: &str| json!({"id": id, "state": state, "version": 70, "last_seen_ms": 900});
-    assert_eq!(
-        after(with(json!([laggard("gone", "disconnected")]))),
-        [""; 0]
-    );
-    let one = one_after(with(json!([
-        laggard("gone", "disconnected"),
-        laggard("cart", "connected")
-    ])));
-    assert_has(
-        &one,
-        &[
-            "environment bad",
-            "prod: version 80 has not reached cart (at 70, last seen 900ms ago)",
-        ],
-    );
-    let perhaps = one_after(with(json!([laggard("cart", "node-unreachable")])));
-    assert_has(&perhaps, &["environment warning"]);
-    let many: Vec<Value> = (0..7)
-        .map(|n| laggard(&format!("c{n}"), "connected"))
-        .collect();
-    assert_has(&one_after(with(many.into())), &["c4 (", " and 2 more"]);
-}
-
-#[test]
 fn an_environment_that_is_not_served_says_why() {
     let with = |status: Option<u16>, browser: bool| {
         one_after(|seen| {
             let refused = refusal(status, "because");
             seen.environments.as_mut().unwrap()[0].served = Err(refused);
-            seen.access.with = Err(refusal(403, "a server's"));
             seen.access.token = Some(TokenGiven {
                 needless: false,
                 browser,
@@ -657,38 +613,11 @@ fn an_environment_that_is_not_served_says_why() {
 }
 
 #[test]
-fn an_incomplete_list_of_clients_is_not_good() {
-    let found = one_after(|seen| {
-        let environment = &mut seen.environments.as_mut().unwrap()[0];
-        environment
-            .details
-            .as_mut()
-            .unwrap()
-            .clients
-            .as_mut()
-            .unwrap()
-            .others_incomplete = Some(true);
-    });
-    assert_eq!(
-        found,
-        "clients unknown: environment prod: the list of clients that are gone may be incomplete"
-    );
-}
-
-#[test]
-fn a_truncated_list_of_clients_is_not_good() {
-    let found = one_after(|seen| {
-        let environment = &mut seen.environments.as_mut().unwrap()[0];
-        environment
-            .details
-            .as_mut()
-            .unwrap()
-            .clients
-            .as_mut()
-            .unwrap()
-            .others_total = 1;
-    });
-    assert!(found.starts_with("clients unknown"), "{found}");
+fn findings_that_the_node_refuses_are_reported_as_not_checked() {
+    for (status, reason) in [(403, "not authorized"), (503, "it is starting")] {
+        let found = one_after(|seen| seen.findings = Err(refusal(status, "it is starting")));
+        assert_has(&found, &["findings unknown", "were not checked", reason]);
+    }
 }
 
 #[test]
