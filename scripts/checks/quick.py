@@ -127,7 +127,7 @@ def plan(since: str | None) -> tuple[list[Step], list[str]]:
         )
     if crates:
         steps += crate_steps(crates)
-        left_out.append("public-api, and the tests of other crates: run scripts/check")
+        left_out.append("the tests of other crates: run scripts/check")
     if not owners:
         left_out.append("everything: no file changed; to check commits, use --since")
     return steps + suite_steps(list(owners)), left_out

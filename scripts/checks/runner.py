@@ -18,7 +18,7 @@ CLEANUP_SECONDS = 10
 class Lane(enum.Flag):
     MAIN = enum.auto()  # Steps that keep several cores busy.
     SIDE = enum.auto()  # Installs, and steps that mostly wait.
-    LINT = enum.auto()  # Low priority: the API check, and the compiler in target/lint.
+    LINT = enum.auto()  # Low priority: the compiler in target/lint.
     SIM = enum.auto()  # Low priority: the simulation.
 
 

@@ -1,4 +1,4 @@
-"""Cost of the records of applied files, beside a cluster that is held below their level: `scripts/bench sync --help`."""
+"""Cost of the records of applied files: `scripts/bench sync --help`."""
 
 import argparse
 import json
@@ -34,10 +34,10 @@ def fill(c: Cluster, flags: int, ids: int) -> None:
     timed(c, "export -f files --name bench")
 
 
-def measure(flags: int, ids: int, job: str, options: str) -> None:
-    with cluster(options) as c:
+def measure(flags: int, ids: int, job: str) -> None:
+    with cluster() as c:
         fill(c, flags, ids)
-        print(f"{job}, {options or 'with records'}")
+        print(job)
         print("  first run:", timed(c, job))
         version = c.call("environments")["version"]
         print("  without changes:", "; ".join(timed(c, job) for _ in range(ROUNDS)))
@@ -60,7 +60,5 @@ if __name__ == "__main__":
     parser.add_argument("--flags", type=int, default=10_000)
     parser.add_argument("--ids", type=int, default=700_000, help="ids in the segment")
     settings = parser.parse_args()
-    apply = "apply -f files --yes --keep --atomic"
-    measure(settings.flags, settings.ids, apply, "--max-feature-level 14")
-    measure(settings.flags, settings.ids, apply, "")
-    measure(settings.flags, settings.ids, "sync -f files --yes", "")
+    measure(settings.flags, settings.ids, "apply -f files --yes --keep --atomic")
+    measure(settings.flags, settings.ids, "sync -f files --yes")

@@ -7,7 +7,7 @@ from rig.processes import PENNON, Server, free_addresses, until
 
 
 def relay(
-    cluster: Cluster, name: str, token: str, options: str = "", binary: str = PENNON
+    cluster: Cluster, name: str, token: str, options: str = ""
 ) -> tuple[Server, str]:
     """Starts a relay, and returns it with its address once it is ready and the cluster lists it."""
     (address,) = free_addresses(1)
@@ -16,7 +16,7 @@ def relay(
     environ = {
         key: value for key, value in cluster.environ.items() if key != "PENNON_TOKEN"
     }
-    server = Server(cluster.folder / f"{name}.log", binary, *line.split(), env=environ)
+    server = Server(cluster.folder / f"{name}.log", PENNON, *line.split(), env=environ)
     until(
         lambda: (
             name in [one["name"] for one in cluster.call("cluster/relays")["items"]]

@@ -11,9 +11,10 @@ use super::old_clients::OldClients;
 use super::policies::Policies;
 use super::relay::Relay;
 use super::rollout::Rollout;
-use super::{NODES, STEP_MAX, await_level, make_leader, supported_level};
+use super::{NODES, STEP_MAX, Settings, await_level, make_leader, supported_level};
 
 const HOLD: &str = "PENNON_MAX_FEATURE_LEVEL";
+pub(crate) const HOLD_OPTION: &str = "--max-feature-level";
 
 /// The work that goes on meanwhile.
 pub(crate) struct Workloads<'a> {
@@ -28,12 +29,16 @@ pub(crate) struct Workloads<'a> {
 pub(crate) async fn there_and_back(
     cluster: &mut Cluster,
     mut relay: Option<&mut Relay>,
-    [old, new]: [&Path; 2],
+    settings: &Settings,
+    new: &Path,
     work: Workloads<'_>,
 ) -> Result<()> {
+    let old = settings.old.as_path();
+    // This is also the floor of the newer release.
     let level = supported_level(old)?;
+    let new_level = supported_level(new)?;
     // Without a new level, the way back must work for an operator who has prepared nothing.
-    let hold = (supported_level(new)? > level).then(|| level.to_string());
+    let hold = (new_level > level).then(|| level.to_string());
     // It stays set for the older release, which must start with it.
     cluster.process(1).set_variable(HOLD, hold);
     for binary in [new, old] {
@@ -41,7 +46,21 @@ pub(crate) async fn there_and_back(
             cluster.process(at).terminate()?;
             cluster.process(at).ended(STEP_MAX).await?;
             cluster.process(at).run_with(binary);
+            if let Some(held) = settings.held_at {
+                // The newer release refuses a hold below its floor.
+                let limit = if binary == new { level } else { held };
+                cluster
+                    .process(at)
+                    .set_option(HOLD_OPTION, limit.to_string());
+            }
             cluster.restart(at).await?;
+            if settings.held_at.is_some() && binary == new && at == 0 {
+                make_leader(cluster, at).await?;
+                await_level(cluster, level).await?;
+                tool::print(format!("n1 raised the level to {level} despite two holds"))?;
+                work.clients.kill_switch(cluster, NODES - 1).await?;
+                work.clients.follow(cluster, 0, work.assignments).await?;
+            }
             work.policies.check_unchanged(cluster, at).await?;
         }
         if let Some(relay) = &mut relay {
@@ -49,7 +68,7 @@ pub(crate) async fn there_and_back(
         }
         make_leader(cluster, 0).await?;
         match binary == new {
-            true => work.policies.begin_while_held(cluster).await?,
+            true => work.policies.begin_while_held(cluster, new).await?,
             false => work.policies.continue_after_return(cluster, old).await?,
         }
         work.clients.kill_switch(cluster, 0).await?;
@@ -63,6 +82,13 @@ pub(crate) async fn there_and_back(
         await_level(cluster, level).await?;
     }
     cluster.process(1).set_variable(HOLD, None);
+    if settings.held_at.is_some() {
+        for at in 0..NODES {
+            cluster
+                .process(at)
+                .set_option(HOLD_OPTION, new_level.to_string());
+        }
+    }
     tool::print(format!(
         "the upgrade was taken back, at feature level {level}"
     ))

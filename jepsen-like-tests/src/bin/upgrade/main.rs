@@ -7,11 +7,12 @@
 //! is then that of the newer release, which may be the same; at the end all nodes have one digest (I4), and every approval and event as it was written.
 //!
 //! Rollouts run throughout, under leaders of both releases, and finish afterwards. No restart and no new feature level
-//! may change a subject's variant. The newer CLI edits flags through nodes of both releases.
+//! may change a subject's variant. The older CLI edits flags through nodes of both releases, because operators upgrade it last.
+//!
+//! With `--held-at`, the cluster starts below the newer release's floor. Its level must rise when an upgraded node first leads,
+//! although the other nodes hold it, and the older release must run again afterwards.
 //!
 //! With `--relay-client`, a relay of the older release delivers every change meanwhile, and is upgraded last.
-//!
-//! Nodes get no option that an older release may not know.
 //!
 //! Left out: faults beside the upgrade, and so many writes that there are snapshots.
 
@@ -62,7 +63,7 @@ const WRITES_MIN: usize = 20;
     after_help = "Exits with 0 when everything held, 1 when it did not, 2 when that cannot be said."
 )]
 struct Settings {
-    /// The `pennon` of the older release, 0.3.0 or later
+    /// The `pennon` of the older release
     old: PathBuf,
     /// That of the newer one [default: that of this workspace]
     new: Option<PathBuf>,
@@ -72,19 +73,18 @@ struct Settings {
     /// Clients
     #[arg(long, value_name = "N", default_value = "8", value_parser = number::<u32>(1..=1_000))]
     clients: u32,
-    /// A compat/released_client program of any release; it streams and polls throughout. May be repeated
+    /// A compat/released_client program of the older release; it streams and polls throughout. May be repeated
     #[arg(long, value_name = "PROGRAM")]
     old_client: Vec<PathBuf>,
-    /// The same, behind a relay that is upgraded after the nodes. The older release must be 0.4.0 or later
+    /// The same, behind a relay that is upgraded after the nodes
     #[arg(long, value_name = "PROGRAM")]
     relay_client: Vec<PathBuf>,
-    /// First upgrade and return, holding the feature level if it would rise. The older release must be 0.5.0 or later
+    /// First upgrade and return, holding the feature level if it would rise
     #[arg(long)]
     take_back: bool,
-
-    /// Has no effect: a rollout is always in progress
-    #[arg(long = "rollout", hide = true)]
-    _rollout: bool,
+    /// The older nodes hold this feature level, which is below their own. The first upgraded leader must raise it
+    #[arg(long, value_name = "LEVEL", requires = "take_back")]
+    held_at: Option<u64>,
 }
 
 fn main() -> ExitCode {
@@ -96,10 +96,13 @@ async fn run(settings: Settings) -> Result<Judgement> {
         Some(new) => new.clone(),
         None => binary::pennon()?,
     };
-    let options = Options {
+    let mut options = Options {
         binary: Some(settings.old.clone()),
         ..Options::default()
     };
+    if let Some(level) = settings.held_at {
+        options.arguments = vec![held::HOLD_OPTION.into(), level.to_string()];
+    }
     let mut cluster = Cluster::start(NODES, options).await?;
     let mut old = OldClients::start(&cluster, &settings.old_client).await?;
     let mut relay = None;
@@ -183,11 +186,14 @@ async fn upgrade(
     settings: &Settings,
 ) -> Result<()> {
     let between = settings.seconds;
+    let old_level = supported_level(&settings.old)?;
+    await_level(cluster, settings.held_at.unwrap_or(old_level)).await?;
     work(recorder, between).await?;
     let before = level(cluster, 0).await?;
-    let assignments = old.follow(cluster, 0, "").await?;
+    // A subject without a key gets the first variant of the split.
+    let assignments = format!("off {}", old.follow(cluster, 0, "").await?);
     let rollout = Rollout::start(cluster).await?;
-    let mut policies = Policies::start(cluster, &settings.old, new).await?;
+    let mut policies = Policies::start(cluster, &settings.old).await?;
     let mut approvals = Approvals::start(cluster).await?;
     let mut events = Events::start(cluster).await?;
     approvals.write_through_all(cluster).await?;
@@ -202,7 +208,7 @@ async fn upgrade(
             approvals: &mut approvals,
             events: &mut events,
         };
-        held::there_and_back(cluster, relay.as_deref_mut(), [&settings.old, new], work).await?;
+        held::there_and_back(cluster, relay.as_deref_mut(), settings, new, work).await?;
     }
     for at in 0..NODES {
         let began = Instant::now();
@@ -231,7 +237,7 @@ async fn upgrade(
         events.write_through_all(cluster).await?;
         approvals.check(cluster).await?;
         events.check(cluster).await?;
-        if !last && now.cluster != before.cluster {
+        if !last && now.cluster != old_level {
             return Err(Failure::new("the feature level rose before the last node"));
         }
     }
@@ -243,10 +249,8 @@ async fn upgrade(
     ))?;
     policies.check_unchanged(cluster, at).await?;
     rollout.finish(cluster, at).await?;
-    policies.finish(cluster, at).await?;
-    // From feature level 3 on, they also agree about a missing bucketing key.
-    old.follow(cluster, at, &format!("off {assignments}"))
-        .await?;
+    policies.finish(cluster, at, new).await?;
+    old.follow(cluster, at, &assignments).await?;
     old.kill_switch(cluster, at).await?;
     if let Some(relay) = relay {
         relay.upgrade(cluster, new).await?;
@@ -292,7 +296,7 @@ async fn await_level(cluster: &Cluster, expected: u64) -> Result<()> {
     for at in 0..NODES {
         let what = format!("feature level {expected} on n{}", at + 1);
         until(&what, STEP_MAX, async || match level(cluster, at).await {
-            Ok(now) if now.cluster == Some(expected) => Ok(()),
+            Ok(now) if now.cluster == expected => Ok(()),
             Ok(now) => Err(now.to_string()),
             Err(why) => Err(why.to_string()),
         })
@@ -391,20 +395,18 @@ async fn work(recorder: &Recorder, how_long: Duration) -> Result<()> {
     until("enough writes", STEP_MAX, enough).await
 }
 
-/// What the cluster is at and what one node knows, as it says; releases before there were levels say
-/// nothing.
+/// The feature levels that one node reports.
 #[derive(Clone, Copy)]
 struct Level {
-    cluster: Option<u64>,
-    node: Option<u64>,
+    cluster: u64,
+    /// The highest that the node allows.
+    node: u64,
 }
 
 impl std::fmt::Display for Level {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let word =
-            |level: Option<u64>| level.map_or("unknown".to_owned(), |level| level.to_string());
-        let (cluster, node) = (word(self.cluster), word(self.node));
-        write!(f, "feature level {cluster}, the node knows {node}")
+        let Self { cluster, node } = self;
+        write!(f, "feature level {cluster}, the node allows {node}")
     }
 }
 
@@ -412,14 +414,15 @@ async fn level(cluster: &Cluster, at: usize) -> Result<Level> {
     let answer = Call::get("/v1/cluster")
         .to(cluster.address(at), ANSWER_MAX)
         .await;
-    let said = answer.map_err(Failure::new)?.json();
-    let members = said["members"].as_array().into_iter().flatten();
+    let status = answer.map_err(Failure::new)?.json();
+    let mut members = status["members"].as_array().into_iter().flatten();
     let name = format!("n{}", at + 1);
-    let me = members.into_iter().find(|member| member["name"] == *name);
-    Ok(Level {
-        cluster: said["feature_level"].as_u64(),
-        node: me.and_then(|me| me["feature_level"].as_u64()),
-    })
+    let own = members.find(|member| member["name"] == *name);
+    let node_level = own.and_then(|member| member["feature_level"].as_u64());
+    match (status["feature_level"].as_u64(), node_level) {
+        (Some(cluster), Some(node)) => Ok(Level { cluster, node }),
+        _ => Err(Failure::during("no feature level in the status", status)),
+    }
 }
 
 /// Between two acknowledged writes.

@@ -1,4 +1,4 @@
-//! Applications of older releases that stay connected throughout an upgrade.
+//! Applications of the older release that stay connected throughout an upgrade.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,4 @@
-//! Policies that the older CLI leaves in mid-life, and that the newer CLI edits through nodes of either release.
+//! Policies in mid-life. The older CLI edits them through nodes of either release, and the newer CLI through upgraded ones.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -17,7 +17,8 @@ const STEPS: [usize; NODES + 2] = [20, 40, 60, 80, 100];
 const RUNNING: [&str; 3] = ["guarded", "continued", "by-rule"];
 
 pub(crate) struct Policies {
-    new: PathBuf,
+    /// The CLI in use. It is the older one until every node is upgraded for good.
+    cli: PathBuf,
     /// The index of the rollouts' current step.
     step: usize,
     /// What was served after the last edit.
@@ -25,7 +26,7 @@ pub(crate) struct Policies {
 }
 
 impl Policies {
-    pub(crate) async fn start(cluster: &Cluster, old: &Path, new: &Path) -> Result<Self> {
+    pub(crate) async fn start(cluster: &Cluster, old: &Path) -> Result<Self> {
         let cli = Cli::new(old, cluster, 0);
         for flag in RUNNING
             .into_iter()
@@ -51,7 +52,7 @@ impl Policies {
         cli.run("rollout cancel kept --keep").await?;
         cli.run("rollout cancel cancelled").await?;
         Ok(Self {
-            new: new.into(),
+            cli: old.into(),
             step: 0,
             served: Assignments::read(cluster, 0).await?,
         })
@@ -69,10 +70,10 @@ impl Policies {
         let edited =
             Vec::from_iter((1..=NODES).map(|node| format!("edited-{}-n{node}", self.step)));
         for (node, flag) in edited.iter().enumerate() {
-            Cli::new(&self.new, cluster, node).edit(flag).await?;
+            Cli::new(&self.cli, cluster, node).edit(flag).await?;
         }
         for (node, flag) in RUNNING.iter().enumerate() {
-            let cli = Cli::new(&self.new, cluster, node);
+            let cli = Cli::new(&self.cli, cluster, node);
             cli.run(&format!("rollout advance {flag}")).await?;
         }
 
@@ -89,13 +90,13 @@ impl Policies {
         }
         self.served = served;
         tool::print(format!(
-            "the newer CLI edited through every node, and advanced the rollouts to {percent}%"
+            "the CLI edited through every node, and advanced the rollouts to {percent}%"
         ))
     }
 
     /// Leaves edits of the newer release in mid-life, for the older one to continue.
-    pub(crate) async fn begin_while_held(&self, cluster: &Cluster) -> Result<()> {
-        let cli = Cli::new(&self.new, cluster, 2);
+    pub(crate) async fn begin_while_held(&self, cluster: &Cluster, new: &Path) -> Result<()> {
+        let cli = Cli::new(new, cluster, 2);
         cli.edit("held-edit").await?;
         for flag in ["held-rollout", "held-kept", "held-disable", "held-schedule"] {
             cli.run(&format!("flag create {flag}")).await?;
@@ -134,9 +135,10 @@ impl Policies {
         Ok(())
     }
 
-    /// Takes the last step. The timed rollout must have finished before.
-    pub(crate) async fn finish(mut self, cluster: &Cluster, at: usize) -> Result<()> {
-        let cli = Cli::new(&self.new, cluster, at);
+    /// Takes the last step with the newer CLI. The timed rollout must have finished before.
+    pub(crate) async fn finish(mut self, cluster: &Cluster, at: usize, new: &Path) -> Result<()> {
+        self.cli = new.into();
+        let cli = Cli::new(new, cluster, at);
         cli.run("flag enable early-disable").await?;
         self.edit_and_advance(cluster, at).await?;
         self.served.check_shares("early-disable", [100, 100])?;
