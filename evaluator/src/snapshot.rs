@@ -9,12 +9,12 @@
 //! Left out: the form that is ready for evaluation (`eval/loaded.rs`), and how these travel (`protocol/wire.rs`).
 
 pub(crate) mod encoding;
+mod head;
 pub(crate) mod list_changes;
 pub(crate) mod members;
 pub(crate) mod patch;
 pub(crate) mod readable;
 pub mod state;
-mod substitute;
 pub(crate) mod value;
 
 use std::fmt;

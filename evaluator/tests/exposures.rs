@@ -4,7 +4,7 @@ use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{Extended, Reason, Snapshot, Subject, TargetingPolicy};
 use serde_json::{Value, json};
 
-use crate::common::{World, environment, serving, switch};
+use crate::common::{World, serving, switch};
 
 /// A policy with one experiment, in which everyone gets `on`. `more` has further fields of its rollout.
 fn experiment(more: &Value) -> Value {
@@ -143,13 +143,6 @@ fn format_3_is_frozen() {
     let bytes = [&[3], &format_1[1..], &no_options, breakdowns].concat();
     assert_eq!(state.encode(), bytes);
     assert_eq!(Extended::decode(&bytes).unwrap(), state);
-    let plain = state
-        .encoded(&environment())
-        .without_breakdowns(&environment());
-    assert_eq!(
-        plain.map(|one| (one.format(), one.is_substitute())),
-        Some((1, true))
-    );
 }
 
 fn requiring(flags: &[(&str, &str)]) -> Value {

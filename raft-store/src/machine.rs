@@ -16,7 +16,6 @@
 mod application;
 mod applied_files;
 mod derived;
-mod downgrade;
 mod excerpt;
 mod large;
 mod packed;
@@ -45,7 +44,6 @@ use crate::model::window::{Known, Window};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
-pub use self::downgrade::Downgrade;
 #[doc(hidden)]
 pub use self::excerpt::{Excerpt, ExcerptBase};
 pub(crate) use self::large::is_large;
@@ -97,10 +95,6 @@ pub struct Compiled {
     floor: Version,
     /// The version of the last change here.
     changed_at: Version,
-    /// The states above format 1.
-    extended: OrdSet<StateKey>,
-    /// The last version at which one of those was removed or returned to format 1.
-    lowered_at: Version,
     edits: OrdMap<StateKey, large::Edits>,
 }
 
@@ -564,11 +558,6 @@ impl Machine {
                 _ => return false,
             },
         };
-        if new.as_ref().is_some_and(|new| new.encoded.format() > 1) {
-            here.extended.insert(change.key.clone());
-        } else if here.extended.remove(&change.key).is_some() {
-            here.lowered_at = version;
-        }
         let old = match &new {
             Some(new) => {
                 here.digest.add(new.encoded.hash());

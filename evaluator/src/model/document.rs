@@ -23,9 +23,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use self::notation::is_default;
-pub use self::notation::{
-    Document, is_enabled, may_need_format_2, may_split_or_depend, with_enabled,
-};
+pub use self::notation::{Document, is_enabled, may_split_or_depend, with_enabled};
 use super::config::OnStale;
 use super::extended::NOW;
 use super::ids::FlagKey;

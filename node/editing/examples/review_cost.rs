@@ -86,7 +86,6 @@ fn main() -> Result<(), Box<dyn Error>> {
         sample_size: 10_000,
         work_left: 0.into(),
         loaded: Box::new(|_| None),
-        has_old_clients: Box::new(|_| false),
     };
     for (name, edit) in [
         (

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy, Segment};
 use pennon_evaluator::lint::{self, Documents, Warning};
 use pennon_evaluator::{
-    Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, Version, parse_json,
+    Code, EnvironmentKey, Extended, FlagConfig, FlagKey, SegmentKey, StateKey, parse_json,
 };
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::{Machine, Object};
@@ -16,9 +16,6 @@ use pennon_raft_store::values::{ExperimentConfig, StoredValue, Webhook};
 use crate::managed::{self, Owner, Owners};
 use crate::present::words;
 use crate::{served, splits, stored};
-
-/// The maximum number of flags that one warning names.
-const NAMED_MAX: usize = 100;
 
 /// The configuration as it is after a write.
 pub trait Objects {
@@ -293,21 +290,6 @@ pub fn off_is_caller_default(view: &Machine, policy: &ObjectId) -> Option<Warnin
     );
     let is_null = flag.is_caller_default(&flag.off_variant);
     is_null.then(|| Code::OffIsCallerDefault.warning(message))
-}
-
-/// Names the flags changed since `version` that clients of state format 1 cannot evaluate.
-pub fn withheld(view: &Machine, environment: &EnvironmentKey, version: Version) -> Option<Warning> {
-    let flags = view.downgrade(environment)?.withheld(version);
-    let mut names = Vec::from_iter(flags.iter().take(NAMED_MAX).map(|key| key.key().to_owned()));
-    if flags.len() > names.len() {
-        names.push(format!("and {} more", flags.len() - names.len()));
-    }
-    let message = format!(
-        "clients without state format 2 serve the default in their code for these flags in \
-         {environment}: {}",
-        names.join(", ")
-    );
-    (!flags.is_empty()).then(|| Code::NeedsNewerClient.warning(message))
 }
 
 /// A definition from a newer node is checked without its unknown fields.

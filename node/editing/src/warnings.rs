@@ -52,8 +52,6 @@ pub struct Outcome<'a> {
     pub written: &'a [ObjectId],
     /// The values that it replaced, where the state before it is from a node that lagged.
     pub replaced: BTreeMap<ObjectId, Arc<str>>,
-    /// Whether an environment may have clients of state format 1.
-    pub has_old_clients: &'a dyn Fn(&EnvironmentKey) -> bool,
 }
 
 /// Whether a disable with these results gets all its warnings from a node that has already applied it.
@@ -103,8 +101,9 @@ impl ChangeSet<'_> {
         // Whether a flag will be off already at the turn of a pending change is not known yet.
         let now = after.filter(|_| self.pending.is_none());
         found.extend(now.into_iter().flat_map(|after| self.recorded(after)));
-        if let Some((outcome, after)) = outcome.zip(after).filter(|_| !self.is_restore) {
-            found.extend(self.withheld(outcome, after));
+        if let Some(after) = after
+            && !self.is_restore
+        {
             found.extend(writes.iter().flat_map(|one| self.later_edits(one, after)));
             let retired = lint::retired(before, writes).into_iter();
             found.extend(retired.flat_map(|(id, old)| lint::left_running(after, &id, &old.value)));
@@ -287,17 +286,6 @@ impl ChangeSet<'_> {
             )))
         });
         notes.collect()
-    }
-
-    fn withheld(&self, outcome: &Outcome<'_>, after: &Machine) -> Vec<Warning> {
-        let is_written = |key: &&EnvironmentKey| {
-            let mut scopes = outcome.written.iter().map(ObjectId::environment);
-            scopes.any(|scope| scope.is_none_or(|scope| scope == *key))
-        };
-        let warnings = after.environments().filter(is_written).filter_map(|key| {
-            lint::withheld(after, key, outcome.version).filter(|_| (outcome.has_old_clients)(key))
-        });
-        warnings.collect()
     }
 
     /// The probable mistakes in the new values.

@@ -289,7 +289,7 @@ fn counts_and_rosters_are_frozen() {
     };
     let (node, alive_ms) = ("n1".into(), 6);
     let mut changes = Changes {
-        sessions: vec![((environment, ClientKey::new("web", Some("i"), 2)), session)],
+        sessions: vec![((environment, ClientKey::new("web", Some("i"))), session)],
         runs: [(
             1,
             Run {
@@ -700,8 +700,8 @@ fn client(key: ClientKey, has_ended: bool) -> ClientReport {
 fn typed_clients_keep_the_bytes_of_0_2_0() {
     let evaluators = vec![
         client(ClientKey::plain("a"), true),
-        client(ClientKey::new("b", Some("1"), 1), false),
-        client(ClientKey::new("c", Some("2"), 2), false),
+        client(ClientKey::service("b", "1"), false),
+        client(ClientKey::new("c", Some("2")), false),
     ];
     let list = ClientList {
         evaluators: evaluators.iter().map(|one| one.key.clone()).collect(),
@@ -722,7 +722,7 @@ fn typed_clients_keep_the_bytes_of_0_2_0() {
 fn an_unreadable_version_travels_as_a_second_entry() {
     let blocked = ClientReport {
         unreadable: v(9),
-        ..client(ClientKey::new("go", Some("1"), 3), false)
+        ..client(ClientKey::new("go", Some("1")), false)
     };
     let report = Report {
         on_demand_ms: None,
@@ -734,18 +734,29 @@ fn an_unreadable_version_travels_as_a_second_entry() {
 }
 
 #[test]
-fn a_client_id_cannot_claim_an_instance_or_a_format() {
+fn a_client_id_cannot_claim_an_instance() {
     for id in ["a\u{1f}1", "a\u{1e}", "a\u{1f}1\u{1e}", "\u{1f}"] {
         for instance in [None, Some("1"), Some("1\u{1e}")] {
             let sent = ClientList {
-                evaluators: vec![ClientKey::new(id, instance, 1)],
+                evaluators: vec![ClientKey::new(id, instance)],
                 bound_ms: 0,
             };
             let received = ClientList::from(Present::from(sent.clone()));
             assert_eq!(received, sent);
             let key = &received.evaluators[0];
             assert_eq!(key.has_instance(), instance.is_some(), "{key:?}");
-            assert!(!key.reads_format_2(), "{key:?}");
         }
     }
+}
+
+#[test]
+fn a_process_is_one_client_with_or_without_its_mark() {
+    let present = Present {
+        evaluators: vec!["a\u{1f}1\u{1e}".into(), "a\u{1f}1".into()],
+        bound_ms: 0,
+    };
+    let received = ClientList::from(present.clone());
+    let key = ClientKey::new("a", Some("1"));
+    assert_eq!(received.evaluators, [key.clone(), key]);
+    assert_eq!(Present::from(received), present);
 }

@@ -11,9 +11,8 @@ use crate::stream::Events;
 use crate::support::{Api, Reply, furnished, serving};
 
 const PROD: &str = "/v1/environments/prod";
-const FORMAT: (&str, &str) = ("pennon-state-format", "3");
 const INSTANCE: (&str, &str) = ("pennon-client-instance", "1");
-const ASKING: [(&str, &str); 2] = [FORMAT, ("pennon-encodings", "tables, edits, unknown")];
+const ASKING: [(&str, &str); 1] = [("pennon-encodings", "tables, edits, unknown")];
 
 /// Skips the check against the OpenAPI document, which describes states without optional encodings.
 async fn get(api: &Api, path: &str, headers: &[(&str, &str)]) -> Reply {
@@ -65,7 +64,7 @@ async fn tables_are_added_on_every_route_and_change_nothing_else() {
     let (node, api) = furnished().await;
     let before = match_on(&api, "b").await;
     let mut events = Events::open(&api, &format!("{PROD}/stream"), &ASKING).await;
-    let mut plain_events = Events::open(&api, &format!("{PROD}/stream"), &[FORMAT]).await;
+    let mut plain_events = Events::open(&api, &format!("{PROD}/stream"), &[]).await;
     let streamed = next(&mut events, "snapshot").await;
     assert!(streamed["states"][0]["rules"][0]["when"][0]["automata"].is_array());
     next(&mut plain_events, "snapshot").await;
@@ -93,7 +92,7 @@ async fn tables_are_added_on_every_route_and_change_nothing_else() {
         (format!("snapshot?since={before}"), "upserts"),
     ] {
         let mut asked = get(&api, &path, &ASKING).await;
-        let plain = get(&api, &path, &[FORMAT]).await;
+        let plain = get(&api, &path, &[]).await;
         assert_eq!(asked.header("pennon-encodings"), "tables, edits");
         assert_eq!(plain.header("pennon-encodings"), "");
         assert!(plain.header("vary").contains("pennon-encodings"));
@@ -129,11 +128,9 @@ async fn a_large_segment_is_sent_as_its_changes() {
     let changes = json!({"add": keys(2_000..2_001), "remove": keys(0..3), "count": 1_998});
     assert_eq!((&polled["included"], &polled["base"]), (&changes, &base));
 
-    for headers in [[FORMAT], [ASKING[1]]] {
-        let whole = get(&api, &path, &headers).await.json["upserts"][0].take();
-        assert_eq!(whole["included"], json!(keys(3..2_001)));
-        assert_eq!((&whole["hash"], whole.get("base")), (&polled["hash"], None));
-    }
+    let whole = get(&api, &path, &[]).await.json["upserts"][0].take();
+    assert_eq!(whole["included"], json!(keys(3..2_001)));
+    assert_eq!((&whole["hash"], whole.get("base")), (&polled["hash"], None));
     node.shutdown().await;
 }
 
@@ -186,16 +183,11 @@ async fn a_segment_that_is_new_to_an_application_is_sent_whole() {
 async fn a_client_that_cannot_read_a_version_is_listed_as_needing_an_upgrade() {
     let (node, api) = furnished().await;
     let readable = match_on(&api, "a").await;
-    let _stream = Events::open(
-        &api,
-        &format!("{PROD}/stream?client=go"),
-        &[FORMAT, INSTANCE],
-    )
-    .await;
+    let _stream = Events::open(&api, &format!("{PROD}/stream?client=go"), &[INSTANCE]).await;
     let version = match_on(&api, "b").await;
     let acknowledge = async |version: u64, headers: &[(&str, &str)]| {
         let body = json!({"client": "go", "version": version});
-        let headers = [&[FORMAT, INSTANCE], headers].concat();
+        let headers = [&[INSTANCE], headers].concat();
         let reply = api
             .send("POST", &format!("{PROD}/receipts"), &headers, Some(body))
             .await;

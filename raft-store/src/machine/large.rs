@@ -125,10 +125,6 @@ impl Compiled {
         let (Some(new), Some(since)) = (new, old.changed_at()) else {
             return;
         };
-        // Clients of format 2 read patches, but hold other bytes for a state of a higher format.
-        if old.format().max(new.format()) > 2 {
-            return;
-        }
         let Some(patch) = Patch::between(old.bytes(), new.bytes()) else {
             return;
         };

@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use pennon_evaluator::{AgeBound, ConfigSnapshot, Freshness};
+use pennon_evaluator::{AgeBound, ConfigSnapshot, EncodedState, EvaluationState, Freshness};
 use proptest::prelude::*;
 
 use super::*;
@@ -151,12 +151,19 @@ proptest! {
 }
 
 #[test]
-fn bootstrap_data_for_an_older_state_format_gives_a_warning() {
+fn bootstrap_data_with_an_archived_substitute_gives_a_warning() {
     // At version 5 the flag `dark` is enabled. At version 4 it is disabled, so its substitute is exact.
     for (at, replaced, lacks) in [(5, "dark", true), (5, "none", false), (4, "dark", false)] {
         let mut states = snapshot(0, at).states().to_vec();
         for state in states.iter_mut().filter(|state| state.key() == replaced) {
-            *state = state.substitute(&environment()).unwrap().0;
+            let mut substitute = state.decode().unwrap();
+            if let EvaluationState::Flag(flag) = &mut substitute {
+                flag.salt = "pennon:needs-state-format-2".into();
+                flag.archived = flag.enabled;
+                flag.enabled = false;
+            }
+            *state = EncodedState::new(&environment(), &substitute);
+            assert!(state.is_substitute());
         }
         let config = ConfigSnapshot::new(environment(), crate::states::version(at), states);
         let text = config.unwrap().to_json().unwrap().to_string();

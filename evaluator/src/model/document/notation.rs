@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
-use super::parse::{CLAUSE_OPTIONS, Format};
+use super::parse::Format;
 use super::{Clause, Flag, Policy, Rollout, Rule, Segment, Serve};
 use crate::model::fault::{self, At, Fault, Faults};
 use crate::model::policy::{Layer, Op};
@@ -131,15 +131,6 @@ pub fn with_enabled(policy: &str, enabled: bool) -> String {
 /// A quick test of a policy's or segment's text. If it is false, there is no rollout and no prerequisite.
 pub fn may_split_or_depend(json: &str) -> bool {
     json.contains("\"rollout\"") || json.contains("\"flag\"")
-}
-
-/// A quick test of compact JSON. If it is false, only a rollout or a prerequisite can need state format 2.
-pub fn may_need_format_2(json: &str) -> bool {
-    let others = ["$now", "\"values\":[]", ":null", "\"json\""];
-    CLAUSE_OPTIONS
-        .iter()
-        .chain(&others)
-        .any(|hint| json.contains(hint))
 }
 
 /// Applies the change from `before` to `after` onto `written`, which is another notation of `before`.

@@ -12,7 +12,7 @@ use super::snapshots::{positional, to_positional};
 use super::{DECODING, Seen};
 
 pub(crate) const PATCH_ANSWERS: &[&str] = &["unreadable", "does not fit", "applied", "chained"];
-pub(crate) const DERIVED_ANSWERS: &[&str] = &["no state", "undecodable", "substitute", "edited"];
+pub(crate) const DERIVED_ANSWERS: &[&str] = &["no state", "undecodable", "decoded", "edited"];
 
 /// The state that patches start from.
 fn patched() -> &'static EncodedState {
@@ -89,13 +89,12 @@ fn encoded(bytes: Vec<u8>) -> Option<EncodedState> {
     EncodedState::from_bytes(&environment(), bytes.into()).ok()
 }
 
-/// The substitutes of a state for older clients, and edits of its members.
+/// The first fields of a state, and edits of its members.
 pub(crate) fn derived(bytes: &[u8], seen: &mut Seen) {
     let Some(state) = encoded(bytes.to_vec()) else {
         return seen.note("no state");
     };
-    let substitute = state.substitute(&environment());
-    let plain = state.without_breakdowns(&environment());
+    let changed_at = state.changed_at();
     let ids = ["", "a", "user-42", "z"].map(String::from).to_vec();
     let edits = [
         MemberAction::Add,
@@ -113,11 +112,8 @@ pub(crate) fn derived(bytes: &[u8], seen: &mut Seen) {
     let Ok(decoded) = state.decode_extended() else {
         return seen.note("undecodable");
     };
-    seen.note("substitute");
-    substitute.unwrap().0.decode().unwrap();
-    if let Some(plain) = plain {
-        plain.decode_extended().unwrap();
-    }
+    seen.note("decoded");
+    assert_eq!(changed_at, Some(decoded.base.changed_at()));
     let EvaluationState::Segment(before) = decoded.base else {
         return;
     };

@@ -53,8 +53,6 @@ pub struct Editor {
     /// What remains of [`WORK_MAX`](crate::movers::WORK_MAX) for this request.
     pub work_left: Cell<u64>,
     pub loaded: LoadedSnapshots,
-    /// Whether an environment may have clients of state format 1.
-    pub has_old_clients: Box<dyn Fn(&EnvironmentKey) -> bool + Send>,
 }
 
 impl Editor {

@@ -1,8 +1,9 @@
-//! Clients as nodes report them to each other, and their encoding in the released messages.
+//! Clients as nodes report them to each other.
 //!
-//! Released messages cannot gain fields, so newer facts are encoded as markers in older ones. Only
+//! The messages have a fixed layout, so some facts are encoded as markers inside other fields. Only
 //! this module writes or reads a marker.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use pennon_evaluator::Version;
@@ -12,19 +13,41 @@ use super::messages::{Count, Known, Present};
 
 /// Joins a client id and its instance.
 const INSTANCE_SEPARATOR: char = '\u{1f}';
-/// Ends the instance of a client that reads state format 2.
-const FORMAT_2: char = '\u{1e}';
-/// The `seen_ms` of a second entry, which older nodes merge into the first. For a key with an instance it carries
+/// Ends the instance of a process. Without it, a member of the previous release sees a second client, too old for some flags.
+const PROCESS_MARK: char = '\u{1e}';
+/// The `seen_ms` of a second entry for one client. For a key with an instance it carries
 /// [`ClientReport::unreadable`]; otherwise it marks an ended stream.
 const SECOND_ENTRY: u64 = u64::MAX;
 
 /// What a client's receipts are kept under.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ClientKey {
     id: Arc<str>,
     instance: Option<Arc<str>>,
-    reads_format_2: bool,
+    /// Whether it is written with [`PROCESS_MARK`]. This is no part of the identity: a key that was read keeps its bytes.
+    #[serde(rename = "reads_format_2")]
+    is_marked: bool,
 }
+
+impl Ord for ClientKey {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (&self.id, &self.instance).cmp(&(&other.id, &other.instance))
+    }
+}
+
+impl PartialOrd for ClientKey {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for ClientKey {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for ClientKey {}
 
 impl ClientKey {
     /// The same for a process's stream and its reports.
@@ -33,22 +56,33 @@ impl ClientKey {
     }
 
     /// Replaces marker characters in the client's text with U+FFFD.
-    pub fn new(id: &str, instance: Option<&str>, format: u8) -> Self {
-        let unmarked = |text: &str| {
-            text.replace([INSTANCE_SEPARATOR, FORMAT_2], "\u{fffd}")
+    pub fn new(id: &str, instance: Option<&str>) -> Self {
+        let escaped = |text: &str| {
+            text.replace([INSTANCE_SEPARATOR, PROCESS_MARK], "\u{fffd}")
                 .into()
         };
         Self {
-            id: unmarked(id),
-            instance: instance.map(unmarked),
-            // Without an instance, clients of any format may share the key.
-            reads_format_2: format >= 2 && instance.is_some(),
+            id: escaped(id),
+            instance: instance.map(escaped),
+            is_marked: instance.is_some(),
         }
     }
 
     /// The key of a client that gave only its id.
     pub fn plain(id: &str) -> Self {
-        Self::new(id, None, 1)
+        Self::new(id, None)
+    }
+
+    /// The key that stands for all processes of a service that use one token.
+    pub fn service(name: &str, token_id: &str) -> Self {
+        Self::unmarked(name, token_id)
+    }
+
+    fn unmarked(id: &str, instance: &str) -> Self {
+        Self {
+            is_marked: false,
+            ..Self::new(id, Some(instance))
+        }
     }
 
     pub fn id(&self) -> &str {
@@ -60,16 +94,14 @@ impl ClientKey {
         self.instance.is_some()
     }
 
-    pub fn reads_format_2(&self) -> bool {
-        self.reads_format_2
-    }
-
     pub(super) fn encode(&self) -> String {
         let Some(instance) = &self.instance else {
             return self.id.to_string();
         };
         let mut text = format!("{}{INSTANCE_SEPARATOR}{instance}", self.id);
-        text.extend(self.reads_format_2.then_some(FORMAT_2));
+        if self.is_marked {
+            text.push(PROCESS_MARK);
+        }
         text
     }
 
@@ -77,9 +109,9 @@ impl ClientKey {
         let Some((id, instance)) = text.rsplit_once(INSTANCE_SEPARATOR) else {
             return Self::plain(text);
         };
-        match instance.strip_suffix(FORMAT_2) {
-            Some(instance) => Self::new(id, Some(instance), 2),
-            None => Self::new(id, Some(instance), 1),
+        match instance.strip_suffix(PROCESS_MARK) {
+            Some(instance) => Self::new(id, Some(instance)),
+            None => Self::unmarked(id, instance),
         }
     }
 }
@@ -112,18 +144,6 @@ pub struct Report {
     /// As `doubt_ms`, without the polls of unnamed clients. It travels in the tail of a tally.
     #[serde(skip)]
     pub stream_doubt_ms: Option<u64>,
-}
-
-impl Report {
-    /// Whether a client that is not known to read state format 2 streams, or is still within its
-    /// staleness bound. The format of a client without an id is unknown.
-    pub(crate) fn may_have_format_1(&self) -> bool {
-        let is_recent = |ms: u64| ms < self.bound_ms;
-        let mut older = self.evaluators.iter().filter(|one| !one.key.reads_format_2);
-        self.unnamed > 0
-            || self.doubt_ms.is_some_and(is_recent)
-            || older.any(|one| one.connected || is_recent(one.seen_ms))
-    }
 }
 
 impl ClientReport {

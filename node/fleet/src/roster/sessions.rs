@@ -157,7 +157,7 @@ impl LocalSessions {
     /// Notes a caller that has a node evaluate, or runs on demand. One entry stands for all processes of its service.
     pub fn note_service(&self, environment: &EnvironmentKey, profile: Profile, is_on_demand: bool) {
         let token = profile.credential.token_id().unwrap_or_default();
-        let client = ClientKey::new(&profile.service_name(), Some(token), 1);
+        let client = ClientKey::service(&profile.service_name(), token);
         let profile = Profile {
             agent: None,
             host: None,

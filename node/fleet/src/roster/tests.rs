@@ -105,7 +105,7 @@ impl World {
     fn key(&self, id: &str) -> Key {
         (
             production(),
-            ClientKey::new(id, Some(&self.tick().to_string()), 2),
+            ClientKey::new(id, Some(&self.tick().to_string())),
         )
     }
 

@@ -50,6 +50,8 @@ pub use self::rolls::{Rolls, call_rolls};
 
 /// In a tally: the member's run, and the revision of its roster.
 const ROSTER_POSITION: Field<(u64, u64)> = Field::new("roster");
+/// Always false. Without it, a member of the previous release warns of old clients whenever one has no name.
+const HAS_FORMAT_1_CLIENTS: Field<bool> = Field::new("format_1");
 const ON_DEMAND_MS: Field<u64> = Field::new("on_demand_ms");
 /// Present only if it differs from the report's `doubt_ms`.
 const STREAM_DOUBT_MS: Field<Option<u64>> = Field::new("stream_doubt_ms");
@@ -371,31 +373,6 @@ fn merge(
     delivery
 }
 
-/// Counts as laggards the clients that have the version, but with a substitute for what it changed.
-fn add_substituted(
-    delivery: &mut Delivery,
-    environment: &EnvironmentKey,
-    version: Version,
-    heard: &[Heard],
-    bound: u64,
-) {
-    for (id, one) in evaluators(heard) {
-        if !id.reads_format_2() && one.version >= version && (one.connected || one.seen_ms <= bound)
-        {
-            delivery.acknowledged -= usize::from(one.connected);
-            delivery.laggards.push(Laggard {
-                id: id.id().to_owned(),
-                environment: environment.clone(),
-                node: one.node,
-                version: one.version,
-                seen_ms: Some(one.seen_ms),
-                lag: Lag::Connected,
-                fresh_ms: 0,
-            });
-        }
-    }
-}
-
 /// Who was connected to a member that does not answer, and is not known to have the version or to be
 /// connected elsewhere. They are taken out of `by_id`.
 fn unreachable(
@@ -611,9 +588,7 @@ impl Tracker {
             replica::environment(&self.replica.raft.view(), environment).unwrap_or_default();
         let bound_ms = bound.staleness_bound_ms.max(said.count.bound_ms);
         let from = query.tail.get(&pages::FROM);
-        if from.is_some() {
-            tail.set(&rolls::FORMAT_1, &said.count.may_have_format_1());
-        }
+        tail.set(&HAS_FORMAT_1_CLIENTS, &false);
         let counted = (!query.all)
             .then(|| tally::summarize(&mut said.count, version, bound_ms, &query.clients));
         let members = self.replica.raft.status().members;

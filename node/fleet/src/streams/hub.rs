@@ -47,7 +47,6 @@ pub use self::shown::{Scope, Shown};
 use crate::leases::Leases;
 use crate::protocol::compat::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
-use crate::streams::json::JsonEncodings;
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
 /// its own. A millisecond for each stream, so that no other node gets more than it can take.
@@ -204,12 +203,7 @@ impl Hub {
             queued: VecDeque::new(),
             ended: false,
             unreported: None,
-            reads: Reads {
-                format: pennon_evaluator::STATE_FORMAT,
-                patch: false,
-                deflate: false,
-                json: JsonEncodings::default(),
-            },
+            reads: Reads::default(),
             wants_visibility: false,
             visibility: None,
             participant: None,

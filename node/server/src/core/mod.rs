@@ -290,15 +290,6 @@ impl Core {
         &self.hub
     }
 
-    /// Whether a client that may lack state format 2 streams from any member, or polled one within
-    /// the staleness bound. Also true if a member does not answer, or there are more than five.
-    ///
-    /// It makes no call. A client of another member is noticed in about a second, and forgotten
-    /// up to a minute late.
-    pub fn may_have_format_1_clients(&self, environment: &EnvironmentKey) -> bool {
-        self.tracker.may_have_format_1_clients(environment)
-    }
-
     /// The exposures.
     pub fn exposures(&self) -> &Collector {
         &self.sharing.exposures

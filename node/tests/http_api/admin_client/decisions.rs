@@ -222,7 +222,7 @@ async fn a_bundled_snapshot_has_the_flags_of_later_state_formats() {
     let newest = admin.snapshot("prod", None).await.unwrap();
     let pinned = admin.snapshot_at("prod", None, newest.version()).await;
     let oldest = admin.snapshot_in_format("prod", None, 1).await;
-    for (snapshot, is_on) in [(Ok(newest), true), (pinned, true), (oldest, false)] {
+    for snapshot in [Ok(newest), pinned, oldest] {
         let flags = Client::builder(["http://n9"])
             .clock(clock())
             .connector(Arc::new(Wires(MemoryNetwork::new())))
@@ -232,7 +232,7 @@ async fn a_bundled_snapshot_has_the_flags_of_later_state_formats() {
             .start()
             .unwrap();
         flags.ready(PATIENCE).await.unwrap();
-        assert_eq!(flags.is_enabled("a", &Subject::new("u")), is_on);
+        assert!(flags.is_enabled("a", &Subject::new("u")));
     }
     node.shutdown().await;
 }

@@ -176,11 +176,22 @@ async fn an_explicit_exposure_names_only_experiments_that_randomized_the_subject
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_starts_from_a_snapshot_of_an_older_format_gets_the_breakdowns() {
+async fn a_client_that_starts_from_a_stored_substitute_gets_the_breakdowns() {
     let (node, api) = experiment_by_org(json!({"key": "x", "breakdowns": ["country"]})).await;
-    let headers = [("pennon-state-format", "2")];
-    let path = format!("{PROD}/snapshot");
-    let older = api.send("GET", &path, &headers, None).await.ok().text;
+    let environment = "prod".parse().unwrap();
+    let view = node.core().await.view();
+    let snapshot = view.config_snapshot(&environment).unwrap();
+    let mut states = snapshot.states().to_vec();
+    for state in states.iter_mut().filter(|state| state.format() == 3) {
+        // The base of a state has no breakdowns.
+        let mut substitute = state.decode_extended().unwrap().base;
+        if let pennon_evaluator::EvaluationState::Flag(flag) = &mut substitute {
+            flag.salt = "pennon:needs-state-format-3".into();
+        }
+        *state = pennon_evaluator::EncodedState::new(&environment, &substitute);
+    }
+    let older = pennon_evaluator::ConfigSnapshot::new(environment, snapshot.version(), states);
+    let older = older.unwrap().to_json().unwrap().to_string();
     assert!(!older.contains("breakdowns"), "{older}");
 
     let wires = Arc::new(Wires(api.network().clone()));

@@ -504,7 +504,6 @@ impl World {
             sample_size: 1,
             work_left: 0.into(),
             loaded: Box::new(|_| None),
-            has_old_clients: Box::new(|_| false),
         }
     }
 

@@ -166,7 +166,6 @@ impl Editor {
             version: own.state.version(),
             written: &own.written,
             replaced: BTreeMap::new(),
-            has_old_clients: &self.has_old_clients,
         };
         // If it cannot be planned now, a warning says so.
         review.warnings((!own.written.is_empty()).then_some(&outcome))
@@ -408,7 +407,6 @@ impl Editor {
             version: self.view.next_version(),
             written: &written,
             replaced: BTreeMap::new(),
-            has_old_clients: &self.has_old_clients,
         }))
     }
 

@@ -6,7 +6,7 @@ use crate::protocol::compat::ClientKey;
 use crate::protocol::sessions::Profile;
 
 fn key(id: &str) -> Key {
-    ("e".parse().unwrap(), ClientKey::new(id, Some("1"), 2))
+    ("e".parse().unwrap(), ClientKey::new(id, Some("1")))
 }
 
 fn session(run: u64, began_ms: u64, presence: Presence) -> Session {

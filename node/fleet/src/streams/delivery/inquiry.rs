@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::settlement::{Target, Unsettled};
 use super::{
     Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, STREAM_DOUBT_MS, Tallied,
-    Tracker, add_substituted, left_of, merge, pages, relays, tally,
+    Tracker, left_of, merge, pages, relays, tally,
 };
 use crate::protocol::calls;
 use crate::protocol::compat::ClientList;
@@ -48,27 +48,19 @@ impl<'a> Inquiry<'a> {
     /// Asks every member, each of which waits for its own clients until the deadline.
     pub(super) async fn run(mut self, deadline: Instant) -> Findings {
         let heard = self.ask_members(|_| true, deadline).await;
-        let is_withheld = self.is_withheld();
-        let heard = self.refine(heard, is_withheld).await;
-        self.merge_pages(heard, is_withheld).await
-    }
-
-    /// Whether older clients get a substitute for what the version changed.
-    fn is_withheld(&self) -> bool {
-        let view = self.tracker.replica.raft.view();
-        view.downgrade(self.environment)
-            .is_some_and(|older| !older.withheld(self.version).is_empty())
+        let heard = self.refine(heard).await;
+        self.merge_pages(heard).await
     }
 
     /// Asks again until the reports can be merged: first for the lists that other members keep, then about the names in them.
-    async fn refine(&mut self, mut heard: Vec<Heard>, is_withheld: bool) -> Vec<Heard> {
+    async fn refine(&mut self, mut heard: Vec<Heard>) -> Vec<Heard> {
         for round in 0.. {
             let is_cut = heard.iter().any(|member| member.next.is_some());
             let mut query = self.query.clone();
             query.members = self.kept_elsewhere(&heard);
             if is_cut || heard.iter().any(|member| member.counted.is_some()) {
                 query.clients = tally::suspects(&heard, self.version);
-                query.all |= is_cut || is_withheld || query.clients.len() > tally::SUSPECTS_MAX;
+                query.all |= is_cut || query.clients.len() > tally::SUSPECTS_MAX;
             }
             if query.all {
                 query.clients.clear();
@@ -85,7 +77,7 @@ impl<'a> Inquiry<'a> {
     }
 
     /// Merges the first page, which is in `heard`, all further ones, and the relays' reports.
-    async fn merge_pages(&mut self, mut heard: Vec<Heard>, is_withheld: bool) -> Findings {
+    async fn merge_pages(&mut self, mut heard: Vec<Heard>) -> Findings {
         let Self {
             tracker,
             environment,
@@ -111,15 +103,11 @@ impl<'a> Inquiry<'a> {
             let target = Target {
                 environment,
                 version,
-                is_withheld,
                 bound_ms: bound,
                 left_ms: left,
             };
             unsettled.add_members(&heard, target);
             let mut page = merge(environment, version, &heard, bound, left);
-            if is_withheld {
-                add_substituted(&mut page, environment, version, &heard, bound);
-            }
             // Every page repeats that count.
             page.unnamed = page.unnamed.saturating_sub(delivery.unnamed);
             delivery.add(page);

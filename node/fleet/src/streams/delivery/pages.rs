@@ -92,7 +92,7 @@ mod tests {
 
     /// Every process has the same client id, as replicas often do.
     fn key(n: usize) -> ClientKey {
-        ClientKey::new("shop", Some(&format!("{n:032}")), 2)
+        ClientKey::new("shop", Some(&format!("{n:032}")))
     }
 
     fn version() -> Version {

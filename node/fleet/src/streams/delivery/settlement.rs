@@ -18,8 +18,6 @@ use crate::roster::Census;
 pub(super) struct Target<'a> {
     pub(super) environment: &'a EnvironmentKey,
     pub(super) version: Version,
-    /// Whether older clients get a substitute for what the version changed.
-    pub(super) is_withheld: bool,
     /// The greatest staleness bound that any client uses.
     pub(super) bound_ms: u64,
     /// What is left of that bound since this node had the version.
@@ -74,10 +72,7 @@ impl Unsettled {
         }
         for (key, client) in evaluators(heard) {
             let has_version = client.version >= target.version;
-            let cannot_read = match has_version {
-                true => target.is_withheld && !key.reads_format_2(),
-                false => client.unreadable >= target.version,
-            };
+            let cannot_read = !has_version && client.unreadable >= target.version;
             let passed_ms = if client.connected { 0 } else { client.seen_ms };
             let fresh_ms = match (cannot_read, has_version) {
                 // Heartbeats keep it fresh without the change, so the time of the write sets no limit.

@@ -110,7 +110,7 @@ mod tests {
         ) {
             let (version, mut lists) = (Version::new(1).unwrap(), vec![BTreeMap::new(); 6]);
             for (n, (home, acknowledged, other, left, seen_ms, has_instance)) in clients.into_iter().enumerate() {
-                let id = ClientKey::new(&format!("c{n}"), has_instance.then_some("i"), 1);
+                let id = ClientKey::new(&format!("c{n}"), has_instance.then_some("i"));
                 let known = |version, connected| ClientReport { key: id.clone(), has_ended: false, unreadable: Version::ZERO, version: Version::new(version).unwrap(), connected, seen_ms };
                 lists[other].insert(n, known(left, false));
                 lists[home].insert(n, known(acknowledged, true));

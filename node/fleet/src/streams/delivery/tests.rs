@@ -66,7 +66,7 @@ fn who_has_acknowledged_is_counted_and_who_has_not_is_named() {
 #[test]
 fn who_moved_is_counted_once_and_where_it_is() {
     let instance = |version, connected, seen_ms| ClientReport {
-        key: ClientKey::new("b", Some("1"), 1),
+        key: ClientKey::new("b", Some("1")),
         ..known("b", version, connected, seen_ms)
     };
     let heard = vec![

@@ -287,7 +287,6 @@ pub(super) fn encode(
 #[cfg(test)]
 mod tests {
     const PLAIN: Reads = Reads {
-        format: 1,
         patch: false,
         deflate: false,
         json: crate::streams::json::JsonEncodings {

@@ -66,8 +66,6 @@ struct Evaluators {
     /// The staleness bounds that streams go by or went by.
     told: BTreeMap<Duration, Told>,
     waiting: Vec<Arc<Waiting>>,
-    /// The last poll by a client that is not known to read state format 2.
-    format_1_polled: Option<Duration>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -252,7 +250,7 @@ impl Receipts {
     ) -> Version {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
-        here.note_poll_bound(bound, now);
+        let is_new_bound = here.note_poll_bound(bound, now);
         match id {
             None => here.unnamed_polled = Some(now),
             Some(id) => {
@@ -263,12 +261,9 @@ impl Receipts {
             }
         }
         let floor = here.floor;
-        if !id.is_some_and(ClientKey::reads_format_2) {
-            let before = here.format_1_polled.replace(now);
-            if before.is_none_or(|before| now >= before + bound) {
-                // Other members ask about formats when the generation changes.
-                inner.generation += 1;
-            }
+        // Other members copy the list, and with it the bound, only when the generation changes. (I5)
+        if is_new_bound {
+            inner.generation += 1;
         }
         floor
     }
@@ -411,9 +406,12 @@ impl Told {
 }
 
 impl Evaluators {
-    fn note_poll_bound(&mut self, bound: Duration, now: Duration) {
+    /// Returns whether no client was using this bound until now.
+    fn note_poll_bound(&mut self, bound: Duration, now: Duration) -> bool {
         self.told.retain(|bound, told| told.counts(*bound, now));
+        let is_new = !self.told.contains_key(&bound);
         self.told.entry(bound).or_default().ended = now;
+        is_new
     }
 
     fn bound_ms(&self, now: Duration) -> u64 {

@@ -13,8 +13,7 @@ use std::time::Duration;
 use imbl::Vector;
 use pennon_cluster::store::replica;
 use pennon_evaluator::{
-    ConfigSnapshot, Delta, Digest, EnvironmentKey, STATE_FORMAT, STATE_FORMAT_MAX, StateKey,
-    Version,
+    ConfigSnapshot, Delta, Digest, EnvironmentKey, StateKey, Version,
     wire::{StreamMessage, Visibility},
 };
 use pennon_raft_store::command::ObjectId;
@@ -44,10 +43,8 @@ pub struct Scope {
 }
 
 /// What a client can decode.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reads {
-    /// The highest state format.
-    pub format: u8,
     pub patch: bool,
     pub deflate: bool,
     pub json: JsonEncodings,
@@ -113,24 +110,14 @@ pub(crate) enum Standing {
 impl Shown {
     /// A snapshot, or the delta from a version.
     pub(crate) fn message(&self, from: Option<Version>, reads: Reads) -> Option<StreamMessage> {
-        let environment = &self.scope.environment;
-        let older = (reads.format < STATE_FORMAT_MAX)
-            .then(|| self.view.downgrade_to(environment, reads.format))
-            .flatten();
         let Some(from) = from else {
-            return Some(StreamMessage::snapshot(&match older {
-                Some(older) => older.snapshot(self.snapshot()?)?,
-                None => self.snapshot()?,
-            }));
+            return Some(StreamMessage::snapshot(&self.snapshot()?));
         };
-        let mut delta = self.delta(from)?;
-        if let Some(older) = older {
-            delta = older.delta(delta, self.members.as_ref().map(|one| &*one.now.keys));
-        }
-        if !reads.patch || reads.format == STATE_FORMAT {
+        let delta = self.delta(from)?;
+        if !reads.patch {
             return Some(StreamMessage::delta(&delta));
         }
-        let here = self.view.compiled(environment)?;
+        let here = self.view.compiled(&self.scope.environment)?;
         Some(StreamMessage::patched_delta(&delta, |key| {
             here.patch_since(key, from).filter(|_| self.had(key, from))
         }))

@@ -164,13 +164,12 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
 }
 
 pub(super) fn editor(call: &Call, view: View, subjects: Vec<Subject>) -> Result<Editor, Problem> {
-    let node = call.core()?.clone();
+    let node = call.core()?;
     let plane = node.plane.clone();
     Ok(Editor {
         now_ms: node.sharing.time_ms(),
         deferral: Deferral::default(),
         history: node.history_reader(),
-        has_old_clients: Box::new(move |key| node.may_have_format_1_clients(key)),
         view,
         caller: call.caller.clone(),
         subjects,

@@ -13,9 +13,9 @@ use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue
 use pennon_client::api;
 use pennon_cluster::auth::Caller;
 use pennon_evaluator::wire::{
-    HEADER_CLUSTER, HEADER_ENCODINGS, HEADER_STALENESS_BOUND_MS, HEADER_STATE_FORMAT, HEADER_USAGE,
+    HEADER_CLUSTER, HEADER_ENCODINGS, HEADER_STALENESS_BOUND_MS, HEADER_USAGE,
 };
-use pennon_evaluator::{ConfigSnapshot, STATE_FORMAT_MAX, StateKey, Version};
+use pennon_evaluator::{ConfigSnapshot, StateKey, Version};
 use pennon_fleet::streams::json::{Base, JsonEncodings};
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::machine::Since;
@@ -67,7 +67,6 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     }
     let (decided, version) = (read.decided, read.decided.version);
     let part = Part::of(&call, &read).await?;
-    let format = stream::state_format(&call)?;
     let encodings = stream::json_encodings(&call)?;
     let bound = read.environment.staleness_bound().as_millis();
     let profile = clients::profile(&call, reports);
@@ -103,7 +102,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     }
     Ok(finished(
         rendered(&call, decided, move || {
-            part.body(&read, since, format, encodings, wants_visibility)
+            part.body(&read, since, encodings, wants_visibility)
         })
         .await?,
     ))
@@ -113,7 +112,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
 fn negotiated(answer: Answer, encodings: JsonEncodings) -> Answer {
     stream::with_encodings(answer, encodings).named(
         VARY.as_str(),
-        format_args!("{HEADER_STATE_FORMAT}, {HEADER_ENCODINGS}, {ACCEPT_ENCODING}"),
+        format_args!("{HEADER_ENCODINGS}, {ACCEPT_ENCODING}"),
     )
 }
 
@@ -191,12 +190,8 @@ impl Part {
         }
     }
 
-    fn snapshot(&self, read: &EnvironmentRead, format: u8) -> Option<ConfigSnapshot> {
+    fn snapshot(&self, read: &EnvironmentRead) -> Option<ConfigSnapshot> {
         match self {
-            _ if format < STATE_FORMAT_MAX => read
-                .view
-                .downgrade_to(&read.key, format)?
-                .snapshot(self.snapshot(read, STATE_FORMAT_MAX)?),
             Self::Whole => read.view.config_snapshot(&read.key),
             Self::Application(keys, _) => read.view.snapshot_of(&read.key, keys),
         }
@@ -217,7 +212,6 @@ impl Part {
         &self,
         read: &EnvironmentRead,
         since: Option<Version>,
-        format: u8,
         encodings: JsonEncodings,
         wants_visibility: bool,
     ) -> Result<String, String> {
@@ -228,7 +222,7 @@ impl Part {
             head
         };
         let whole = |head: Value| {
-            let whole = self.snapshot(read, format);
+            let whole = self.snapshot(read);
             let whole = whole.ok_or("the environment has no snapshot")?;
             let text = encodings.encoder().snapshot(head, &whole);
             text.map_err(|why| why.to_string())
@@ -246,19 +240,14 @@ impl Part {
         match self.since(read, since) {
             Since::Nothing => {
                 let digest = match (self, read.view.compiled(&read.key)) {
-                    (Self::Whole, Some(here)) if format == STATE_FORMAT_MAX => Some(here.digest()),
-                    _ => self.snapshot(read, format).map(|whole| whole.digest()),
+                    (Self::Whole, Some(here)) => Some(here.digest()),
+                    _ => self.snapshot(read).map(|whole| whole.digest()),
                 };
                 let mut body = head("none");
                 body["digest"] = json!(digest.unwrap_or_default());
                 Ok(body.to_string())
             }
-            Since::Changes(mut delta) => {
-                if format < STATE_FORMAT_MAX
-                    && let Some(older) = read.view.downgrade_to(&read.key, format)
-                {
-                    delta = older.delta(delta, None);
-                }
+            Since::Changes(delta) => {
                 let base = Base {
                     view: &read.view,
                     environment: &read.key,
@@ -283,7 +272,6 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     // Only the version counts here, not how new it is.
     let read = read::environment(&call, Consistency::Stale, Some(wanted)).await?;
     let part = Part::of(&call, &read).await?;
-    let format = stream::state_format(&call)?;
     let encodings = stream::json_encodings(&call)?;
     let oldest = part.changed_at(&read);
     if wanted < oldest {
@@ -320,7 +308,7 @@ pub(crate) async fn at(call: Call) -> Result<Answer, Problem> {
     }
     let render = move || {
         let states = part
-            .snapshot(&read, format)
+            .snapshot(&read)
             .map(|whole| whole.states().to_vec())
             .unwrap_or_default();
         // Nothing has changed here since `wanted`, so these are its states.

@@ -18,11 +18,11 @@ use axum::body::Body;
 use futures_util::StreamExt;
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, CONNECTION, HeaderName, HeaderValue, UPGRADE};
+use pennon_evaluator::Version;
 use pennon_evaluator::wire::{
-    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_NEEDS_UPGRADE, HEADER_STATE_FORMAT,
-    HEADER_USAGE, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
+    HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_NEEDS_UPGRADE, HEADER_USAGE,
+    MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
-use pennon_evaluator::{STATE_FORMAT, STATE_FORMAT_MAX, Version};
 use pennon_fleet::protocol::compat::ClientKey;
 use pennon_fleet::streams::hub::{Encoding, Participant, Reads, Scope, Subscription};
 use pennon_fleet::streams::json::JsonEncodings;
@@ -103,7 +103,6 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
         false => json_encodings(&call)?,
     };
     streaming.reads = Reads {
-        format: state_format(&call)?,
         patch: is_frames && reads(&call, "patch")?,
         deflate: is_frames && reads(&call, "deflate")?,
         json,
@@ -111,8 +110,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     streaming.wants_visibility = reads(&call, "visibility")?;
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
-    // A client of an older state format holds substitutes, which are not what the proposal changes.
-    if reads(&call, "proposals")? && streaming.reads.format == STATE_FORMAT_MAX {
+    if reads(&call, "proposals")? {
         let process = evaluator(&call, call.param("client").unwrap_or_default())?;
         streaming.participant =
             Some(Participant::new(profile.service_name().into(), process).into());
@@ -170,8 +168,7 @@ pub(super) fn reads(call: &Call, encoding: &str) -> Result<bool, Problem> {
 pub(super) fn json_encodings(call: &Call) -> Result<JsonEncodings, Problem> {
     Ok(JsonEncodings {
         tables: reads(call, "tables")?,
-        // A client of format 1 may hold a substitute in place of the base.
-        edits: reads(call, "edits")? && state_format(call)? > STATE_FORMAT,
+        edits: reads(call, "edits")?,
     })
 }
 
@@ -232,18 +229,6 @@ pub(super) fn evaluator(call: &Call, id: &str) -> Result<ClientKey, Problem> {
             HEADER_CLIENT_INSTANCE,
             "must have 1 to 64 bytes",
         )),
-        instance => Ok(ClientKey::new(id, instance, state_format(call)?)),
-    }
-}
-
-/// The highest state format that both the client and this node read.
-pub(super) fn state_format(call: &Call) -> Result<u8, Problem> {
-    match call.header(HEADER_STATE_FORMAT)?.map(str::parse::<u8>) {
-        None => Ok(STATE_FORMAT),
-        Some(Ok(format @ 1..)) => Ok(format.min(STATE_FORMAT_MAX)),
-        Some(_) => Err(Problem::in_header(
-            HEADER_STATE_FORMAT,
-            "must be a number from 1 to 255",
-        )),
+        instance => Ok(ClientKey::new(id, instance)),
     }
 }

@@ -76,11 +76,10 @@ impl Review {
                 .iter()
                 .any(|write| consequences::can_break(&self.before, write));
         may_break
-            || self.before.has_extended_states()
             || !lint::retired(&self.before, writes).is_empty()
-            || self.puts().any(|(object, text)| {
-                document::may_need_format_2(text) || self.needs_context(object, text)
-            })
+            || self
+                .puts()
+                .any(|(object, text)| self.needs_context(object, text))
     }
 
     /// The replaced values that this node did not have yet.
@@ -175,7 +174,6 @@ impl Review {
                 version,
                 written: &written,
                 replaced,
-                has_old_clients: &|key| self.core.may_have_format_1_clients(key),
             }));
             warnings.extend(lag);
             warnings

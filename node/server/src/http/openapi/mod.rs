@@ -194,13 +194,6 @@ fn parameters(route: &Route) -> Vec<Value> {
             "2 if the client reports counts, 1 if it reports flag keys, 0 if it evaluates nothing."
                 .into(),
         );
-        header(
-            "Pennon-State-Format",
-            false,
-            "The highest state format that the client reads. Default: 1, which gets substitutes \
-             for newer states."
-                .into(),
-        );
     }
     if matches!(route.gives, Gives::Stream | Gives::Snapshot { .. }) {
         let about = "The optional encodings that the client reads: `tables` and `edits` for JSON, \
