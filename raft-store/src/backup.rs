@@ -30,7 +30,7 @@ use crate::exposures::{ExposureOptions, Exposures, Loss, LossCause, UsagePart};
 use crate::history::{History, HistoryOptions, Keep, MemoryHistory};
 use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
-use crate::model::level::{Features, TAILS, TooOld};
+use crate::model::level::{Features, TooOld};
 use crate::model::values::{Predecessor, Webhook};
 use crate::plan::{AskedWrite, Operation, RequestedWrite};
 use crate::storage::codec::BODY_LEN_MAX;
@@ -331,7 +331,7 @@ impl<'a> Remains<'a> {
         let mut file = snapshots.create(version.get(), &header_of(&machine, &membership)?)?;
         write_records(&machine, &history, file.encoder())?;
         file.finish()?;
-        let damage = recover_events(source, to, first, machine.level())?;
+        let damage = recover_events(source, to, first)?;
         if let Source::Node(disk) = source {
             copy_webhook_queues(disk.as_ref(), to.as_ref())?;
         }
@@ -356,7 +356,6 @@ fn recover_events(
     source: &Source<'_>,
     to: &Arc<dyn Disk>,
     first: &FirstNode,
-    level: u32,
 ) -> io::Result<Option<String>> {
     if let Source::Node(disk) = source {
         crate::exposures::copy_files(disk.as_ref(), to.as_ref())?;
@@ -371,9 +370,6 @@ fn recover_events(
     }
     let shortened = || "some files were deleted or truncated".to_owned();
     let damage = damage.or_else(|| store.lacks_events().then(shortened));
-    if level >= TAILS {
-        store.allow_tails();
-    }
     store.record_loss(&Loss::new(LossCause::Recovery, 0, first.unix_ms));
     if matches!(source, Source::Backup(_)) {
         let part = UsagePart::put(UsagePart::RECOVERY_KEY.to_vec(), &first.unix_ms)?;

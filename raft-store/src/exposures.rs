@@ -5,7 +5,7 @@
 //! but of a kind of its own: it decides nothing, and cannot be made anew from the log.
 //!
 //! What must hold:
-//! - [`Exposures::store`] returns after what it stored is durable. An id that is held changes nothing.
+//! - [`Exposures::ingest`] returns after what it stored is durable. An id that is held changes nothing.
 //! - Nodes that hold the same events have the same counts, whatever each has forgotten meanwhile.
 //! - What is held is bounded. Events belong to numbered **periods**, given by the node that takes them; the newest
 //!   [`PERIODS`] are held, and of what was before only the counts stay (`book.rs`). No clock is compared with
@@ -29,7 +29,6 @@ use serde::{Deserialize, Serialize};
 use crate::storage::disk::{Disk, Space};
 
 mod book;
-mod compat;
 mod event;
 mod exchange;
 mod extent;
@@ -81,36 +80,6 @@ const FILE_LEN_MAX: u64 = 32 << 20;
 /// Starts that a store remembers. Whoever read it last before that reads it from the beginning.
 const RUNS_MAX: usize = 64;
 
-/// "Subject S saw variant V of flag F at version N." The layout is frozen: another one is a new format.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exposure {
-    /// Names the event for ever, within its environment.
-    pub id: Box<str>,
-    /// Where it was decided.
-    pub environment: Box<str>,
-    /// The flag, which may have been deleted since.
-    pub flag: Box<str>,
-    /// What was served.
-    pub variant: Box<str>,
-    /// To whom.
-    pub subject_key: Box<str>,
-    /// The version of the snapshot that decided.
-    pub version: u64,
-    /// The experiment that gave the variant, if one did.
-    pub experiment: Option<Box<str>>,
-    /// The client's time: shown, never reasoned about.
-    pub at: Option<Box<str>>,
-}
-
-/// An exposure in its period.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Dated {
-    /// The period that the node gave it that took it.
-    pub period: u64,
-    /// The event.
-    pub event: Exposure,
-}
-
 /// A place in the order in which a store took its events. It means something only to that store.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
@@ -120,48 +89,18 @@ pub struct Place {
     pub at: u64,
 }
 
-/// What is to be stored together.
-#[derive(Clone, Debug)]
-pub enum Batch {
-    /// Events that a client sends; shared, because the node goes on with them.
-    New(Arc<Vec<Exposure>>),
-    /// The same, and it has sent them before, first so long ago: what may have been forgotten since is not taken.
-    Again(Arc<Vec<Exposure>>, Duration),
-    /// Events that another node holds.
-    Held(Vec<Dated>),
-    /// Events read from another node's store, and the place up to which that was read.
-    Copied {
-        /// The node.
-        node: u64,
-        /// From where to go on there.
-        next: Place,
-        /// What was read.
-        events: Vec<Dated>,
-    },
-}
+/// An event, with its period if a node has assigned one.
+type PeriodAndEvent = (Option<u64>, Event);
 
-/// Events to store together: a [`Batch`] that may also hold outcomes.
+/// Events to store together.
 #[derive(Clone, Debug, Default)]
 pub struct Input {
-    /// Each with its period, if another node has assigned one.
-    pub events: Vec<(Option<u64>, Event)>,
+    /// The events.
+    pub events: Vec<PeriodAndEvent>,
     /// The time since a client first sent them, if this is a retry.
     pub tried: Option<Duration>,
     /// The node that they were copied from, and where to continue there.
     pub copied: Option<(u64, Place)>,
-}
-
-/// Some events in the order in which this store took them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Page {
-    /// Each with the place after it.
-    pub events: Vec<(Place, Dated)>,
-    /// From where to go on.
-    pub next: Place,
-    /// Whether there was more when this was read.
-    pub more: bool,
-    /// Whether events after the place that was asked for are forgotten but for their counts.
-    pub has_forgotten: bool,
 }
 
 /// Bounds of a store.
@@ -193,28 +132,26 @@ impl Default for ExposureOptions {
 /// ```
 /// use std::{sync::Arc, time::Duration};
 /// use pennon_raft_store::disk::MemoryDisk;
-/// use pennon_raft_store::exposures::{Batch, Exposure, ExposureOptions, Exposures, Stored};
+/// use pennon_raft_store::exposures::{Body, Event, ExposureOptions, Exposures, Input, Stored};
 ///
 /// let now = Duration::ZERO;
 /// let disk = Arc::new(MemoryDisk::new());
 /// let (store, _) = Exposures::open(disk, ExposureOptions::default(), now)?;
-/// let event = Exposure {
+/// let event = Event {
 ///     id: "c1-17".into(),
 ///     environment: "production".into(),
-///     flag: "checkout".into(),
-///     variant: "on".into(),
 ///     subject_key: "user-42".into(),
-///     version: 812,
-///     experiment: None,
-///     at: None,
+///     time_ms: 1_700_000_000_000,
+///     corrects: None,
+///     body: Body::Outcome { metric: "revenue".into(), value: 9.5 },
 /// };
-/// let twice = Batch::New(Arc::new(vec![event.clone(), event]));
-/// assert_eq!(store.store(vec![twice], now)?, [[Stored::New(0), Stored::Held(0)]]);
-/// assert_eq!(store.counts("production", None)[0].1, 1);
+/// let twice = Input { events: vec![(None, event.clone()), (None, event)], ..Input::default() };
+/// assert_eq!(store.ingest(&mut [twice], now)?, [[Stored::New(0), Stored::Held(0)]]);
+/// assert_eq!(store.usage("production").retained, 1);
 ///
 /// // Refused: a closed store takes nothing any more.
 /// store.close();
-/// assert!(store.store(vec![Batch::New(Arc::default())], now).is_err());
+/// assert!(store.ingest(&mut [Input::default()], now).is_err());
 /// # Ok::<(), std::io::Error>(())
 /// ```
 pub struct Exposures {
@@ -330,21 +267,11 @@ impl Exposures {
         Ok(store)
     }
 
-    /// Stores batches together; what it says of each event is in their order. Durable when it returns. (I10)
+    /// Stores batches together, durably, and returns the result of each event in their order. Afterwards each event has
+    /// the period and time with which it is stored, or no period. (I10)
     ///
     /// # Errors
     /// The disk is nearly full (`StorageFull`: nothing was done), or failed: then nothing is taken any more.
-    pub fn store(&self, batches: Vec<Batch>, now: Duration) -> io::Result<Vec<Vec<Stored>>> {
-        self.ingest(
-            &mut batches.into_iter().map(Input::from).collect::<Vec<_>>(),
-            now,
-        )
-    }
-
-    /// As [`Exposures::store`]. Afterwards each event has the period and time with which it is held, or no period.
-    ///
-    /// # Errors
-    /// Also an outcome before [`Exposures::isolate`].
     pub fn ingest(&self, inputs: &mut [Input], now: Duration) -> io::Result<Vec<Vec<Stored>>> {
         let mut writing = lock(&self.writing);
         writing.check()?;
@@ -352,14 +279,6 @@ impl Exposures {
         let ran_ms = self.ran_ms(now);
         let (mut changes, mut chunks, mut said) = (Vec::new(), BTreeMap::new(), Vec::new());
         let mut book = lock(&self.book);
-        if !book.is_isolated
-            && inputs
-                .iter()
-                .flat_map(|input| &input.events)
-                .any(|(_, event)| event.is_outcome())
-        {
-            return Err(io::Error::other("outcomes need feature level 4"));
-        }
         for input in inputs {
             let first_ms = input.tried.map(|since| {
                 ran_ms.saturating_sub(since.as_millis().try_into().unwrap_or(u64::MAX))
@@ -394,16 +313,10 @@ impl Exposures {
             }
         }
         for chunk in chunks.into_values() {
-            changes.push(chunk.record(book.is_isolated)?);
+            changes.push(chunk.record()?);
         }
         self.finish(&mut writing, book, changes, now)?;
         Ok(said)
-    }
-
-    /// Gives each environment its own periods and allows outcomes. Nodes below feature level 4 can neither replicate
-    /// with such a store nor open it.
-    pub fn isolate(&self) {
-        lock(&self.book).is_isolated = true;
     }
 
     /// Exempts the events that pass this test from the limit on distinct names. Only the first call counts.
@@ -414,11 +327,6 @@ impl Exposures {
     /// Whether an environment still takes events with names that are new and not configured.
     pub fn has_room_for_names(&self, environment: &str) -> bool {
         lock(&self.book).has_room_for_names(environment)
-    }
-
-    /// Whether the store was [isolated](Exposures::isolate).
-    pub fn is_isolated(&self) -> bool {
-        lock(&self.book).is_isolated
     }
 
     /// The budget of an environment that has none of its own.
@@ -446,12 +354,6 @@ impl Exposures {
             let book = lock(&self.book);
             book.newest() >= PERIODS || book.partitions.values().any(|one| one.evicted > 0)
         }
-    }
-
-    /// Whether what another store has forgotten, whose newest period this is, was never here. That store may be
-    /// as new as this one and have taken the counts over itself, which [`Page::has_forgotten`] does not say.
-    pub fn has_missed(&self, newest: u64) -> bool {
-        lock(&self.book).has_missed(None, newest)
     }
 
     /// Writes events anew that belong to an older period than the one they were written in: seldom any, and late ones.
@@ -485,18 +387,6 @@ impl Exposures {
         Ok(book)
     }
 
-    /// Takes over the counts of what another store has forgotten before it was read here ([`Page::has_forgotten`],
-    /// [`Exposures::has_missed`]), and hears of its newest period.
-    ///
-    /// # Errors
-    /// As [`Exposures::store`].
-    pub fn merge(&self, newest: u64, counts: Vec<(Counted, u64)>, now: Duration) -> io::Result<()> {
-        self.update(now, |book, _| {
-            book.rise(newest);
-            book.merge(counts);
-        })
-    }
-
     /// Writes what the book says has changed, without holding up those who read it.
     fn finish(
         &self,
@@ -509,9 +399,10 @@ impl Exposures {
             changes.push(records::old_count(&counted, count)?);
         }
         writing.forgotten.extend(book.take_forgotten());
-        let (next, readers, is_isolated) = (book.next(), book.readers.clone(), book.is_isolated);
+        let next = book.next();
+        let readers = book.readers.clone();
         for (environment, partition) in &mut book.partitions {
-            if is_isolated && partition.saved.as_ref() != Some(&partition.head) {
+            if partition.saved.as_ref() != Some(&partition.head) {
                 changes.push(records::head(
                     environment,
                     partition.saved.insert(partition.head.clone()),
@@ -520,7 +411,7 @@ impl Exposures {
         }
         drop(book);
         changes.extend(lock(&self.side_records).take_unsaved()?);
-        if changes.is_empty() && (!is_isolated || writing.forgotten.is_empty()) {
+        if changes.is_empty() && writing.forgotten.is_empty() {
             return Ok(());
         }
         let removed = writing.forgotten.len().min(REMOVED_LEN_MAX);
@@ -563,39 +454,11 @@ impl Exposures {
         before.saturating_add(u64::try_from(since).unwrap_or(u64::MAX))
     }
 
-    /// Reads on from a place, only what is of `environment` if one is named. A place that this store has not
-    /// given is its beginning; what was forgotten meanwhile is passed over.
-    ///
-    /// # Errors
-    /// Damage, or the disk.
-    pub fn page(&self, from: Place, environment: Option<&str>, limit: usize) -> io::Result<Page> {
-        let begin = self.resume(from).unwrap_or(0);
-        let (events, at, more) = self.read_from(begin, limit, |at, period, event| {
-            let wanted = environment.is_none_or(|environment| event.environment == environment);
-            let event = wanted.then(|| event.to_exposure())??;
-            Some((self.place(at), Dated { period, event }))
-        })?;
-        Ok(Page {
-            events,
-            next: self.place(at),
-            more,
-            // What is forgotten while this reads is perhaps not in it.
-            has_forgotten: begin < lock(&self.book).kept_from(),
-        })
-    }
-
-    /// Reads the retained events of all environments. `pick` gets each with the number after it and its period.
-    /// Returns what it picked, where to continue, and whether there is more.
-    fn read_from<T>(
-        &self,
-        begin: u64,
-        limit: usize,
-        pick: impl Fn(u64, u64, Event) -> Option<T>,
-    ) -> io::Result<(Vec<T>, u64, bool)> {
+    /// Reads a page of the retained events of all environments, with their periods. Also returns where to continue.
+    fn read_from(&self, begin: u64) -> io::Result<(Vec<PeriodAndEvent>, u64)> {
         let next = self.readable.load(Ordering::Acquire);
-        let limit = limit.clamp(1, PAGE_LEN_MAX);
         let (mut events, mut at, mut seen) = (Vec::new(), begin, 0);
-        let full = |events: &Vec<_>, seen| events.len() >= limit || seen >= SCAN_LEN_MAX;
+        let full = |events: &Vec<_>, seen| events.len() >= PAGE_LEN_MAX || seen >= SCAN_LEN_MAX;
         records::chunks(&self.shelf, begin, &mut |chunk| {
             let (chunk_end, book) = (chunk.end(), lock(&self.book));
             for (number, event) in (chunk.first..).zip(chunk.events) {
@@ -607,14 +470,14 @@ impl Exposures {
                 }
                 (at, seen) = (number + 1, seen + 1);
                 if chunk.period >= book.floor(&event.environment) {
-                    events.extend(pick(at, chunk.period, event));
+                    events.push((Some(chunk.period), event));
                 }
             }
             at = at.max(chunk_end.min(next));
             Ok(true)
         })?;
         let more = full(&events, seen) && at < next;
-        Ok((events, if more { at } else { at.max(next) }, more))
+        Ok((events, if more { at } else { at.max(next) }))
     }
 
     fn place(&self, at: u64) -> Place {
@@ -640,23 +503,6 @@ impl Exposures {
         lock(&self.book).counts(environment, flag)
     }
 
-    /// The newest period.
-    pub fn newest(&self) -> u64 {
-        lock(&self.book).newest()
-    }
-
-    /// The newest period and the counts of those that are not held any more, for [`Exposures::merge`].
-    pub fn old_counts(&self) -> (u64, Vec<(Counted, u64)>) {
-        let book = lock(&self.book);
-        (
-            book.newest(),
-            book.partitions
-                .keys()
-                .flat_map(|name| book.old_counts(name))
-                .collect(),
-        )
-    }
-
     /// What went wrong, if nothing is stored any more because of that.
     pub fn failed(&self) -> Option<String> {
         self.failed.get().cloned()
@@ -677,34 +523,6 @@ impl Exposures {
 impl Drop for Exposures {
     fn drop(&mut self) {
         self.close();
-    }
-}
-
-impl From<Batch> for Input {
-    fn from(batch: Batch) -> Self {
-        let new = |events: Arc<Vec<Exposure>>| {
-            Arc::unwrap_or_clone(events)
-                .into_iter()
-                .map(|event| (None, event.into()))
-                .collect()
-        };
-        let dated = |events: Vec<Dated>| {
-            events
-                .into_iter()
-                .map(|dated| (Some(dated.period), dated.event.into()))
-                .collect()
-        };
-        let (events, tried, copied) = match batch {
-            Batch::New(events) => (new(events), None, None),
-            Batch::Again(events, tried) => (new(events), Some(tried), None),
-            Batch::Held(events) => (dated(events), None, None),
-            Batch::Copied { node, next, events } => (dated(events), None, Some((node, next))),
-        };
-        Self {
-            events,
-            tried,
-            copied,
-        }
     }
 }
 

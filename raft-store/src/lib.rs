@@ -24,6 +24,7 @@ pub mod changes;
 mod consensus;
 pub mod exposures;
 pub mod history;
+mod legacy;
 pub mod machine;
 mod model;
 pub mod plan;

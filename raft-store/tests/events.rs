@@ -1,5 +1,6 @@
-//! Isolated event stores: retention per environment, gaps, portable cursors and converging times.
+//! Event stores: retention per environment, gaps, portable cursors and converging times.
 
+mod legacy;
 mod tails;
 
 use std::collections::BTreeSet;
@@ -27,10 +28,8 @@ fn open(disk: &MemoryDisk, run: u64) -> Exposures {
     store
 }
 
-fn isolated(run: u64) -> Exposures {
-    let store = open(&MemoryDisk::new(), run);
-    store.isolate();
-    store
+fn empty_store(run: u64) -> Exposures {
+    open(&MemoryDisk::new(), run)
 }
 
 fn event(environment: &str, n: u64) -> Event {
@@ -106,18 +105,12 @@ fn read(store: &Exposures, environment: &str, after: &Cursor, limit: usize) -> E
 
 #[test]
 fn a_flood_evicts_only_its_own_environment_also_from_format_1_chunks() {
-    let disk = MemoryDisk::new();
-    take(
-        &open(&disk, 1),
-        (0..40).map(|n| event(["production", "staging"][n as usize % 2], n)),
-    );
+    let disk = legacy::disk_with(legacy::FORMAT_1);
     let store = open(&disk, 2);
-    assert!(!store.is_isolated());
-    store.isolate();
     let cursors =
         ["production", "staging"].map(|name| read(&store, name, &Cursor::default(), 1).next);
     take(&store, (100..5_080).map(|n| event("staging", n)));
-    let new = isolated(9);
+    let new = empty_store(9);
     copy(&new, 1, &store);
     drop(store);
     for (store, unread) in [(open(&disk, 3), 19), (new, 20)] {
@@ -143,7 +136,7 @@ fn a_flood_evicts_only_its_own_environment_also_from_format_1_chunks() {
 
 #[test]
 fn idle_environments_expire_at_their_own_age() {
-    let store = isolated(1);
+    let store = empty_store(1);
     take(&store, [event("long", 1), event("short", 1)]);
     let cursor = read(&store, "long", &Cursor::default(), 9).next;
     for day in 1..=80 {
@@ -173,9 +166,8 @@ fn idle_environments_expire_at_their_own_age() {
 
 #[test]
 fn the_earliest_time_wins_and_a_reused_id_changes_nothing() {
-    let (disk, early) = (MemoryDisk::new(), isolated(2));
+    let (disk, early) = (MemoryDisk::new(), empty_store(2));
     let late = open(&disk, 1);
-    late.isolate();
     take(
         &late,
         [1, 2].map(|n| Event {
@@ -208,9 +200,8 @@ fn the_earliest_time_wins_and_a_reused_id_changes_nothing() {
 
 #[test]
 fn a_checkpoint_reaches_a_replica_and_resumes_there_without_repeats() {
-    let (leader, disk) = (isolated(1), MemoryDisk::new());
+    let (leader, disk) = (empty_store(1), MemoryDisk::new());
     let follower = open(&disk, 2);
-    follower.isolate();
     for store in [&leader, &follower] {
         take(store, (0..300).map(|n| event("e", n)));
     }
@@ -254,7 +245,7 @@ fn a_gap_is_reported_after_reading_a_node_that_never_had_the_evicted_events() {
 }
 
 fn check_reader(steps: Vec<(i32, usize, usize, u64)>) {
-    let stores = [1, 2, 3].map(isolated);
+    let stores = [1, 2, 3].map(empty_store);
     let (mut made, mut cursor, mut seen, mut gap) = (0, Cursor::default(), BTreeSet::new(), false);
     let mut advance = |store, limit| {
         let page = read(store, "e", &cursor, limit);
@@ -299,7 +290,7 @@ fn from_browser(n: u64) -> Event {
 
 #[test]
 fn browser_events_have_their_own_budget_and_evict_none_of_a_server() {
-    let store = isolated(1);
+    let store = empty_store(1);
     take(&store, (0..50).map(|n| event("e", n)));
     let stored = take(&store, (100..5_000).map(from_browser));
     assert_eq!(
@@ -314,7 +305,7 @@ fn browser_events_have_their_own_budget_and_evict_none_of_a_server() {
 
 #[test]
 fn browser_events_alone_evict_each_other() {
-    let store = isolated(1);
+    let store = empty_store(1);
     assert!(
         take(&store, (0..5_000).map(from_browser))
             .iter()
@@ -325,7 +316,7 @@ fn browser_events_alone_evict_each_other() {
 
 #[test]
 fn large_events_are_limited_by_their_bytes() {
-    let store = isolated(1);
+    let store = empty_store(1);
     let subject_key = "s".repeat(1_000);
     take(
         &store,

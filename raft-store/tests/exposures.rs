@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use pennon_raft_store::disk::{Fault, FaultAt, Kept, MemoryDisk, Operation, RealDisk, Space};
 use pennon_raft_store::exposures::{
-    Batch, Dated, Exposure, ExposureOptions, Exposures, PERIODS, Place, Stored,
+    Body, Cursor, Event, ExposureOptions, Exposures, Input, PERIODS, Place, Select, Stored,
 };
 use proptest::prelude::*;
 
@@ -64,25 +64,49 @@ fn run(run: u64) -> ExposureOptions {
 }
 
 /// Event `n`: of one of three flags, to one of two variants, every fifth in an experiment.
-fn event(n: u64) -> Exposure {
-    Exposure {
+fn event(n: u64) -> Event {
+    Event {
         id: format!("id-{n}").into(),
         environment: if n % 7 == 6 { "test" } else { "prod" }.into(),
-        flag: format!("flag-{}", n % 3).into(),
-        variant: if n.is_multiple_of(2) { "on" } else { "off" }.into(),
         subject_key: format!("user-{n}").into(),
-        version: n,
-        experiment: n.is_multiple_of(5).then(|| "e".into()),
-        at: None,
+        time_ms: 1_000 + n,
+        corrects: None,
+        body: Body::Exposure {
+            flag: format!("flag-{}", n % 3).into(),
+            variant: if n.is_multiple_of(2) { "on" } else { "off" }.into(),
+            version: n,
+            experiment: n.is_multiple_of(5).then(|| "e".into()),
+            at: None,
+        },
+    }
+}
+
+fn number_of<S>(event: &Event<S>) -> u64 {
+    event.time_ms - 1_000
+}
+
+/// Events from a client.
+fn sent(events: impl IntoIterator<Item = Event>) -> Input {
+    Input {
+        events: events.into_iter().map(|event| (None, event)).collect(),
+        ..Input::default()
+    }
+}
+
+/// Events from another node, each with its period.
+fn shared(events: impl IntoIterator<Item = (u64, Event)>) -> Input {
+    let events = events.into_iter();
+    Input {
+        events: events
+            .map(|(period, event)| (Some(period), event))
+            .collect(),
+        ..Input::default()
     }
 }
 
 fn take(store: &Exposures, numbers: impl IntoIterator<Item = u64>) -> Vec<Stored> {
-    let events = numbers.into_iter().map(event).collect();
-    store
-        .store(vec![Batch::New(Arc::new(events))], NOW)
-        .unwrap()
-        .remove(0)
+    let batch = sent(numbers.into_iter().map(event));
+    store.ingest(&mut [batch], NOW).unwrap().remove(0)
 }
 
 type Counts = BTreeMap<(String, String, String, Option<String>), u64>;
@@ -92,11 +116,20 @@ fn expected(numbers: impl IntoIterator<Item = u64>) -> Counts {
     let mut counts = Counts::new();
     for n in numbers {
         let event = event(n);
+        let Body::Exposure {
+            flag,
+            variant,
+            experiment,
+            ..
+        } = event.body
+        else {
+            panic!("not an exposure");
+        };
         let key = (
             event.environment.into(),
-            event.flag.into(),
-            event.variant.into(),
-            event.experiment.map(Into::into),
+            flag.into(),
+            variant.into(),
+            experiment.map(Into::into),
         );
         *counts.entry(key).or_default() += 1;
     }
@@ -118,19 +151,46 @@ fn counts(store: &Exposures) -> Counts {
     all.collect()
 }
 
-/// The numbers of all events from a place on, in order.
-fn read(store: &Exposures, mut from: Place, environment: Option<&str>, limit: usize) -> Vec<u64> {
+/// The numbers of all retained events, in the order in which they were stored.
+fn read(store: &Exposures) -> Vec<u64> {
+    let mut found = BTreeMap::new();
+    for environment in ["prod", "test"] {
+        let visit = |at, event: &Event<&str>| assert_eq!(found.insert(at, number_of(event)), None);
+        store
+            .scan_range(environment, Select::All, 0..store.end(), visit)
+            .unwrap();
+    }
+    found.into_values().collect()
+}
+
+/// The numbers of the events of `prod` after a cursor, read in pages.
+fn read_prod(store: &Exposures, after: &Cursor, limit: usize) -> Vec<u64> {
+    let mut after = after.clone();
     let mut found = Vec::new();
     loop {
-        let page = store.page(from, environment, limit).unwrap();
+        let page = store
+            .events("prod", Select::All, &after, limit, &[])
+            .unwrap();
         assert!(page.events.len() <= limit);
-        found.extend(page.events.iter().map(|(_, dated)| dated.event.version));
+        found.extend(page.events.iter().map(|(_, event)| number_of(event)));
         if !page.more {
-            assert_eq!(store.page(page.next, None, limit).unwrap().events, []);
             return found;
         }
-        from = page.next;
+        after = page.next;
     }
+}
+
+/// The numbers of the events that a peer is offered from a place on.
+fn offered(store: &Exposures, from: Place) -> Vec<u64> {
+    let events = store.offer(from, true).unwrap().events;
+    events.iter().map(|(_, event)| number_of(event)).collect()
+}
+
+fn in_prod(numbers: impl IntoIterator<Item = u64>) -> Vec<u64> {
+    numbers
+        .into_iter()
+        .filter(|n| event(*n).environment == "prod")
+        .collect()
 }
 
 #[test]
@@ -141,11 +201,9 @@ fn an_id_counts_once_whatever_is_sent_and_however_often_the_store_is_opened() {
             take(&store, [1, 2, 1]),
             [Stored::New(0), Stored::New(0), Stored::Held(0)]
         );
-        let twice = vec![
-            Batch::New(Arc::new(vec![event(3)])),
-            Batch::New(Arc::new(vec![event(3)])),
-        ];
-        let said = store.store(twice, NOW).unwrap();
+        let said = store
+            .ingest(&mut [sent([event(3)]), sent([event(3)])], NOW)
+            .unwrap();
         assert_eq!(said, [[Stored::New(0)], [Stored::Held(0)]]);
         drop(store);
         let store = place.open(run(2));
@@ -154,9 +212,7 @@ fn an_id_counts_once_whatever_is_sent_and_however_often_the_store_is_opened() {
         // An id means something within its environment.
         let mut other = event(1);
         other.environment = "test".into();
-        let said = store
-            .store(vec![Batch::New(Arc::new(vec![other]))], NOW)
-            .unwrap();
+        let said = store.ingest(&mut [sent([other])], NOW).unwrap();
         assert_eq!(said, [[Stored::New(0)]]);
     }
 }
@@ -192,7 +248,7 @@ fn of_what_is_forgotten_the_counts_stay() {
             take(&store, [n]);
         }
         assert_eq!(counts(&store), expected(0..500));
-        let held = read(&store, Place::default(), None, 1_000);
+        let held = read_prod(&store, &Cursor::default(), 1_000);
         assert!((70..=80).contains(&held.len()), "{}", held.len());
         assert_eq!(held.last(), Some(&499));
         assert!(matches!(
@@ -202,13 +258,9 @@ fn of_what_is_forgotten_the_counts_stay() {
         drop(store);
         let store = place.open(options(2));
         assert_eq!(counts(&store), expected(0..500));
-        assert_eq!(read(&store, Place::default(), None, 7), held);
+        assert_eq!(read_prod(&store, &Cursor::default(), 7), held);
         // An event of a period that is over may have been counted, whoever sends it.
-        let late = vec![Dated {
-            period: 0,
-            event: event(3),
-        }];
-        let said = store.store(vec![Batch::Held(late)], NOW).unwrap();
+        let said = store.ingest(&mut [shared([(0, event(3))])], NOW).unwrap();
         assert_eq!(said, [[Stored::Late]]);
     }
 }
@@ -221,15 +273,11 @@ fn events_are_held_for_as_long_as_was_said() {
         let store = place.open(options.clone());
         let at = |n: u64| Duration::from_secs(50 * n);
         for n in 0..60 {
-            store
-                .store(vec![Batch::New(Arc::new(vec![event(n)]))], at(n))
-                .unwrap();
-            let held: BTreeSet<u64> = read(&store, Place::default(), None, 100)
-                .into_iter()
-                .collect();
+            store.ingest(&mut [sent([event(n)])], at(n)).unwrap();
+            let held = BTreeSet::from_iter(read(&store));
             let young = (0..=n).filter(|old| at(n) - at(*old) <= held_min);
             assert!(young.into_iter().all(|young| held.contains(&young)), "{n}");
-            assert!(held.len() <= 18, "{}", held.len());
+            assert!(in_prod(held).len() <= 18, "{n}");
         }
         drop(store);
         // Time during which it was closed does not count.
@@ -237,12 +285,9 @@ fn events_are_held_for_as_long_as_was_said() {
             run: 2,
             ..options.clone()
         });
-        let held = read(&store, Place::default(), None, 100);
+        let held = read(&store);
         take(&store, [60]);
-        assert_eq!(
-            read(&store, Place::default(), None, 100).len(),
-            held.len() + 1
-        );
+        assert_eq!(read(&store).len(), held.len() + 1);
     }
 }
 
@@ -256,19 +301,21 @@ fn a_young_store_leaves_what_was_sent_before_it_to_others() {
         !store.is_too_young(at(60), at(5)),
         "nobody has forgotten anything"
     );
-    let copied = (0..20).map(|period| Dated {
-        period,
-        event: event(period),
-    });
-    let held = Batch::Held(copied.collect());
-    store.store(vec![held], at(5)).unwrap();
+    let copied = shared((0..20).map(|period| (period, event(period))));
+    store.ingest(&mut [copied], at(5)).unwrap();
     assert!(store.is_too_young(at(60), at(5)));
     assert!(!store.is_too_young(at(60), at(61)));
     assert!(!store.is_too_young(at(3), at(5)));
     // Who can ask nobody else is answered in the end.
     assert!(!store.is_too_young(at(9_000), at(601)));
-    let again = Batch::Again(Arc::new(vec![event(77)]), at(9_000));
-    assert_eq!(store.store(vec![again], at(601)).unwrap(), [[Stored::Late]]);
+    let again = Input {
+        tried: Some(at(9_000)),
+        ..sent([event(77)])
+    };
+    assert_eq!(
+        store.ingest(&mut [again], at(601)).unwrap(),
+        [[Stored::Late]]
+    );
 }
 
 #[test]
@@ -278,50 +325,52 @@ fn a_reader_gets_everything_once_in_order_and_goes_on_after_a_restart() {
         for from in (0..1_000).step_by(250) {
             take(&store, from..from + 250);
         }
+        assert_eq!(offered(&store, Place::default()), Vec::from_iter(0..1_000));
         for limit in [1, 7, 128, 1_000] {
-            let all = read(&store, Place::default(), None, limit);
-            assert_eq!(all, (0..1_000).collect::<Vec<_>>(), "{limit}");
+            let all = read_prod(&store, &Cursor::default(), limit);
+            assert_eq!(all, in_prod(0..1_000), "{limit}");
         }
-        let test = read(&store, Place::default(), Some("test"), 50);
-        assert_eq!(test, (0..1_000).filter(|n| n % 7 == 6).collect::<Vec<_>>());
-        let page = store.page(Place::default(), None, 300).unwrap();
-        let (middle, _) = page.events[199];
+        let page = store
+            .events("prod", Select::All, &Cursor::default(), 300, &[])
+            .unwrap();
+        let (middle, last_read) = &page.events[199];
         assert_eq!(
-            read(&store, middle, None, 100),
-            (200..1_000).collect::<Vec<_>>()
+            read_prod(&store, middle, 100),
+            in_prod(number_of(last_read) + 1..1_000)
         );
         drop(store);
         let store = place.open(run(2));
-        take(&store, 1_000..1_001);
+        take(&store, 1_001..1_002);
         assert_eq!(
-            read(&store, page.next, None, 100),
-            (300..1_001).collect::<Vec<_>>()
+            read_prod(&store, &page.next, 100),
+            in_prod((349..1_000).chain([1_001]))
         );
         // A place that another store gave is none here.
+        let own = Place { run: 1, at: 500 };
         let foreign = Place { run: 77, at: 500 };
         assert_eq!(
-            (store.resume(foreign), store.resume(page.next)),
-            (None, Some(300))
+            (store.resume(foreign), store.resume(own)),
+            (None, Some(500))
         );
-        assert_eq!(read(&store, foreign, None, 1_000).len(), 1_001);
+        assert_eq!(offered(&store, own)[0], 500);
+        assert_eq!(offered(&store, foreign)[0], 0);
     }
 }
 
 /// Reads on in another node's store as a node does, first what that has forgotten.
 fn copy(to: &Exposures, from: &Exposures, node: u64) {
-    loop {
-        let page = from.page(to.reader(node), None, 3).unwrap();
-        let (newest, counts) = from.old_counts();
-        if page.has_forgotten || to.has_missed(newest) {
-            to.merge(newest, counts, NOW).unwrap();
-        } else if newest > to.newest() {
-            to.merge(newest, Vec::new(), NOW).unwrap();
-        }
-        let events = page.events.into_iter().map(|(_, dated)| dated).collect();
-        let next = page.next;
-        let batch = Batch::Copied { node, next, events };
-        to.store(vec![batch], NOW).unwrap();
-        if !page.more {
+    for page in 0.. {
+        let offer = from.offer(to.reader(node), page > 0).unwrap();
+        let lacking = to.lacks_counts(&offer);
+        let evicted = lacking.iter().map(|name| from.evicted(name)).collect();
+        let next = to.accept(&offer, evicted, NOW).unwrap();
+        let batch = Input {
+            events: offer.events,
+            tried: None,
+            copied: Some((node, next)),
+        };
+        to.ingest(&mut [batch], NOW).unwrap();
+        if next.at >= offer.end {
             return;
         }
     }
@@ -338,10 +387,10 @@ fn an_event_that_two_nodes_took_in_two_periods_counts_once() {
     };
     let nodes = [1, 2].map(|run| Home::Memory(MemoryDisk::new()).open(options(run)));
     take(&nodes[0], [0]);
-    take(&nodes[1], 1..11);
-    let said = take(&nodes[1], [0, 11]);
+    take(&nodes[1], 1..12);
+    let said = take(&nodes[1], [0, 12]);
     assert_eq!(said, [Stored::New(1), Stored::New(1)]);
-    for n in 12..200 {
+    for n in 13..200 {
         take(&nodes[n as usize % 2], [n]);
         copy(&nodes[0], &nodes[1], 1);
         copy(&nodes[1], &nodes[0], 0);
@@ -349,7 +398,7 @@ fn an_event_that_two_nodes_took_in_two_periods_counts_once() {
         for (from, node) in (0..).zip(&nodes) {
             copy(&new, node, from);
             assert_eq!(counts(node), expected(0..=n), "{n}");
-            let held = read(node, Place::default(), None, 7);
+            let held = read(node);
             let each: BTreeSet<u64> = held.iter().copied().collect();
             assert_eq!(held.len(), each.len(), "{held:?}");
         }
@@ -380,12 +429,9 @@ fn counts_outlive_all_the_disks_that_took_the_events() {
     for replaced in [1, 0, 2, 1] {
         nodes[replaced] = open(10 + replaced as u64);
         // What others take reaches it before it has asked anybody.
-        let taken = vec![Dated {
-            period: nodes[(replaced + 1) % 3].newest(),
-            event: event(99),
-        }];
+        let period = take(&nodes[(replaced + 1) % 3], [99])[0].period().unwrap();
         nodes[replaced]
-            .store(vec![Batch::Held(taken)], NOW)
+            .ingest(&mut [shared([(period, event(99))])], NOW)
             .unwrap();
         exchange(&nodes);
         for node in &nodes {
@@ -458,9 +504,9 @@ proptest! {
                     base += len;
                     let said = take(&nodes[node], numbers.iter().copied());
                     let events = numbers.iter().zip(said);
-                    let events = events.map(|(n, said)| Dated { period: said.period().unwrap(), event: event(*n) });
+                    let events = events.map(|(n, said)| (said.period().unwrap(), event(*n)));
                     let other = &nodes[(node + 1) % 3];
-                    let there = other.store(vec![Batch::Held(events.collect())], NOW).unwrap();
+                    let there = other.ingest(&mut [shared(events)], NOW).unwrap();
                     prop_assert!(there[0].iter().all(|one| one.period().is_some()));
                     sent.extend(numbers);
                     // What a member missed, it has a second later.
@@ -489,7 +535,7 @@ proptest! {
         }
         for node in &nodes {
             prop_assert_eq!(counts(node), expected(sent.iter().copied()));
-            prop_assert_eq!(node.newest(), nodes[0].newest());
+            prop_assert_eq!(node.generation("prod"), nodes[0].generation("prod"));
         }
     }
 }
@@ -512,7 +558,7 @@ fn what_was_acknowledged_survives_the_loss_of_power_at_any_moment() {
         let by_then = by_then.map_or(0, |(_, numbers)| *numbers);
         for kept in [Kept::Nothing, Kept::All, Kept::Prefix(40), Kept::Sectors(1)] {
             let store = open_on(&now.crash(|_| kept), run(2));
-            let held = read(&store, Place::default(), None, 100);
+            let held = read(&store);
             assert!(
                 held.len() as u64 >= by_then,
                 "after {done}, {kept:?}: {held:?}"
@@ -534,15 +580,13 @@ fn nothing_is_lost_with_the_power_while_files_go() {
     };
     let disk = MemoryDisk::new();
     let store = open_on(&disk, options(1));
-    let long = |n| Exposure {
+    let long = |n| Event {
         subject_key: "s".repeat(4_000).into(),
         ..event(n)
     };
     let take = |n: u64| {
-        let events = (10 * n..10 * n + 10).map(long).collect();
-        store
-            .store(vec![Batch::New(Arc::new(events))], NOW)
-            .unwrap();
+        let events = (10 * n..10 * n + 10).map(long);
+        store.ingest(&mut [sent(events)], NOW).unwrap();
     };
     (0..16).for_each(take);
     let now = disk.copy();
@@ -586,14 +630,14 @@ fn what_is_said_to_be_held_after_a_failed_sync_survives_the_loss_of_power() {
         errno: 5,
         sticky: false,
     });
-    let events = (4..8).map(event).collect();
-    let refused = store.store(vec![Batch::New(Arc::new(events))], NOW);
+    let events = (4..8).map(event);
+    let refused = store.ingest(&mut [sent(events)], NOW);
     assert!(refused.is_err() && store.failed().is_some());
     drop(store);
     let store = open(&disk, 2);
     let said = take(&store, 4..8);
     let power = disk.crash_synced();
-    let held = read(&open(&power, 3), Place::default(), None, 100);
+    let held = read(&open(&power, 3));
     assert_eq!(held, (0..8).collect::<Vec<_>>(), "said {said:?}");
 }
 
@@ -603,8 +647,8 @@ fn a_closed_store_takes_nothing_and_has_not_failed() {
         let store = place.open(run(1));
         take(&store, 0..4);
         store.close();
-        let events = Arc::new(vec![event(4)]);
-        assert!(store.store(vec![Batch::New(events)], NOW).is_err());
+        let events = [event(4)];
+        assert!(store.ingest(&mut [sent(events)], NOW).is_err());
         assert_eq!(store.failed(), None);
     }
 }
@@ -620,9 +664,9 @@ fn a_store_that_is_opened_on_a_full_disk_takes_events_when_there_is_space() {
     take(&open(1), 0..4);
     disk.set_capacity(Some(disk.used_bytes()));
     let store = open(2);
-    assert_eq!(read(&store, Place::default(), None, 100), [0, 1, 2, 3]);
-    let events = Arc::new(vec![event(4)]);
-    assert!(store.store(vec![Batch::New(events)], NOW).is_err());
+    assert_eq!(read(&store), [0, 1, 2, 3]);
+    let events = [event(4)];
+    assert!(store.ingest(&mut [sent(events)], NOW).is_err());
     disk.set_capacity(None);
     assert_eq!(take(&store, 3..5), [Stored::Held(0), Stored::New(0)]);
 }
@@ -635,13 +679,16 @@ fn who_read_what_was_then_lost_reads_what_took_its_place() {
     take(&store, 0..10);
     let before = MemoryDisk::clone(&disk).crash_synced();
     take(&store, 10..20);
-    let place = store.page(Place::default(), None, 100).unwrap().next;
+    let place = Place {
+        run: 1,
+        at: store.end(),
+    };
     // The disk gives back an older state; then the store goes on, more than once.
     let store = open(&before, 2);
     take(&store, 30..50);
     drop(store);
     let store = open(&before, 3);
-    assert_eq!(read(&store, place, None, 100), (30..50).collect::<Vec<_>>());
+    assert_eq!(offered(&store, place), (30..50).collect::<Vec<_>>());
 }
 
 /// The files of a store, oldest first.
@@ -727,7 +774,7 @@ fn flipped_bytes_never_give_a_wrong_count_and_take_nothing_away_in_silence() {
         bad[at] ^= 0x10;
         fs::write(file, &bad).unwrap();
         let (store, why) = open_in(dir.path(), run(2));
-        let held = read(&store, Place::default(), None, 100);
+        let held = read(&store);
         let (is_last, len) = (at >= good.len() - 512, held.len());
         assert!(len == 40 || store.lacks_events(), "flip at {at}");
         assert!(
@@ -753,13 +800,11 @@ fn files_go_when_what_is_in_them_does() {
         };
         let store = place.open(options(1));
         let next = Place { run: 5, at: 7 };
-        let events = Vec::new();
-        let batch = Batch::Copied {
-            node: 9,
-            next,
-            events,
+        let batch = Input {
+            copied: Some((9, next)),
+            ..Input::default()
         };
-        store.store(vec![batch], NOW).unwrap();
+        store.ingest(&mut [batch], NOW).unwrap();
         for n in 0..2_000 {
             take(&store, [n]);
         }
@@ -788,9 +833,7 @@ fn nothing_is_stored_on_the_space_that_configuration_needs() {
     let store = open_on(&disk, options);
     disk.set_capacity(Some(1_999));
     assert!(!space.is_low(), "the node still takes changes");
-    let full = store
-        .store(vec![Batch::New(Arc::new(vec![event(1)]))], NOW)
-        .unwrap_err();
+    let full = store.ingest(&mut [sent([event(1)])], NOW).unwrap_err();
     assert_eq!(full.kind(), std::io::ErrorKind::StorageFull);
     disk.set_capacity(None);
     assert_eq!(

@@ -19,7 +19,6 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::exposures::{Counted, Dated, Exposure, Place};
 use pennon_raft_store::plan::{
     Ask, AskedWrite, ChangeRequest, Operation, Rejection, Request, RequestedWrite,
 };
@@ -216,8 +215,6 @@ fn counts_and_rosters_are_frozen() {
     };
     frozen("usage-counts-reply", &Some(news));
 
-    let rollout = "production-7".into();
-    frozen("host-reads", &(cluster(), HostReadsCall { rollout }));
     let reader = pennon_fleet::protocol::readers::Reader {
         service: "shop".into(),
         host: "web-1".into(),
@@ -230,10 +227,7 @@ fn counts_and_rosters_are_frozen() {
     let processes = pennon_fleet::protocol::readers::ProcessReads::new(reads, 4, Some(5));
     frozen(
         "process-reads-reply",
-        &Some(std::collections::BTreeMap::from([(
-            reader.clone(),
-            processes,
-        )])),
+        &Some(std::collections::BTreeMap::from([(reader, processes)])),
     );
     let offer = serde_json::json!({"id": "9c", "lease_ms": 5_000, "cutoffs": {"shop": 7}, "proposal": {
         "id": "9c", "environment": "production", "flags": ["f"], "changes": [], "inputs": [], "base": 8,
@@ -253,10 +247,6 @@ fn counts_and_rosters_are_frozen() {
     let progress: pennon_fleet::protocol::reviews::ReviewProgress =
         serde_json::from_value(progress).unwrap();
     frozen("review-reply", &Some(progress));
-    frozen(
-        "host-reads-reply",
-        &Some(std::collections::BTreeMap::from([(reader, reads)])),
-    );
 
     frozen(
         "roster",
@@ -437,7 +427,6 @@ fn questions_are_frozen() {
     frozen_call("cluster-alone", &StatusCall {});
     frozen_call("cluster-alone", &SpaceCall {});
     frozen_call("cluster-alone", &ClockCall {});
-    frozen_call("cluster-alone", &OldCountsCall {});
     frozen("read-index-answer", &Some(7_u64));
     let status = PeerStatus {
         node: 1,
@@ -462,12 +451,6 @@ fn questions_are_frozen() {
         within_ms: 500,
     };
     frozen_call("applied", &applied);
-    let receipts = ReceiptsCall {
-        environment: environment(),
-        version: v(7),
-        within_ms: 500,
-    };
-    frozen_call("receipts", &receipts);
     let known = ClientReport {
         key: ClientKey::plain("shop-1"),
         has_ended: false,
@@ -504,7 +487,9 @@ fn questions_are_frozen() {
     frozen_call(
         "tally",
         &TallyCall {
-            receipts,
+            environment: environment(),
+            version: v(7),
+            within_ms: 500,
             node: 1,
             query,
         },
@@ -525,42 +510,8 @@ fn questions_are_frozen() {
 }
 
 #[test]
-fn exposures_are_frozen() {
-    let event = Exposure {
-        id: "i".into(),
-        environment: "e".into(),
-        flag: "f".into(),
-        variant: "v".into(),
-        subject_key: "s".into(),
-        version: 7,
-        experiment: Some("x".into()),
-        at: Some("t".into()),
-    };
-    let events = vec![Dated { period: 3, event }];
-    let hold = HoldCall {
-        events: events.clone(),
-    };
-    frozen_call("exposures-hold", &hold);
+fn the_response_to_shared_events_is_frozen() {
     frozen("exposures-hold-answer", &[Held::All, Held::Not, Held::Busy]);
-    let place = Place { run: 4, at: 5 };
-    let from = MissedCall { from: place };
-    frozen_call("exposures-missed", &from);
-    let missed = Missed {
-        newest: 9,
-        has_forgotten: true,
-        events,
-        next: place,
-        more: true,
-    };
-    frozen("exposures-missed-answer", &Some(missed));
-    let counted = Counted {
-        environment: "e".into(),
-        flag: "f".into(),
-        variant: "v".into(),
-        experiment: None,
-    };
-    let old: OldCounts = (9, vec![(counted, 2)]);
-    frozen("exposures-old-answer", &Some(old));
 }
 
 #[test]

@@ -3,24 +3,28 @@
 
 use pennon_node::exposures::ExposureError;
 use pennon_raft_store::disk::Disk;
-use pennon_raft_store::exposures::{Exposure, Place, Stored};
+use pennon_raft_store::exposures::{Body, Event, Stored};
 
 use super::*;
 
-fn event(n: u64) -> Exposure {
-    Exposure {
+fn event(n: u64) -> Event {
+    Event {
         id: format!("id-{n}").into(),
         environment: "production".into(),
-        flag: "checkout".into(),
-        variant: if n.is_multiple_of(2) { "on" } else { "off" }.into(),
         subject_key: "alice".into(),
-        version: 1,
-        experiment: None,
-        at: None,
+        time_ms: 0,
+        corrects: None,
+        body: Body::Exposure {
+            flag: "checkout".into(),
+            variant: if n.is_multiple_of(2) { "on" } else { "off" }.into(),
+            version: 1,
+            experiment: None,
+            at: None,
+        },
     }
 }
 
-fn events(numbers: std::ops::Range<u64>) -> Vec<Exposure> {
+fn events(numbers: std::ops::Range<u64>) -> Vec<Event> {
     numbers.map(event).collect()
 }
 
@@ -28,10 +32,13 @@ pub(crate) async fn take(
     core: &Core,
     numbers: std::ops::Range<u64>,
 ) -> Result<Vec<bool>, ExposureError> {
-    let said = core.take_exposures(events(numbers), None, WITHIN).await?;
+    let said = core
+        .sharing
+        .take_exposures(events(numbers), None, WITHIN)
+        .await?;
     Ok(said
         .into_iter()
-        .map(|one| matches!(one, Stored::New(_)))
+        .map(|one| matches!(one, Ok(Stored::New(_))))
         .collect())
 }
 
@@ -39,10 +46,9 @@ pub(crate) async fn take(
 fn seen(core: &Core) -> (Vec<u64>, usize) {
     let store = core.exposures().store().unwrap();
     let counts = store.counts("production", None);
-    let held = store.page(Place::default(), None, 1_000).unwrap();
     (
         counts.into_iter().map(|(_, count)| count).collect(),
-        held.events.len(),
+        store.usage("production").retained as usize,
     )
 }
 
@@ -73,7 +79,10 @@ async fn what_was_accepted_is_everywhere_after_healing_and_a_retry_counts_once()
 
     // Who is alone accepts nothing; what it stored all the same is sent again elsewhere, and counts once.
     let within = Duration::from_secs(3);
-    let refused = alone.take_exposures(events(10..12), None, within).await;
+    let refused = alone
+        .sharing
+        .take_exposures(events(10..12), None, within)
+        .await;
     assert_eq!(refused, Err(ExposureError::NoMajority));
     assert_eq!(take(&core, 10..12).await, Ok(vec![true; 2]));
 

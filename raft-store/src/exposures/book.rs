@@ -11,14 +11,12 @@
 //! older period, and who hears of that puts it there ([`Book::split`]): otherwise one node would have folded it
 //! while another one still holds it, and who takes over from both would count it twice.
 //!
-//! Each environment has a partition. In an *isolated* store each partition has its own periods, so one environment
-//! cannot evict another's events. Until then all partitions advance together, as nodes below feature level 4 expect.
+//! Each environment has a partition with its own periods, so one environment cannot evict another's events.
 //!
 //! What must hold: an id is in one period at most; a count is what was folded plus what is held; an event of
 //! a period below the floor is never taken, because it may have been counted.
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound::{Included, Unbounded};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -125,8 +123,8 @@ pub(super) struct Book {
     budgets: Option<BTreeMap<SmolStr, Budget>>,
     /// Whether a lower budget or a deletion has evicted events, whose space is to be freed at once.
     pub(super) has_shrunk: bool,
-    pub(super) is_isolated: bool,
-    /// The newest period that all partitions share.
+    /// The period in which a new partition starts. It is above 0 only if the store once had chunks of format 1, whose
+    /// periods all environments shared.
     newest: u64,
     /// The number of the next event.
     next: u64,
@@ -149,7 +147,6 @@ impl Book {
             default_budget: Budget { events, age },
             budgets: None,
             has_shrunk: false,
-            is_isolated: false,
             newest: 0,
             next: 0,
             partitions: BTreeMap::new(),
@@ -219,28 +216,15 @@ impl Book {
             })
     }
 
-    /// The partitions that share their periods with an environment; all, if none is named.
-    fn sharing<'a>(
-        &'a self,
-        environment: Option<&str>,
-    ) -> impl Iterator<Item = &'a Partition> + use<'a> {
-        let bound = environment
-            .filter(|_| self.is_isolated)
-            .map_or(Unbounded, Included);
-        self.partitions
-            .range::<str, _>((bound, bound))
-            .map(|(_, partition)| partition)
-    }
-
     /// Whether what others have forgotten, whose newest period this is, was never here: the store is new, or was closed
     /// while it came and went. (I10)
-    pub(super) fn has_missed(&self, environment: Option<&str>, newest: u64) -> bool {
+    pub(super) fn has_missed(&self, environment: &str, newest: u64) -> bool {
         let theirs = floor(newest);
-        let ours = self.sharing(environment).map(|one| one.head.newest).max();
-        let was_here =
-            |one: &Partition| one.evicted > 0 || one.periods.range(..theirs).next().is_some();
-        theirs > ours.unwrap_or(self.newest)
-            || theirs > 0 && !self.sharing(environment).any(was_here)
+        let Some(ours) = self.partitions.get(environment) else {
+            return theirs > 0;
+        };
+        let was_here = ours.evicted > 0 || ours.periods.range(..theirs).next().is_some();
+        theirs > ours.head.newest || theirs > 0 && !was_here
     }
 
     pub(super) fn newest(&self) -> u64 {
@@ -280,10 +264,7 @@ impl Book {
                 false => return Stored::Uncounted,
             },
         };
-        match self.is_isolated {
-            true => self.rise_one(environment, period, ran_ms),
-            false => self.rise(period),
-        }
+        self.rise_one(environment, period, ran_ms);
         self.partition(environment).add(period, id, event, ran_ms);
         self.entered.entry(period).or_default().push(event.clone());
         Stored::New(period)
@@ -301,7 +282,7 @@ impl Book {
             self.redate(copy, stamp, [held, period], ran_ms);
             held = period;
         }
-        if self.is_isolated && copy.stamp().is_earlier_copy_of(stamp) {
+        if copy.stamp().is_earlier_copy_of(stamp) {
             self.partition(&copy.environment)
                 .hold(held, copy.id_hash(), copy.stamp(), ran_ms);
             let corrects = Some(stamp.time_ms());
@@ -317,14 +298,12 @@ impl Book {
     /// may have been counted and forgotten since, here or elsewhere. (I10)
     pub(super) fn enter_again(&mut self, event: &Event, first_ms: u64, ran_ms: u64) -> Stored {
         let floor = self.floor(&event.environment);
-        let sharing = || self.sharing(Some(&event.environment));
-        let is_complete = floor == 0 || self.is_isolated && sharing().all(|one| one.evicted == 0);
+        let partition = self.partitions.get(&event.environment);
+        let is_complete = floor == 0 || partition.is_none_or(|one| one.evicted == 0);
         // Events got the period that was the newest on their node, and that may have been behind by one.
         let is_held = || {
-            let starts = sharing().filter_map(|one| one.head.starts.range(floor + 1..).next());
-            starts
-                .min()
-                .is_some_and(|(_, since_ms)| *since_ms <= first_ms)
+            let start = partition.and_then(|one| one.head.starts.range(floor + 1..).next());
+            start.is_some_and(|(_, since_ms)| *since_ms <= first_ms)
         };
         match is_complete || is_held() || self.time_of(event).is_some() {
             true => self.enter(event, None, ran_ms),
@@ -404,27 +383,19 @@ impl Book {
 
     /// The period of an event that comes now: the newest one, unless that is full or has lasted long enough.
     fn period_now(&self, environment: &str, ran_ms: u64) -> u64 {
-        let (mut newest, mut len, mut lasted_ms) = (self.newest, 0, None);
-        for one in self.sharing(Some(environment)) {
-            newest = one.head.newest;
-            len += one
-                .periods
-                .get(&newest)
-                .map_or(0, |period| match period.load {
-                    // Older releases share these periods, and count events.
-                    _ if !self.is_isolated => period.ids.len() as u64,
-                    load if load.servers > 0 || one.load().servers > 0 => {
-                        load.servers / EVENT_BYTES
-                    }
-                    load => load.browsers / EVENT_BYTES,
-                });
-            lasted_ms = lasted_ms.max(
-                one.head
-                    .starts
-                    .get(&newest)
-                    .map(|since| ran_ms.saturating_sub(*since)),
-            );
-        }
+        let Some(partition) = self.partitions.get(environment) else {
+            return self.newest;
+        };
+        let newest = partition.head.newest;
+        let len = match partition.periods.get(&newest).map(|period| period.load) {
+            None => 0,
+            Some(load) if load.servers > 0 || partition.load().servers > 0 => {
+                load.servers / EVENT_BYTES
+            }
+            Some(load) => load.browsers / EVENT_BYTES,
+        };
+        let start_ms = partition.head.starts.get(&newest);
+        let lasted_ms = start_ms.map(|since| ran_ms.saturating_sub(*since));
         let budget = self.budget(environment);
         let is_over =
             len >= (budget.events / PERIODS).max(1) || lasted_ms >= Some(budget.period_ms());
@@ -555,7 +526,7 @@ impl Book {
                 let mut some = vec![first];
                 while let Some(event) = events.next_if(|event| {
                     bytes += event.bytes();
-                    let may_share = !self.is_isolated || event.environment == some[0].environment;
+                    let may_share = event.environment == some[0].environment;
                     bytes <= CHUNK_BYTES_MAX && some.len() < CHUNK_LEN_MAX && may_share
                 }) {
                     some.push(event);
@@ -688,7 +659,6 @@ impl Book {
     }
 
     pub(super) fn put_head(&mut self, environment: &str, head: Head) {
-        self.is_isolated = true;
         let partition = self.partition(environment);
         (partition.head, partition.saved) = (head.clone(), Some(head));
     }
@@ -728,17 +698,7 @@ mod tests {
     use super::*;
 
     fn event(n: usize, variant: &str) -> Event {
-        crate::exposures::Exposure {
-            id: n.to_string().into(),
-            environment: "e".into(),
-            flag: "f".into(),
-            variant: variant.into(),
-            subject_key: "s".into(),
-            version: 1,
-            experiment: None,
-            at: None,
-        }
-        .into()
+        Event::exposure(&n.to_string(), "e", variant)
     }
 
     #[test]

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128_with_seed};
 
-use super::{Exposure, compat};
+use crate::legacy::events as legacy;
 use crate::storage::tail::{self, Field};
 
 // The fields in the tail of an event. Every event that has one stores its tag, so the tags are short.
@@ -100,21 +100,21 @@ impl<S> Event<S> {
 }
 
 impl<S: AsRef<str>> Event<S> {
-    /// Whether a browser token reported it, so that anyone could have. Known since feature level 8.
+    /// Whether a browser token reported it, so that anyone could have.
     pub fn is_from_browser(&self) -> bool {
         let id = self.id.as_ref();
-        FROM_BROWSER.json(id) == Some("true") || compat::is_from_browser(id)
+        FROM_BROWSER.json(id) == Some("true") || legacy::is_from_browser(id)
     }
 
     /// The id that its sender gave it.
     pub fn sent_id(&self) -> &str {
-        compat::sent_id(tail::head(self.id.as_ref()))
+        legacy::sent_id(tail::head(self.id.as_ref()))
     }
 
     /// The stored form of [`Event::context`], if there is any. Equal contexts have equal forms.
     pub fn encoded_context(&self) -> Option<&str> {
         let id = self.id.as_ref();
-        CONTEXT.json(id).or_else(|| compat::context(tail::head(id)))
+        CONTEXT.json(id).or_else(|| legacy::context(tail::head(id)))
     }
 
     /// The unit and the attributes of an exposure.
@@ -126,7 +126,7 @@ impl<S: AsRef<str>> Event<S> {
 }
 
 impl Event {
-    /// Records that a browser token reported it. See [`Event::downgrade`] for older nodes.
+    /// Records that a browser token reported it.
     pub fn set_from_browser(&mut self) {
         self.id = FROM_BROWSER.write(&self.id, Some(&true)).into();
     }
@@ -138,25 +138,19 @@ impl Event {
         std::mem::replace(&mut self.id, renamed.into())
     }
 
-    /// Replaces the context. See [`Event::downgrade`] for older nodes.
+    /// Replaces the context of an event that is not stored yet.
     pub fn set_context(&mut self, context: &Context) {
         let context = Some(context).filter(|context| **context != Context::default());
         if context.is_some() || self.encoded_context().is_some() {
-            let id = compat::without_context(&self.id);
-            self.id = CONTEXT.write(&id, context).into();
+            self.id = CONTEXT.write(&self.id, context).into();
         }
     }
 
     pub(super) fn id_hash(&self) -> IdHash {
-        self.id_hash_with(match &self.body {
-            Body::Exposure { .. } => None,
-            Body::Outcome { metric, .. } => Some(metric),
-        })
-    }
-
-    /// The identity that an exposure, or an outcome of this metric, would have with this event's id.
-    pub(super) fn id_hash_with(&self, metric: Option<&str>) -> IdHash {
-        let seed = metric.map_or(0, |metric| xxh3_64_with_seed(metric.as_bytes(), 1));
+        let seed = match &self.body {
+            Body::Exposure { .. } => 0,
+            Body::Outcome { metric, .. } => xxh3_64_with_seed(metric.as_bytes(), 1),
+        };
         let hash = xxh3_128_with_seed(self.sent_id().as_bytes(), seed).to_le_bytes();
         std::array::from_fn(|at| hash[at])
     }
@@ -210,39 +204,28 @@ impl Event {
         (self.time_ms > 0).then(|| format!("{time:.3}"))
     }
 
-    /// The event in format 1, with the time in `at` if the client sent none. `None` for outcomes and corrections.
-    pub fn to_exposure(&self) -> Option<Exposure> {
-        let (
-            Body::Exposure {
-                flag,
-                variant,
-                version,
-                experiment,
-                at,
+    /// An exposure of flag `f`, for tests.
+    #[cfg(test)]
+    pub(crate) fn exposure(id: &str, environment: &str, variant: &str) -> Self {
+        Self {
+            id: id.into(),
+            environment: environment.into(),
+            subject_key: "s".into(),
+            time_ms: 0,
+            corrects: None,
+            body: Body::Exposure {
+                flag: "f".into(),
+                variant: variant.into(),
+                version: 1,
+                experiment: None,
+                at: None,
             },
-            None,
-        ) = (&self.body, self.corrects)
-        else {
-            return None;
-        };
-        Some(Exposure {
-            id: self.sent_id().into(),
-            environment: self.environment.as_str().into(),
-            flag: flag.as_str().into(),
-            variant: variant.as_str().into(),
-            subject_key: self.subject_key.as_str().into(),
-            version: *version,
-            experiment: experiment.as_deref().map(Into::into),
-            at: at
-                .as_deref()
-                .map(Into::into)
-                .or_else(|| self.time().map(Into::into)),
-        })
+        }
     }
 }
 
-impl From<Exposure> for Event {
-    fn from(old: Exposure) -> Self {
+impl From<legacy::Exposure> for Event {
+    fn from(old: legacy::Exposure) -> Self {
         Self {
             id: old.id.into(),
             environment: old.environment.into(),

@@ -1,4 +1,4 @@
-//! What isolated stores exchange in order to converge: periods, missed events and side records.
+//! What stores exchange in order to converge: periods, missed events and side records.
 //!
 //! Most batches reach every voter when they are accepted. So a store first offers fingerprints of its recent chunks,
 //! and sends events only from the first chunk that the other store lacks.
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::partition::epoch;
 use super::records::Chunk;
-use super::{Checkpoint, Counted, Event, Exposures, PAGE_LEN_MAX, Place, lock};
+use super::{Checkpoint, Counted, Event, Exposures, Place, lock};
 use crate::storage::tail::Tail;
 
 /// The number of fingerprints that a store remembers, and that it offers at once.
@@ -101,11 +101,9 @@ impl Exposures {
     /// The files are damaged or unreadable.
     pub fn offer(&self, from: Place, with_events: bool) -> io::Result<Offer> {
         let begin = self.resume(from).unwrap_or(0);
-        let (events, at, _) = match with_events {
-            true => self.read_from(begin, PAGE_LEN_MAX, |_, period, event| {
-                Some((Some(period), event))
-            })?,
-            false => (Vec::new(), begin, false),
+        let (events, at) = match with_events {
+            true => self.read_from(begin)?,
+            false => (Vec::new(), begin),
         };
         let (checkpoints, tail) = lock(&self.side_records).offer();
         let (end, book, state) = (self.end(), lock(&self.book), lock(&self.exchange));
@@ -141,8 +139,8 @@ impl Exposures {
     pub fn lacks_counts(&self, offer: &Offer) -> Vec<String> {
         let book = lock(&self.book);
         let evicted = offer.partitions.iter().filter(|one| one.has_evicted);
-        let lacking = evicted
-            .filter(|one| one.has_gap || book.has_missed(Some(&one.environment), one.newest));
+        let lacking =
+            evicted.filter(|one| one.has_gap || book.has_missed(&one.environment, one.newest));
         lacking.map(|one| one.environment.to_string()).collect()
     }
 
@@ -162,7 +160,7 @@ impl Exposures {
     /// Returns where to continue in the other store once the offer's events are stored.
     ///
     /// # Errors
-    /// As [`Exposures::store`].
+    /// As [`Exposures::ingest`].
     pub fn accept(&self, offer: &Offer, evicted: Vec<Evicted>, now: Duration) -> io::Result<Place> {
         lock(&self.side_records).accept(&offer.checkpoints, &offer.tail);
         self.update(now, |book, ran_ms| {

@@ -31,7 +31,7 @@ impl Extent {
         next_batch: u64::MAX,
     };
 
-    /// `None` if there is no record, as with release 0.2.0, or a power cut has torn it. Even a torn record
+    /// `None` if there is no record, or a power cut has torn it. Even a torn record
     /// shows that there were files.
     pub(super) fn load(disk: &dyn Disk, has_files: bool) -> io::Result<Option<Self>> {
         if !disk.exists(FILE)? {

@@ -40,10 +40,10 @@ impl Exposures {
         records::all_last_used(&self.shelf)
     }
 
-    /// Replaces the saved usage of an environment. The store must be isolated.
+    /// Replaces the saved usage of an environment.
     ///
     /// # Errors
-    /// As [`Exposures::store`].
+    /// As [`Exposures::ingest`].
     pub fn save_last_used(
         &self,
         environment: &str,

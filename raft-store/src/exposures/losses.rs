@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Exposures, compat, lock};
+use super::{Exposures, lock};
+use crate::legacy::events as legacy;
 use crate::storage::tail::Field;
 
 const LOSS: Field<Loss> = Field::new("loss");
@@ -64,6 +65,13 @@ impl Loss {
         let scope = experiment.map_or(environment.into(), |key| format!("{environment} {key}"));
         Self { scope, ..self }
     }
+
+    /// The name of its side record. It omits the end, so that an extension replaces the record.
+    fn record_name(&self) -> String {
+        let cause = serde_json::json!(self.cause);
+        let cause = cause.as_str().unwrap_or_default();
+        format!("lost {cause} {} {}", self.since_ms, self.scope)
+    }
 }
 
 impl Exposures {
@@ -73,7 +81,7 @@ impl Exposures {
         let side_records = lock(&self.side_records);
         let losses = side_records.iter().filter_map(|(name, record)| {
             let loss = record.tail.get(&LOSS);
-            loss.or_else(|| compat::loss(name, &record.checkpoint))
+            loss.or_else(|| legacy::loss(name, record.checkpoint.lost_until_ms))
         });
         losses.collect()
     }
@@ -101,9 +109,9 @@ impl Exposures {
             since_ms,
             ..loss.clone()
         };
-        let name = compat::loss_name(&loss);
+        let name = loss.record_name();
         let mut side_records = lock(&self.side_records);
-        let mut record = side_records.with_field(&name, &LOSS, &loss, loss.until_ms);
+        let mut record = side_records.with_field(&name, &LOSS, &loss);
         // Of two records, the one that ends later holds.
         record.checkpoint.sequence = loss.until_ms;
         side_records.keep(&name, record);
@@ -118,7 +126,7 @@ impl Exposures {
     /// Ends [`Exposures::lacks_events`], once the events were copied again or their loss was recorded.
     ///
     /// # Errors
-    /// As [`Exposures::store`].
+    /// As [`Exposures::ingest`].
     pub fn settle_loss(&self, now: Duration) -> io::Result<()> {
         self.save(now)?;
         self.shelf.accept_loss()

@@ -260,19 +260,6 @@ impl Exposures {
             .is_some_and(|(_, stamp)| !stamp.has_content_of(event.stamp()))
     }
 
-    /// Whether this outcome's id is stored for another metric only. Nodes below feature level 9 take it for a duplicate.
-    pub fn has_id_for_other_metric(&self, event: &Event) -> bool {
-        let book = lock(&self.book);
-        let held = book.partitions.get(&event.environment);
-        held.is_some_and(|held| {
-            let mut metrics = held.tallies.keys().take_while(|(flag, ..)| flag.is_empty());
-            event.is_outcome()
-                && held.find(&event.id_hash()).is_none()
-                && metrics
-                    .any(|(_, metric, _)| held.find(&event.id_hash_with(Some(metric))).is_some())
-        })
-    }
-
     /// The number of events in an environment's two latest periods, and the uptime in which they arrived.
     pub fn recent_arrivals(&self, environment: &str, now: Duration) -> Option<(u64, Duration)> {
         let book = lock(&self.book);

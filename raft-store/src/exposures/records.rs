@@ -4,12 +4,12 @@
 //! "c" name                a side record: a consumer's checkpoint, a number or a loss
 //! "e" first u64 BE        a chunk: events in the order in which they came, all of one period
 //! "m"                     what goes with every batch: newest period, next number, time open, starts
-//! "n" key                 a part of the evaluation counts or of the roster of clients; from feature level 12
-//! "p" environment         the head of a partition; only in an isolated store
+//! "n" key                 a part of the evaluation counts or of the roster of clients
+//! "p" environment         the head of a partition
 //! "r" node u64 BE         how far the store of that node was read
-//! "u" environment         when each flag was last used; only in an isolated store
+//! "u" environment         when each flag was last used
 //! ```
-//! Chunks have format 2 (`Event`) in an isolated store, and format 1 (`Exposure`) before.
+//! Chunks are written in format 2 (`Event`). Those of format 1 are still read (`legacy/events.rs`).
 //! A body repeats its key where that says something, so that a value in another's place is found.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,7 @@ use std::io;
 
 use serde::{Deserialize, Serialize};
 
+use crate::legacy::events as legacy;
 use crate::storage::codec;
 use crate::storage::tail::Tail;
 
@@ -24,7 +25,7 @@ use super::book::{Book, CHUNK_LEN_MAX, Counted};
 use super::partition::Head;
 use super::shelf::{Change, Shelf, Visit};
 use super::side_records::SideRecord;
-use super::{Event, Exposure, Place};
+use super::{Event, Place};
 
 pub(super) const FORMAT: u8 = 1;
 const EVENT_FORMAT: u8 = 2;
@@ -60,41 +61,29 @@ pub(super) struct Meta {
     pub(super) runs: Vec<(u64, u64)>,
 }
 
-impl<E> Chunk<E> {
-    fn filter_map<T>(self, convert: impl FnMut(E) -> Option<T>) -> Chunk<T> {
-        Chunk {
-            first: self.first,
-            period: self.period,
-            ran_ms: self.ran_ms,
-            events: self.events.into_iter().filter_map(convert).collect(),
-        }
-    }
-}
-
 impl Chunk {
     /// The number after the last.
     pub(super) fn end(&self) -> u64 {
         self.first.saturating_add(self.events.len() as u64)
     }
 
-    pub(super) fn record(self, is_isolated: bool) -> io::Result<Change> {
-        let key = key(CHUNK, self.first);
-        let value = match is_isolated {
-            true => codec::encode(EVENT_FORMAT, &self)
-                .map_err(io::Error::other)?
-                .into(),
-            false => encode(&self.filter_map(|event| event.to_exposure()))?,
-        };
-        Ok((key, Some(value)))
+    pub(super) fn record(self) -> io::Result<Change> {
+        let value = codec::encode(EVENT_FORMAT, &self).map_err(io::Error::other)?;
+        Ok((key(CHUNK, self.first), Some(value.into())))
     }
 
     fn decode(value: &[u8]) -> io::Result<Self> {
-        match value.first() {
-            Some(&FORMAT) => {
-                Ok(decode::<Chunk<Exposure>>(value)?.filter_map(|old| Some(old.into())))
-            }
-            _ => codec::decode(EVENT_FORMAT, value).map_err(|why| damaged(&why.to_string())),
+        if value.first() != Some(&legacy::CHUNK_FORMAT) {
+            return codec::decode(EVENT_FORMAT, value).map_err(|why| damaged(&why.to_string()));
         }
+        let old: Chunk<legacy::Exposure> = codec::decode(legacy::CHUNK_FORMAT, value)
+            .map_err(|error| damaged(&error.to_string()))?;
+        Ok(Self {
+            first: old.first,
+            period: old.period,
+            ran_ms: old.ran_ms,
+            events: old.events.into_iter().map(Event::from).collect(),
+        })
     }
 
     pub(super) fn removal(first: u64) -> Change {
@@ -195,7 +184,7 @@ pub(super) fn visit(
 ) -> io::Result<()> {
     shelf.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
         let converted = match value.first() {
-            Some(&FORMAT) => Chunk::decode(value)?.record(true)?.1,
+            Some(&legacy::CHUNK_FORMAT) => Chunk::decode(value)?.record()?.1,
             _ => None,
         };
         let chunk = codec::decode_borrowed::<Chunk<Event<&str>>>(
@@ -276,16 +265,6 @@ pub(super) fn chunks(
     })
 }
 
-/// Whether any chunk was written by an isolated store.
-pub(super) fn has_isolated_chunks(shelf: &Shelf) -> io::Result<bool> {
-    let mut is_found = false;
-    each(shelf, CHUNK, 0, &mut |_, value| {
-        is_found = value.first() == Some(&EVENT_FORMAT);
-        Ok(!is_found)
-    })?;
-    Ok(is_found)
-}
-
 /// The chunk that begins with an event.
 pub(super) fn chunk(shelf: &Shelf, first: u64) -> io::Result<Option<Chunk>> {
     let mut found = None;
@@ -338,24 +317,26 @@ mod tests {
     /// A change here is a new format number: other releases read this, on disk and from each other.
     #[test]
     fn the_bytes_of_format_1_are_frozen() {
-        let event = Exposure {
-            id: "i".into(),
-            environment: "e".into(),
-            flag: "f".into(),
-            variant: "v".into(),
-            subject_key: "s".into(),
-            version: 2,
-            experiment: Some("x".into()),
-            at: None,
+        let event = Event {
+            body: crate::exposures::Body::Exposure {
+                flag: "f".into(),
+                variant: "v".into(),
+                version: 2,
+                experiment: Some("x".into()),
+                at: None,
+            },
+            ..Event::exposure("i", "e", "v")
         };
         let chunk = Chunk {
             first: 258,
             period: 3,
             ran_ms: 4,
-            events: vec![Event::from(event)],
+            events: vec![event],
         };
-        let (key, value) = chunk.clone().record(false).unwrap();
-        let value = value.unwrap();
+        // Nothing writes such a chunk any more, so this spells out its fields.
+        let stored = ("i", "e", "f", "v", "s", 2_u64, Some("x"), None::<&str>);
+        let value = encode(&(258_u64, 3_u64, 4_u64, vec![stored])).unwrap();
+        let (key, _) = chunk.clone().record().unwrap();
         assert_eq!(key, b"e\0\0\0\0\0\0\x01\x02");
         assert_eq!(Chunk::decode(&value).unwrap(), chunk);
         assert_eq!((value[0], value.len()), (1, 9 + 32 + 5 * 9 + 8 + 10 + 1));
@@ -423,7 +404,7 @@ mod tests {
         };
         let crc = |(key, value): Change| crc32fast::hash(&[key, value.unwrap()].concat());
         let records = [
-            chunk.record(true),
+            chunk.record(),
             head("e", &partition),
             side_record(
                 "n",

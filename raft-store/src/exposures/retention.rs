@@ -68,11 +68,11 @@ impl Exposures {
         }
     }
 
-    /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it periodically on an
-    /// isolated store. After a budget was lowered or an epoch begun, it rewrites the files, which takes a while.
+    /// Sets the budgets of the environments, evicts expired events and saves checkpoints. Call it
+    /// periodically. After a budget was lowered or an epoch begun, it rewrites the files, which takes a while.
     ///
     /// # Errors
-    /// As [`Exposures::store`], but it goes on until the disk is almost completely full.
+    /// As [`Exposures::ingest`], but it goes on until the disk is almost completely full.
     pub fn maintain(&self, budgets: Vec<(String, Budget)>, now: Duration) -> io::Result<()> {
         let budgets = budgets
             .into_iter()
@@ -113,7 +113,7 @@ impl Exposures {
         epoch(newest)
     }
 
-    /// Drops the events and counts that an environment has from earlier epochs. The store must be isolated.
+    /// Drops the events and counts that an environment has from earlier epochs.
     ///
     /// # Errors
     /// As [`Exposures::maintain`].

@@ -25,12 +25,9 @@ impl Exposures {
     /// Returns their number. The store still [lacks](Exposures::lacks_events) the others.
     ///
     /// # Errors
-    /// As [`Exposures::store`].
+    /// As [`Exposures::ingest`].
     pub fn salvage(&self, now: Duration) -> io::Result<usize> {
         let remains = self.shelf.remains()?;
-        if records::has_isolated_chunks(&remains)? {
-            self.isolate();
-        }
         let (mut batch, mut count) = (Input::default(), 0);
         let mut store = |batch: Input| {
             count += batch.events.len();
@@ -55,7 +52,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::exposures::{Batch, Exposure, ExposureOptions};
+    use crate::exposures::{Event, ExposureOptions};
     use crate::storage::disk::{Disk, MemoryDisk, Open};
 
     const FILE: &str = "exposures/0000000000000001.log";
@@ -70,18 +67,11 @@ mod tests {
         let disk = MemoryDisk::new();
         let (store, _) = open(&disk);
         for id in ["a", "b", "c"] {
-            let event = Exposure {
-                id: id.into(),
-                environment: "production".into(),
-                flag: "checkout".into(),
-                variant: "on".into(),
-                subject_key: id.into(),
-                version: 1,
-                experiment: None,
-                at: None,
+            let batch = Input {
+                events: vec![(None, Event::exposure(id, "production", "on"))],
+                ..Input::default()
             };
-            let batch = Batch::New(Arc::new(vec![event]));
-            store.store(vec![batch], Duration::ZERO).unwrap();
+            store.ingest(&mut [batch], Duration::ZERO).unwrap();
         }
         (disk, store)
     }

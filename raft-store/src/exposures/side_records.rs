@@ -9,7 +9,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::shelf::Change;
-use super::{Cursor, Exposures, compat, lock, records};
+use super::{Cursor, Exposures, lock, records};
+use crate::legacy::events as legacy;
 use crate::storage::tail::{Field, Tail};
 
 const NUMBER: Field<u64> = Field::new("number");
@@ -37,7 +38,6 @@ pub(super) struct SideRecord {
 pub(super) struct SideRecords {
     records: BTreeMap<String, SideRecord>,
     unsaved: BTreeSet<String>,
-    allows_tails: bool,
 }
 
 impl SideRecords {
@@ -56,21 +56,17 @@ impl SideRecords {
         self.records.get(name).cloned().unwrap_or_default()
     }
 
-    /// A copy of a record with a field set. While older nodes may be members, it gets `number` instead.
+    /// A copy of a record with a field set.
     pub(super) fn with_field<T: Serialize + DeserializeOwned>(
         &self,
         name: &str,
         field: &Field<T>,
         value: &T,
-        number: u64,
     ) -> SideRecord {
         let mut record = self.get(name);
-        // A tail proves that the cluster has the level, even if this node has not applied it yet.
-        let has_tail = self.allows_tails || !record.tail.is_empty();
-        if has_tail {
-            record.tail.set(field, value);
-        }
-        compat::set_number(&mut record.checkpoint, (!has_tail).then_some(number));
+        record.tail.set(field, value);
+        // The tail supersedes a legacy number.
+        record.checkpoint.lost_until_ms = None;
         record
     }
 
@@ -90,7 +86,7 @@ impl SideRecords {
             .collect()
     }
 
-    /// All records, as an offer carries them. Its tail is empty unless a record has one, so older nodes can read it.
+    /// All records, as an offer carries them.
     pub(super) fn offer(&self) -> (BTreeMap<String, Checkpoint>, Tail) {
         let mut checkpoints = BTreeMap::new();
         let mut tails = BTreeMap::new();
@@ -118,11 +114,6 @@ impl SideRecords {
 }
 
 impl Exposures {
-    /// Lets side records have tails. Nodes below feature level 11 can neither copy nor open those.
-    pub fn allow_tails(&self) {
-        lock(&self.side_records).allows_tails = true;
-    }
-
     /// A consumer's latest checkpoint that this node knows.
     pub fn checkpoint(&self, name: &str) -> Checkpoint {
         lock(&self.side_records).get(name).checkpoint
@@ -145,7 +136,7 @@ impl Exposures {
         lock(&self.side_records).get(name).tail.get(field)
     }
 
-    /// Replaces a field, as [`Self::set_number`] does a number. Below feature level 11, nothing is kept.
+    /// Replaces a field. It is saved with the next write, and copied by the other nodes.
     pub fn set_field<T: Serialize + DeserializeOwned>(
         &self,
         name: &str,
@@ -153,25 +144,20 @@ impl Exposures {
         value: &T,
     ) {
         let mut side_records = lock(&self.side_records);
-        let mut record = side_records.with_field(name, field, value, 0);
-        if !record.tail.is_empty() {
-            record.checkpoint.sequence += 1;
-            side_records.keep(name, record);
-        }
+        let mut record = side_records.with_field(name, field, value);
+        record.checkpoint.sequence += 1;
+        side_records.keep(name, record);
     }
 
     /// The latest number with this name that this node knows.
     pub fn number(&self, name: &str) -> Option<u64> {
         let record = lock(&self.side_records).get(name);
         let number = record.tail.get(&NUMBER);
-        number.or_else(|| compat::number(&record.checkpoint))
+        number.or_else(|| legacy::number(record.checkpoint.lost_until_ms))
     }
 
-    /// Replaces a number. It is saved with the next write, and copied by the other nodes.
+    /// Replaces a number, as [`Self::set_field`] does a field.
     pub fn set_number(&self, name: &str, number: u64) {
-        let mut side_records = lock(&self.side_records);
-        let mut record = side_records.with_field(name, &NUMBER, &number, number);
-        record.checkpoint.sequence += 1;
-        side_records.keep(name, record);
+        self.set_field(name, &NUMBER, &number);
     }
 }

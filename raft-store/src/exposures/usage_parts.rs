@@ -78,7 +78,7 @@ impl Exposures {
     /// Stores all of these or none.
     ///
     /// # Errors
-    /// As [`Exposures::store`].
+    /// As [`Exposures::ingest`].
     pub fn save_usage_parts(&self, parts: Vec<UsagePart>, now: Duration) -> io::Result<()> {
         if parts.is_empty() {
             return Ok(());

@@ -25,9 +25,7 @@ fn open(disk: &MemoryDisk) -> (Exposures, Option<String>) {
         events_max: 64,
         ..ExposureOptions::default()
     };
-    let (store, damage) = Exposures::open(Arc::new(disk.clone()), options, NOW).unwrap();
-    store.isolate();
-    (store, damage)
+    Exposures::open(Arc::new(disk.clone()), options, NOW).unwrap()
 }
 
 fn input(number: u64) -> Input {

@@ -331,13 +331,11 @@ mod tests {
             exposures_only: true,
         };
         let good = json!({"id": "c1:f0.A_-17", "flag": "search/similar", "variant": "on", "subject_key": "ü 42", "version": 812, "at": "yesterday"});
-        let read = parser
-            .one(&good.to_string())
-            .1
-            .unwrap()
-            .to_exposure()
-            .unwrap();
-        assert_eq!((read.version, read.at.as_deref()), (812, Some("yesterday")));
+        let read = parser.one(&good.to_string()).1.unwrap();
+        let Body::Exposure { version, at, .. } = read.body else {
+            panic!("not an exposure");
+        };
+        assert_eq!((version, at.as_deref()), (812, Some("yesterday")));
         for (field, value, said) in [
             ("id", json!(""), "id must be"),
             ("id", json!("a b"), "letters, digits"),

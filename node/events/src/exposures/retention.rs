@@ -43,9 +43,7 @@ impl Retention {
                         ))
                     });
             // The node's health reports a full or failed disk.
-            if store.is_isolated() {
-                store.maintain(budgets.collect(), now).ok()?;
-            }
+            store.maintain(budgets.collect(), now).ok()?;
             let environments = store.environments().into_iter();
             Some(
                 environments

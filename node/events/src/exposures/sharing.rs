@@ -20,10 +20,7 @@ use pennon_cluster::peer::PeerClient;
 use pennon_cluster::peer::calls::Call;
 use pennon_cluster::peer::messages::{EventCopy, Vitals};
 use pennon_cluster::store::read_index::Confirm;
-use pennon_raft_store::exposures::{
-    Batch, Dated, Event, Exposures, Input, Loss, LossCause, Offer, Place, Stored,
-};
-use pennon_raft_store::level::{ANALYSIS, EXPERIMENTS, GUARDS, TAILS};
+use pennon_raft_store::exposures::{Event, Exposures, Input, Loss, LossCause, Offer, Stored};
 use pennon_raft_store::raft::{Blocking, Member, MemberStatus, Raft};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -35,10 +32,7 @@ use super::retention::{self, Retention};
 use super::reuse::{self, Taken};
 use super::scrub::Scrub;
 use super::{Collector, ExposureError, mending};
-use crate::exposures::calls::{
-    EvictedCall, Held, HoldCall, HoldEventsCall, Missed, MissedCall, OfferCall, OldCounts,
-    OldCountsCall,
-};
+use crate::exposures::calls::{EvictedCall, Held, HoldEventsCall, OfferCall};
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -55,9 +49,6 @@ const FIRST_ROUND_MAX: Duration = Duration::from_millis(500);
 const PAGES_MAX: usize = 16;
 const TURN_MAX: Duration = Duration::from_secs(3);
 
-/// Events of one page.
-const PAGE_LEN: usize = 1_000;
-
 /// Replicates exposures between nodes.
 pub struct Sharing {
     pub node: u64,
@@ -71,17 +62,9 @@ pub struct Sharing {
 }
 
 impl Sharing {
-    /// The store, with the formats that the cluster's feature level allows.
+    /// The event store, if it is open.
     pub fn store(&self) -> Result<Arc<Exposures>, ExposureError> {
-        let store = self.exposures.store()?;
-        let level = self.raft.view().level();
-        if level >= EXPERIMENTS {
-            store.isolate();
-        }
-        if level >= TAILS {
-            store.allow_tails();
-        }
-        Ok(store)
+        self.exposures.store()
     }
 
     /// The time of day, for the times of events and for `$now`.
@@ -101,11 +84,8 @@ impl Sharing {
     /// Whether a peer has every event that it has acknowledged; `None` without an answer. Ask after reading its store:
     /// it may restart with less at any time.
     pub(super) async fn has_own_events(&self, peer: &MemberStatus) -> Option<bool> {
-        match self.peers.vitals(peer, Instant::now() + ANSWER_MAX).await {
-            Some(vitals) => Some(vitals.has_own_events),
-            // An older release cannot say.
-            None => (self.raft.view().level() < GUARDS).then_some(true),
-        }
+        let vitals = self.peers.vitals(peer, Instant::now() + ANSWER_MAX).await?;
+        Some(vitals.has_own_events)
     }
 
     /// Drops the events that these environments had before they were deleted.
@@ -164,7 +144,7 @@ impl Sharing {
 
     async fn store_on_majority(
         &self,
-        mut events: Vec<Event>,
+        events: Vec<Event>,
         tried: Option<Duration>,
         within: Duration,
     ) -> Result<Vec<Taken>, ExposureError> {
@@ -183,18 +163,7 @@ impl Sharing {
             .time_ms()
             .saturating_sub(tried.unwrap_or_default().as_millis() as u64)
             .max(1);
-        let level = self.raft.view().level();
-        // Results say so if they miss the unit or an attribute.
-        events.iter_mut().for_each(|event| event.downgrade(level));
-        let is_reused = match level < ANALYSIS {
-            true => reuse::of_other_metrics(&store, events.iter()),
-            false => vec![false; events.len()],
-        };
-        let events = events
-            .into_iter()
-            .zip(&is_reused)
-            .filter(|(_, is_reused)| !**is_reused);
-        let mut events = Vec::from_iter(events.map(|(event, _)| (None, event)));
+        let mut events = Vec::from_iter(events.into_iter().map(|event| (None, event)));
         let sent_ms = Vec::from_iter(events.iter().map(|(_, event)| event.time_ms));
         for (_, event) in events.iter_mut().filter(|(_, event)| event.time_ms == 0) {
             event.time_ms = first_sent_ms;
@@ -217,26 +186,12 @@ impl Sharing {
             let loss = Loss::new(LossCause::BrowserBudget, first_sent_ms, self.time_ms());
             store.record_loss(&loss.only(environment, None));
         }
-        let said = reuse::merged(
-            &is_reused,
-            reuse::sort_out(&store, &mut events, said, &sent_ms),
-        );
+        let said = reuse::sort_out(&store, &mut events, said, &sent_ms);
         events.retain(|(period, _)| period.is_some());
         if events.is_empty() {
             return Ok(said);
         }
-        if store.is_isolated() {
-            self.share(HoldEventsCall { events }, deadline).await?;
-        } else {
-            let dated = events.into_iter().filter_map(|(period, event)| {
-                Some(Dated {
-                    period: period?,
-                    event: event.to_exposure()?,
-                })
-            });
-            let events = dated.collect();
-            self.share(HoldCall { events }, deadline).await?;
-        }
+        self.share(HoldEventsCall { events }, deadline).await?;
         Ok(said)
     }
 
@@ -277,11 +232,7 @@ impl Sharing {
     }
 
     /// Has the other voters hold events, and waits until a majority does. (I10)
-    async fn share(
-        &self,
-        call: impl Call<Response = Held> + Clone,
-        deadline: Instant,
-    ) -> Result<(), ExposureError> {
+    async fn share(&self, call: HoldEventsCall, deadline: Instant) -> Result<(), ExposureError> {
         let call = self.peers.encode(call, self.blocking).await;
         let call = call.map_err(|why| ExposureError::Unusable(why.to_string()))?;
         let mut holders = BTreeSet::from([self.node]);
@@ -313,55 +264,19 @@ impl Sharing {
     }
 
     /// Holds events that another node took.
-    pub async fn hold_events(&self, mut events: Vec<(Option<u64>, Event)>) -> Held {
-        let Ok(store) = self.exposures.store() else {
+    pub async fn hold_events(&self, events: Vec<(Option<u64>, Event)>) -> Held {
+        if self.store().is_err() {
             return Held::Not;
-        };
-        // The sender may have applied the new feature level before this node.
-        store.isolate();
-        // An older node also shares what it took for a duplicate. If the sender is not one, copying brings the event later.
-        if self.raft.view().level() < ANALYSIS {
-            let mut is_reused =
-                reuse::of_other_metrics(&store, events.iter().map(|(_, event)| event)).into_iter();
-            events.retain(|_| is_reused.next() == Some(false));
         }
-        self.hold(Input {
+        let batch = Input {
             events,
             ..Input::default()
-        })
-        .await
-    }
-
-    pub async fn hold(&self, batch: Input) -> Held {
+        };
         match self.exposures.submit(batch).await {
             Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => Held::All,
             Err(ExposureError::Busy(_)) => Held::Busy,
             Ok(_) | Err(_) => Held::Not,
         }
-    }
-
-    /// What this node took after a place; none while it cannot tell.
-    pub async fn exposures_after(&self, from: Place) -> Option<Missed> {
-        let store = self.exposures.store().ok()?;
-        let read = EVENT_THREADS.run(self.blocking, move || {
-            let page = store.page(from, None, PAGE_LEN).ok()?;
-            let events = page.events.into_iter().map(|(_, dated)| dated);
-            // This message cannot carry outcomes. The caller is about to reach the new feature level too.
-            (!store.is_isolated()).then(|| Missed {
-                newest: store.newest(),
-                has_forgotten: page.has_forgotten,
-                events: events.collect(),
-                next: page.next,
-                more: page.more,
-            })
-        });
-        read.await.ok().flatten()
-    }
-
-    /// The counts of what this node does not hold any more; none while it cannot tell.
-    pub async fn old_exposures(&self) -> Option<OldCounts> {
-        self.with_store(|store| Some(store.old_counts()).filter(|_| !store.is_isolated()))
-            .await
     }
 
     /// Asks a member about exposures; `None` without an answer, and when it cannot tell.
@@ -379,9 +294,6 @@ impl Sharing {
     async fn sync_with(&self, member: &MemberStatus, end: &mut Option<u64>) -> Option<bool> {
         let store = self.store().ok()?;
         let to = &member.member;
-        if !store.is_isolated() {
-            return self.copy_from(&store, member).await.map(|()| true);
-        }
         let began = Instant::now();
         // A slow link to one member must not hold up the round.
         for page in (0..PAGES_MAX).take_while(|_| began.elapsed() < TURN_MAX) {
@@ -454,39 +366,6 @@ impl Sharing {
             }
         }
         true
-    }
-
-    /// Below feature level 4: copies from a member what it took since this was done last; `None` when it did not answer or nothing can be
-    /// stored here.
-    async fn copy_from(&self, store: &Arc<Exposures>, member: &MemberStatus) -> Option<()> {
-        let to = &member.member;
-        for _ in 0..PAGES_MAX {
-            let from = store.reader(member.id);
-            let missed: Missed = self.ask_exposures(to, MissedCall { from }).await?;
-            // Only then: two nodes may have taken an event in two periods, and one of them forgets it first. (I10)
-            let lacks_counts = missed.has_forgotten || store.has_missed(missed.newest);
-            if lacks_counts || missed.newest > store.newest() {
-                let (newest, counts): OldCounts = match lacks_counts {
-                    true => self.ask_exposures(to, OldCountsCall {}).await?,
-                    false => (missed.newest, Vec::new()),
-                };
-                let (store, now) = (store.clone(), self.clock.monotonic());
-                let merged = self.blocking.run(move || store.merge(newest, counts, now));
-                merged.await.ok()?.ok()?;
-            }
-            if missed.next != from {
-                let (node, next, events) = (member.id, missed.next, missed.events);
-                let batch = Batch::Copied { node, next, events };
-                self.exposures
-                    .submit_in_turn(store, batch.into())
-                    .await
-                    .ok()?;
-            }
-            if !missed.more {
-                break;
-            }
-        }
-        Some(())
     }
 }
 

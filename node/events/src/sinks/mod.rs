@@ -133,12 +133,7 @@ impl Sinks {
 
     /// Sends one batch per environment, and returns how long to pause.
     async fn round(&self, sink: &Sink, auditors: &mut BTreeMap<String, Auditor>) -> Duration {
-        let Some(store) = self
-            .sharing
-            .store()
-            .ok()
-            .filter(|store| store.is_isolated())
-        else {
+        let Ok(store) = self.sharing.store() else {
             return PAUSE;
         };
         let mut pause = PAUSE;

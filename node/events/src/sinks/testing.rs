@@ -19,8 +19,6 @@ pub(super) const TIME_MS: u64 = 1_700_000_000_000;
 pub(super) fn store() -> Arc<Exposures> {
     let disk = Arc::new(MemoryDisk::new());
     let (store, _) = Exposures::open(disk, ExposureOptions::default(), Duration::ZERO).unwrap();
-    store.isolate();
-    store.allow_tails();
     Arc::new(store)
 }
 

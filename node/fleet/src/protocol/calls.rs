@@ -13,8 +13,8 @@ use pennon_raft_store::raft::{Member, MemberStatus};
 use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
-use super::messages::{Roll, Said, Tally, TallyQuery};
-use super::readers::{HostReads, ProcessReads, Reader};
+use super::messages::{Roll, Tally, TallyQuery};
+use super::readers::{ProcessReads, Reader};
 use super::reviews::{ReviewOffer, ReviewProgress};
 use super::sessions::Changes;
 use crate::usage_ledger::{Known, LedgerNews, Update};
@@ -22,8 +22,8 @@ use crate::usage_ledger::{Known, LedgerNews, Update};
 // Receipts.
 calls! {
     "applied", Http: AppliedCall { version: Version, within_ms: u64 } -> bool;
-    "receipts", Http: ReceiptsCall { environment: EnvironmentKey, version: Version, within_ms: u64 } -> Said;
-    "tally", Http: TallyCall { receipts: ReceiptsCall, node: u64, query: TallyQuery } -> Tally where {
+    "tally", Http: TallyCall { environment: EnvironmentKey, version: Version, within_ms: u64, node: u64, query: TallyQuery }
+        -> Tally where {
         fn tail(&mut self) -> Option<&mut Tail> { Some(&mut self.query.tail) }
         fn response_tail(tally: &mut Tally) -> Option<&mut Tail> { Some(&mut tally.tail) }
     };
@@ -40,8 +40,6 @@ calls! {
         }
     };
     /// Who has told the peer that it reads the flag of a rollout with a canary.
-    "host-reads", Bulk: HostReadsCall { rollout: String } -> Option<BTreeMap<Reader, HostReads>>;
-    /// The same from feature level 13.
     "process-reads", Bulk: ProcessReadsCall { rollout: String } -> Option<BTreeMap<Reader, ProcessReads>>;
 }
 
@@ -79,13 +77,10 @@ pub async fn tally(
     query: &TallyQuery,
     waits_until: Instant,
 ) -> Option<Tally> {
-    let receipts = ReceiptsCall {
+    let call = TallyCall {
         environment: environment.clone(),
         version,
         within_ms: left_ms(waits_until),
-    };
-    let call = TallyCall {
-        receipts,
         node: to.id,
         query: query.clone(),
     };

@@ -10,7 +10,6 @@ use futures_util::future::join_all;
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::LastUsed;
-use pennon_raft_store::level::CANARY_GUARDS;
 use pennon_raft_store::raft::Member;
 use tokio::time::timeout;
 
@@ -21,7 +20,7 @@ use self::last_reads::LastReads;
 pub use self::recent::RecentReaders;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
-use crate::protocol::calls::{HostReadsCall, ProcessReadsCall, UsageCall};
+use crate::protocol::calls::{ProcessReadsCall, UsageCall};
 pub use crate::protocol::readers::REPORT_DELAY_MS;
 use crate::protocol::readers::{ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult, Series};
@@ -232,13 +231,13 @@ impl Usage {
         }
     }
 
-    /// This node's record; `None` while its store is unusable or the cluster is being upgraded.
+    /// This node's record; `None` while its store is unusable.
     pub async fn local(&self, environment: &EnvironmentKey) -> Option<LastUsed> {
         let mut saved = self.saved.lock().await;
         if saved.is_none() {
             let all = self
                 .context
-                .with_store(|store| store.last_used().ok().filter(|_| store.is_isolated()))
+                .with_store(|store| store.last_used().ok())
                 .await?;
             for (name, used) in saved.insert(BTreeMap::from_iter(all)).iter() {
                 self.with(name, |record, _| record.reads.flushed().merge(used.clone()));
@@ -337,9 +336,12 @@ impl Usage {
     /// Who reads the flag of a rollout with a canary, as far as the members answer in time.
     pub async fn readers(&self, rollout: &str, within: Duration) -> BTreeMap<Reader, ProcessReads> {
         let members = self.context.other_members();
-        let asked = members
-            .iter()
-            .map(|member| timeout(within, self.readers_at(member, rollout.into())));
+        let asked = members.iter().map(|member| {
+            let call = ProcessReadsCall {
+                rollout: rollout.into(),
+            };
+            timeout(within, self.context.ask(member, call))
+        });
         let answers = join_all(asked)
             .await
             .into_iter()
@@ -349,26 +351,6 @@ impl Usage {
             readers.entry(reader).or_default().merge(reads);
         }
         readers
-    }
-
-    async fn readers_at(
-        &self,
-        member: &Member,
-        rollout: String,
-    ) -> Option<BTreeMap<Reader, ProcessReads>> {
-        if self.context.raft.view().level() >= CANARY_GUARDS {
-            return self.context.ask(member, ProcessReadsCall { rollout }).await;
-        }
-        let readers = self
-            .context
-            .ask(member, HostReadsCall { rollout })
-            .await?
-            .into_iter();
-        Some(
-            readers
-                .map(|(reader, times)| (reader, ProcessReads::new(times, 0, None)))
-                .collect(),
-        )
     }
 
     /// Saves the records that advanced by more than `precision_ms`.

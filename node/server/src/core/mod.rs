@@ -19,7 +19,7 @@ use pennon_cluster::store::writer::{WriteError, Writer, write_through_leader};
 use pennon_evaluator::{Code, Environment, EnvironmentKey, Snapshot, Version};
 use pennon_events::exposures::recorder::Recorder;
 use pennon_events::exposures::sharing::Sharing;
-use pennon_events::exposures::{Collector, ExposureError, retention};
+use pennon_events::exposures::{Collector, retention};
 use pennon_events::sinks::Sinks;
 use pennon_fleet::protocol::compat::ClientKey;
 use pennon_fleet::reviews::Reviews;
@@ -28,7 +28,7 @@ use pennon_fleet::streams::delivery::{Delivery, NodePart, Tracker};
 use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
-use pennon_raft_store::exposures::{Exposure, Exposures, Stored};
+use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{ChangeRequest, Request};
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
@@ -500,28 +500,6 @@ impl Core {
     ) -> Delivery {
         let found = self.tracker.delivery(environments, version, within);
         found.await.delivery
-    }
-
-    /// Takes exposures of a client: stores them here, then at the other voters, and returns when a majority holds
-    /// them. What it says of each is in their order. `tried`: for how long the client has been sending them, if this is
-    /// not the first time.
-    ///
-    /// # Errors
-    /// See [`ExposureError`]. Some nodes may hold them all the same; sent again, they count once.
-    pub async fn take_exposures(
-        &self,
-        events: Vec<Exposure>,
-        tried: Option<Duration>,
-        within: Duration,
-    ) -> Result<Vec<Stored>, ExposureError> {
-        let events = events.into_iter().map(Into::into).collect();
-        let taken = self.sharing.take_exposures(events, tried, within).await?;
-        // `Stored` has no variant for a reused id.
-        Ok(Vec::from_iter(
-            taken
-                .into_iter()
-                .map(|one| one.unwrap_or(Stored::Uncounted)),
-        ))
     }
 }
 

@@ -13,7 +13,6 @@ use pennon_cluster::store::writer::{Writer, Written};
 use pennon_events::exposures::calls::*;
 use pennon_fleet::protocol::calls::*;
 use pennon_raft_store::command::{ClusterId, Origin};
-use pennon_raft_store::exposures::Batch;
 use pennon_raft_store::plan::ChangeRequest;
 use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
@@ -51,7 +50,6 @@ impl Handler for Core {
             AnnounceCall => announce,
             MemberCall => member,
             AppliedCall => applied,
-            ReceiptsCall => receipts,
             TallyCall => tally,
             RollCall => roll,
             HoldEventsCall => hold_events,
@@ -62,11 +60,7 @@ impl Handler for Core {
             ReviewCall => review,
             RosterCall => roster,
             ProcessReadsCall => process_reads,
-            HostReadsCall => host_reads,
             WebhookQueueCall => webhook_queue,
-            HoldCall => hold,
-            MissedCall => missed,
-            OldCountsCall => old_counts,
         }
     }
 
@@ -218,22 +212,15 @@ async fn applied(core: &Core, call: AppliedCall) -> Served<AppliedCall> {
     Ok(applied.await.is_ok())
 }
 
-async fn receipts(core: &Core, call: ReceiptsCall) -> Served<ReceiptsCall> {
-    let deadline = Instant::now() + bounded(call.within_ms);
-    let said = core.tracker.say(&call.environment, call.version, deadline);
-    Ok(said.await.0)
-}
-
 async fn tally(core: &Core, call: TallyCall) -> Served<TallyCall> {
     if call.node != core.node() {
         let why = "another node has this address now";
         return Err((StatusCode::CONFLICT, why.into()));
     }
-    let asked = call.receipts;
-    let deadline = Instant::now() + bounded(asked.within_ms);
+    let deadline = Instant::now() + bounded(call.within_ms);
     let tally = core
         .tracker
-        .tally(&asked.environment, asked.version, &call.query, deadline);
+        .tally(&call.environment, call.version, &call.query, deadline);
     Ok(tally.await)
 }
 
@@ -278,15 +265,6 @@ async fn review(core: &Core, call: ReviewCall) -> Served<ReviewCall> {
         .map(|lease| leases.progress(&lease)))
 }
 
-async fn host_reads(core: &Core, call: HostReadsCall) -> Served<HostReadsCall> {
-    let readers = core.usage.hosts.of(&call.rollout).into_iter();
-    Ok(Some(
-        readers
-            .map(|(reader, reads)| (reader, reads.times))
-            .collect(),
-    ))
-}
-
 async fn process_reads(core: &Core, call: ProcessReadsCall) -> Served<ProcessReadsCall> {
     Ok(Some(core.usage.hosts.of(&call.rollout)))
 }
@@ -294,18 +272,6 @@ async fn process_reads(core: &Core, call: ProcessReadsCall) -> Served<ProcessRea
 async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQueueCall> {
     let response = core.webhook_queues.serve(&call.json).await;
     response.map_err(bad_request)
-}
-
-async fn hold(core: &Core, call: HoldCall) -> Served<HoldCall> {
-    Ok(core.sharing.hold(Batch::Held(call.events).into()).await)
-}
-
-async fn missed(core: &Core, call: MissedCall) -> Served<MissedCall> {
-    Ok(core.sharing.exposures_after(call.from).await)
-}
-
-async fn old_counts(core: &Core, _: OldCountsCall) -> Served<OldCountsCall> {
-    Ok(core.sharing.old_exposures().await)
 }
 
 /// What a leader does with a forwarded write.

@@ -10,7 +10,7 @@ use pennon_client::api;
 use pennon_cluster::offload::EVENT_THREADS;
 use pennon_cluster::peer::messages::EventCopy;
 use pennon_evaluator::{EnvironmentKey, FlagKey};
-use pennon_raft_store::exposures::{Counted, Cursor, Event, EventPage, Exposures, Select};
+use pennon_raft_store::exposures::{self, Counted, Cursor, Event, EventPage, Exposures, Select};
 use serde::Serialize;
 
 use super::ingest::refused;
@@ -123,15 +123,28 @@ fn cursor(store: &Exposures, text: &str) -> Result<Cursor, Problem> {
 }
 
 fn shown((cursor, event): &(Cursor, Event)) -> Option<api::StoredExposure> {
-    let event = event.to_exposure()?;
+    let exposures::Body::Exposure {
+        flag,
+        variant,
+        version,
+        experiment,
+        at,
+    } = &event.body
+    else {
+        return None;
+    };
+    // A correction repeats an exposure that is listed already.
+    if event.corrects.is_some() {
+        return None;
+    }
     let event = build!(api::Exposure {
-        id: event.id.into(),
-        flag: event.flag.into(),
-        variant: event.variant.into(),
-        subject_key: event.subject_key.into(),
-        version: event.version,
-        experiment: event.experiment.map(Into::into),
-        at: event.at.map(Into::into)
+        id: event.sent_id().into(),
+        flag: flag.to_string(),
+        variant: variant.to_string(),
+        subject_key: event.subject_key.to_string(),
+        version: *version,
+        experiment: experiment.as_deref().map(Into::into),
+        at: at.as_deref().map(Into::into).or_else(|| event.time())
     });
     Some(build!(api::StoredExposure {
         cursor: cursor.to_string(),

@@ -173,9 +173,6 @@ pub(super) fn results(
                 Ok(("duplicate", &mut taken.duplicate))
             }
             Err(Some(Err(why @ Reuse::OtherContents))) => Err((Code::IdReused, why.to_string())),
-            Err(Some(Err(why @ Reuse::OtherMetric))) => {
-                Err((Code::FeatureNotEnabled, why.to_string()))
-            }
             Err(Some(Ok(Stored::Late))) => Err((Code::TooLate, LATE.into())),
             Err(_) if from_browser => Err((Code::BrowserBudgetFull, FULL.into())),
             Err(_) => Err((Code::QuotaExceeded, UNCOUNTED.into())),

@@ -13,7 +13,7 @@ use openraft::{RaftLogReader, RaftNetworkFactory};
 use super::*;
 use crate::consensus::state_machine::SnapshotFile;
 use crate::consensus::types::SnapshotMeta;
-use crate::exposures::{Batch, Dated, Exposure, ExposureOptions, Exposures};
+use crate::exposures::{Event, ExposureOptions, Exposures, Input};
 use crate::history::SledHistory;
 use crate::storage::disk::{Disk, DiskFile, Open};
 
@@ -312,21 +312,16 @@ fn the_event_store_reports_its_state_while_a_copied_event_waits_for_a_read() {
     let now = Duration::ZERO;
     let (store, _) = Exposures::open(volume.disk(), ExposureOptions::default(), now).unwrap();
     let copy = |period| {
-        let event = Exposure {
-            id: "id".into(),
-            environment: "live".into(),
-            flag: "coupons".into(),
-            variant: "on".into(),
-            subject_key: "user".into(),
-            version: 1,
-            experiment: None,
-            at: None,
+        let batch = Input {
+            events: vec![(Some(period), Event::exposure("id", "live", "on"))],
+            ..Input::default()
         };
-        store
-            .store(vec![Batch::Held(vec![Dated { period, event }])], now)
-            .unwrap();
+        store.ingest(&mut [batch], now).unwrap();
     };
     copy(1);
     // A copy from an earlier period makes the store read the event's chunk back.
-    assert_eq!(volume.while_hanging(|| copy(0), || store.newest()), 1);
+    assert_eq!(
+        volume.while_hanging(|| copy(0), || store.usage("live").retained),
+        1
+    );
 }

@@ -1,0 +1,3 @@
+//! Readers of what earlier releases stored. Nothing here writes.
+
+pub(crate) mod events;
