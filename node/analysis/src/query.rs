@@ -233,7 +233,7 @@ pub fn final_ms(
 ) -> Option<u64> {
     let (ended_ms, default_seconds) = match test_end_ms(config, phase) {
         Some(end_ms) => (end_ms, LATE_SECONDS),
-        // A stop sets the allowance, except below feature level 9.
+        // A stop sets the allowance. An experiment that was stored without one has none.
         None => (config.phases.last()?.ended_ms?, 0),
     };
     Some(ended_ms + open_ms(config, sums) + ms(config.late_seconds.unwrap_or(default_seconds)))
@@ -266,7 +266,7 @@ fn times_of(pauses: &[Pause]) -> Vec<Range<u64>> {
     pauses.iter().map(times).collect()
 }
 
-/// The design of a phase. If it began below feature level 9, only the experiment's rules tell.
+/// The design of a phase. If none was stored with it, only the experiment's rules tell.
 pub fn design(
     view: &Machine,
     object: &ObjectId,

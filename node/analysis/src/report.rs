@@ -69,7 +69,7 @@ impl<'a> Report<'a> {
         (lacking > subjects / 100).then(|| {
             format!(
                 "it buckets by {unit}, but the exposures of {lacking} of {subjects} subjects do not say which {unit} \
-                 they belong to; upgrade the clients and nodes to 0.3.0, or send `unit` with each exposure"
+                 they belong to; upgrade the clients, or send `unit` with each exposure"
             )
         })
     }

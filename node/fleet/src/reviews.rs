@@ -102,7 +102,6 @@ impl Reviews {
                 continue;
             };
             flag.unjudged = Some(why.to_string());
-            // A CLI of 0.6.0 knows only these two, and its gate fails on the first.
             flag.usage = Some("unknown".into());
             flag.summary = Some(format!("not judged, because {why}"));
         }

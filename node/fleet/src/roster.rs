@@ -46,7 +46,7 @@ const SILENCE_MAX_MS: u64 = 6_000;
 /// Whose tallies a receipt has. The streams of other members and relays count as lost.
 #[derive(Default)]
 pub struct Tallied {
-    /// By name, with its run and the revision of its roster. A member of 0.4.0 states neither.
+    /// By name, with its run and the revision of its roster. A member that was only asked whether it has the version states neither.
     pub members: BTreeMap<String, Option<(u64, u64)>>,
     /// By run, with the sequence number of its report.
     pub(crate) relays: BTreeMap<u64, u64>,
@@ -174,11 +174,7 @@ impl Roster {
         let situation = Situation {
             now_ms,
             retention_ms: self.retention_ms,
-            bounds_ms: if self.is_kept() {
-                bounds.collect()
-            } else {
-                BTreeMap::new()
-            },
+            bounds_ms: bounds.collect(),
             running,
             is_accepted: &|credential| is_accepted(credential, &view, now_ms),
         };

@@ -372,7 +372,6 @@ async fn a_flag_that_cannot_be_reviewed_does_not_excuse_the_others() {
             strict.iter().any(|one| one.text.contains(reason)),
             "{strict:?}"
         );
-        // On this, the gate of a CLI of 0.6.0 fails.
         let mut flags = review.environments[0].flags.iter();
         let unjudged = flags.find(|flag| flag.unjudged.is_some()).unwrap();
         assert_eq!(unjudged.usage.as_deref(), Some("unknown"));

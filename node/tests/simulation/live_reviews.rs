@@ -145,7 +145,7 @@ async fn every_reading_service_has_a_line_wherever_it_is_connected() {
         site.review(&mistyped(), reads).await,
         [
             "ui by idle: unknown: no reads",
-            "ui by private: not covered: turned off in the client",
+            "ui by private: not covered: turned off or unsupported in the client",
             "ui by shop: 25% go from on to off (12 reads, 3 clients); 100% lack contry, which rule 1 needs",
             "ui by unnamed caller: 100% go from off to on (1 read, evaluated remotely)",
             "ui by shop in bulk: no change (1 read, 1 client)",

@@ -16,7 +16,6 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 use super::derived::tags;
 use super::{Machine, Object, Since};
 use crate::model::command::{ClusterId, CompiledChange, Expected, Kind, ObjectId, Origin, Write};
-use crate::model::level::{ALWAYS_CONFIRM, LIVE_REVIEWS, PREVIEWS, SERVICES};
 use crate::storage::codec;
 
 /// Begins a patch and the hash of its result, in place of a state. No state has this format.
@@ -57,26 +56,6 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Leaves out what a relay of this feature level cannot read.
-    #[doc(hidden)]
-    pub fn for_level(mut self, level: u32) -> Self {
-        for (id, _, value) in self.objects.iter_mut().flatten() {
-            if level < SERVICES && id.stored_kind() == Kind::Token {
-                *value = with_fields(value, |name| name != "service");
-            }
-            if level < PREVIEWS && id.stored_kind() == Kind::Environment {
-                *value = with_fields(value, |name| name != "preview");
-            }
-            if level < ALWAYS_CONFIRM && id.stored_kind() == Kind::Environment {
-                *value = with_fields(value, |name| name != "always_confirm");
-            }
-            if level < LIVE_REVIEWS && id.stored_kind() == Kind::Environment {
-                *value = with_fields(value, |name| name != "live_review");
-            }
-        }
-        self
-    }
-
     /// Replaces large states with their edits since version `have`, where `source` knows those.
     #[doc(hidden)]
     pub fn pack(&mut self, source: &Machine, have: Version) {
@@ -370,12 +349,8 @@ fn reduced(id: &ObjectId, value: &Arc<str>) -> Arc<str> {
         Kind::Application => &["tags"],
         _ => return value.clone(),
     };
-    with_fields(value, |name| kept.contains(&name))
-}
-
-fn with_fields(value: &str, is_kept: impl Fn(&str) -> bool) -> Arc<str> {
     // It was validated as an object. An empty one allows nothing.
     let mut fields: Map<String, Value> = serde_json::from_str(value).unwrap_or_default();
-    fields.retain(|name, _| is_kept(name));
+    fields.retain(|name, _| kept.contains(&name.as_str()));
     Value::Object(fields).to_string().into()
 }

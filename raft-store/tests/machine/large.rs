@@ -9,7 +9,7 @@ use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned, compile_extended}
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, e, env, policy, put, reload, request, segment};
+use crate::support::{Cluster, e, policy, put, reload, request, segment};
 
 fn cluster(level: u32, value: &str) -> Cluster {
     let mut cluster = Cluster::with_flag();
@@ -261,23 +261,5 @@ fn a_relay_has_a_patch_for_the_versions_that_it_has_seen_and_no_others() {
                 .zip(bytes)
                 .is_none_or(|(patch, old)| patch.apply(&old).unwrap() == state(&cluster))
         );
-    }
-}
-
-#[test]
-fn a_relay_gets_only_the_settings_that_its_release_can_read() {
-    let mut cluster = cluster(15, "{}");
-    let settings = r#"{"protected":true,"always_confirm":true,"preview":true}"#;
-    cluster.written(vec![put(env("e"), settings)]);
-    for (level, expected) in [
-        (13, r#"{"protected":true}"#),
-        (14, r#"{"protected":true,"always_confirm":true}"#),
-        (15, settings),
-    ] {
-        let excerpt = cluster.machine.excerpt(None, None).for_level(level);
-        let relay = Machine::new(ClusterId::new(0))
-            .with_excerpt(&excerpt)
-            .unwrap();
-        assert_eq!(&*relay.object(&env("e")).unwrap().value, expected);
     }
 }

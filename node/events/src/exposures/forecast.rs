@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use pennon_raft_store::exposures::{Budget, Headroom, PERIODS};
-use pennon_raft_store::level::FIRST_EXPOSURES;
 use pennon_raft_store::machine::Machine;
 
 use super::retention::{DAY, put_command};
@@ -109,7 +108,7 @@ impl Forecast {
 /// The start of a list of remedies, if the environment stores repeats that it need not.
 fn offer_first_exposures(view: &Machine, environment: &str, days: Option<u32>) -> Option<String> {
     let (stored, _) = view.event_retention(environment).unwrap_or_default();
-    (stored.repeats != Some(false) && view.level() >= FIRST_EXPOSURES).then(|| {
+    (stored.repeats != Some(false)).then(|| {
         let command = put_command(view, environment, |value| {
             value.repeats = Some(false);
             value.days = days.or(value.days);

@@ -67,7 +67,7 @@ impl<'a> Ledger<'a> {
         self.entry("unreplicated")
     }
 
-    /// What 0.3.0 found to be lost of a metric's outcomes or an experiment's exposures, and the latest time of those.
+    /// The lost outcomes of a metric or exposures of an experiment, and the latest time of those. Only stored ledgers have these entries.
     pub(super) fn lost_by_name(self, metric: &str, experiment: &str) -> (u64, u64) {
         let get = |entry: &str| {
             self.entry_of_epoch(&format!("{entry} {metric}/{experiment}"))

@@ -39,7 +39,7 @@ pub struct ProcessReads {
     pub count: u64,
     /// A bit for each period of [`REPORT_DELAY_MS`] that had a report. The lowest is that of the last report.
     periods: u64,
-    /// The last report of each process. A node or relay of 0.4.0 does not name it, so that one counts for all.
+    /// The last report of each process. One that names no process counts for all.
     processes: BTreeMap<Option<u64>, u64>,
 }
 

@@ -32,7 +32,7 @@ pub struct Follow {
     pub wanted: Wanted,
     /// Whether to answer at once, with everything that was committed before the request.
     pub confirms: bool,
-    /// The highest feature level that it knows. A relay of 0.4.0 states none.
+    /// The highest feature level that it knows.
     #[serde(default)]
     pub level: u32,
     /// The live reviews that it has.
@@ -78,9 +78,9 @@ pub struct Summary {
     /// For each version that a client left with, the least time since one did.
     pub gone_ms: Vec<(Version, u64)>,
     /// As `gone_ms`, without the clients that only poll or have said goodbye. Ended streams without a name count as
-    /// version 0. A relay before 0.7.0 does not say.
+    /// version 0.
     #[serde(default)]
-    pub streams_gone_ms: Option<Vec<(Version, u64)>>,
+    pub streams_gone_ms: Vec<(Version, u64)>,
     /// Those that lag most.
     pub named: Vec<Named>,
     pub unnamed: u64,
@@ -106,7 +106,7 @@ pub struct Reads {
     pub counts: Vec<(Source, Vec<(Series, u64)>)>,
     /// One of the active clients that do not report their reads.
     pub unreported: Option<String>,
-    /// The process of each entry of `counts`. A relay of 0.4.0 names none.
+    /// The process of each entry of `counts`.
     #[serde(default)]
     pub processes: Vec<Option<u64>>,
 }
@@ -135,7 +135,7 @@ pub struct RelayPart {
     pub laggards: Vec<Named>,
     /// The least time since a client that may lack the version left it.
     pub doubt_ms: Option<u64>,
-    /// The same for the clients in [`Summary::streams_gone_ms`], or `u64::MAX` if there are none.
+    /// The same for the clients in [`Summary::streams_gone_ms`], or `u64::MAX` if there are none. It may be absent before the relay's first report.
     #[serde(default)]
     pub stream_doubt_ms: Option<u64>,
     pub bound_ms: u64,

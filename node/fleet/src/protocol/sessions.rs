@@ -1,6 +1,6 @@
 //! The sessions of clients, as members exchange and store them.
 //!
-//! The positional layouts are those of 0.4.0. Later fields are skipped there, and travel in a tail.
+//! The positional layouts are frozen. Later fields are skipped there, and travel in a tail.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -91,13 +91,13 @@ pub struct Details {
     pub forgotten_ms: Option<u64>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_on_demand: bool,
-    /// Whether its stream takes part in live reviews. A relay of 0.4.0 does not say.
+    /// Whether its stream takes part in live reviews.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub takes_proposals: Option<bool>,
     /// Whether it came with a version of another cluster that is not below this one's. It refuses to go back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_foreign: bool,
-    /// Whether every known session of it was a poll. A node or relay before 0.7.0 does not say.
+    /// Whether every known session of it was a poll.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only_polls: bool,
 }
@@ -309,7 +309,7 @@ impl Changes {
         tail
     }
 
-    /// Restores those fields. Release 0.4.0 wrote none.
+    /// Restores those fields. A stored roster may have none.
     pub fn with_tail(mut self, tail: &Tail) -> Self {
         let sessions = self
             .sessions

@@ -154,25 +154,20 @@ impl<'a> Evidence<'a> {
 }
 
 fn why_uncovered(client: &Client) -> Option<String> {
-    if client.is_relayed()
-        && client.session.details.takes_proposals.is_none()
-        && client.state != ClientState::Polling
-    {
-        return Some("behind a relay of 0.4.0".into());
-    }
     if client.takes_proposals()
         || matches!(client.state, ClientState::Remote | ClientState::OnDemand)
     {
         return None;
     }
     let agent = client.profile().agent.as_deref();
-    let release = agent.and_then(|agent| agent.strip_prefix("pennon-")?.split_once('/'));
-    Some(match release {
-        None => "a client before 0.4.0".into(),
-        Some((language, version)) if version.starts_with("0.4.") => format!("{language} {version}"),
-        Some(_) if client.state == ClientState::Polling => "polling".into(),
-        Some(_) => "turned off in the client".into(),
-    })
+    let reason = if !agent.is_some_and(|agent| agent.starts_with("pennon-")) {
+        "an unknown client"
+    } else if client.state == ClientState::Polling {
+        "polling"
+    } else {
+        "turned off or unsupported in the client"
+    };
+    Some(reason.into())
 }
 
 fn count(plan: &FlagPlan, observed: &[(&Observation, &ObservedReads)]) -> LiveService {

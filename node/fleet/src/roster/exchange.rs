@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use pennon_raft_store::exposures::{LossCause, UsagePart};
-use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::MemberStatus;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -34,11 +33,6 @@ pub(super) struct CopyPosition {
 }
 
 impl Roster {
-    /// Whether every member keeps a roster. Until then, a client that moved to an older node would look lost.
-    pub(super) fn is_kept(&self) -> bool {
-        self.context.raft.view().level() >= USAGE_COUNTS
-    }
-
     /// This run, and what the caller has not copied of its table.
     pub async fn serve(&self, call: &RosterCall) -> (u64, Changes) {
         self.load_when_open().await;
@@ -127,7 +121,7 @@ impl Roster {
     }
 
     async fn copy_from(&self, member: &MemberStatus) -> Option<()> {
-        while self.is_kept() {
+        loop {
             let known = self.copied().get(&member.id).copied().unwrap_or_default();
             let call = RosterCall {
                 run: known.run,
@@ -152,10 +146,9 @@ impl Roster {
             self.table().merge(changes);
             self.copied().insert(member.id, position);
             if !has_more {
-                break;
+                return Some(());
             }
         }
-        Some(())
     }
 
     /// Reads the stored roster, once. `None` while the store is unusable.
@@ -193,7 +186,7 @@ impl Roster {
             let table = self.table();
             (table.everything(), table.significant_revision)
         };
-        if !self.is_kept() || revision == 0 {
+        if revision == 0 {
             return None;
         }
         let now = self.context.clock.monotonic();

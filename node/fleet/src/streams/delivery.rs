@@ -570,15 +570,12 @@ impl Tracker {
         }
         let (mut said, position) = self.say(environment, version, deadline).await;
         let mut tail = Tail::default();
-        // A caller that sends no tail may not read one.
-        if !query.tail.is_empty() {
-            tail.set(&ROSTER_POSITION, &position);
-            if let Some(passed_ms) = said.count.on_demand_ms {
-                tail.set(&ON_DEMAND_MS, &passed_ms);
-            }
-            if said.count.stream_doubt_ms != said.count.doubt_ms {
-                tail.set(&STREAM_DOUBT_MS, &said.count.stream_doubt_ms);
-            }
+        tail.set(&ROSTER_POSITION, &position);
+        if let Some(passed_ms) = said.count.on_demand_ms {
+            tail.set(&ON_DEMAND_MS, &passed_ms);
+        }
+        if said.count.stream_doubt_ms != said.count.doubt_ms {
+            tail.set(&STREAM_DOUBT_MS, &said.count.stream_doubt_ms);
         }
         let parts = self.relays.parts(environment, version, self.replica.now());
         if !parts.is_empty() {
@@ -587,7 +584,6 @@ impl Tracker {
         let bound =
             replica::environment(&self.replica.raft.view(), environment).unwrap_or_default();
         let bound_ms = bound.staleness_bound_ms.max(said.count.bound_ms);
-        let from = query.tail.get(&pages::FROM);
         tail.set(&HAS_FORMAT_1_CLIENTS, &false);
         let counted = (!query.all)
             .then(|| tally::summarize(&mut said.count, version, bound_ms, &query.clients));
@@ -613,9 +609,8 @@ impl Tracker {
                 .map(|(node, lost)| (node, lost.present, lost.noticed_ms))
                 .collect(),
         };
-        if let Some(from) = from {
-            pages::cut(&mut tally, &from);
-        }
+        let from = query.tail.get(&pages::FROM).unwrap_or_else(pages::first);
+        pages::cut(&mut tally, &from);
         tally
     }
 
@@ -630,7 +625,7 @@ impl Tracker {
 
     /// What this node says of a version, after waiting for it and for its evaluators until the
     /// deadline, with the position of its roster just before.
-    pub async fn say(
+    async fn say(
         &self,
         environment: &EnvironmentKey,
         version: Version,

@@ -5,7 +5,6 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pennon_evaluator::EnvironmentKey;
-use pennon_raft_store::level::USAGE_COUNTS;
 use pennon_raft_store::raft::Member;
 use tokio::sync::Notify;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -36,11 +35,6 @@ impl Counts {
             turn: tokio::sync::Mutex::default(),
             begun: Notify::new(),
         }
-    }
-
-    /// Whether every member keeps counts.
-    pub(crate) fn are_kept(&self) -> bool {
-        self.context.raft.view().level() >= USAGE_COUNTS
     }
 
     pub fn counters(&self) -> MutexGuard<'_, BTreeMap<String, Counter>> {
@@ -91,7 +85,7 @@ impl Counts {
         let now_ms = self.context.time_ms();
         let update = {
             let mut counters = self.counters();
-            let Some(counter) = counters.get_mut(environment).filter(|_| self.are_kept()) else {
+            let Some(counter) = counters.get_mut(environment) else {
                 return Some(());
             };
             counter.head.is_closed = closes || counter.is_worn(now_ms);

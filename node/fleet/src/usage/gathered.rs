@@ -50,7 +50,7 @@ impl Gathered {
         self.missing.extend(census.missing.iter().cloned());
         self.unheard.extend(census.unable_to_report(environment));
         let mut services = census.unreported_services(environment, self.from_ms);
-        // The roster does not know of reports to nodes and relays of 0.4.0.
+        // A stored roster may lack the reports of a service whose counts are stored.
         services.retain(|service| {
             self.summary
                 .totals

@@ -81,9 +81,6 @@ pub struct ReadOrigin {
 
 /// Where the reads that clients report, and those of remote evaluation, go.
 pub trait UsageSink: Send + Sync {
-    /// Whether counts are kept yet.
-    fn keeps_counts(&self) -> bool;
-
     /// Records the use of flags, ignoring those that do not exist.
     fn note(&self, environment: &EnvironmentKey, flags: &[String]);
 
@@ -115,10 +112,6 @@ pub trait UsageSink: Send + Sync {
 }
 
 impl UsageSink for Usage {
-    fn keeps_counts(&self) -> bool {
-        self.counts.are_kept()
-    }
-
     fn note(&self, environment: &EnvironmentKey, flags: &[String]) {
         self.note(environment, flags.iter().map(String::as_str));
     }
@@ -266,10 +259,7 @@ impl Usage {
         self.with(environment.as_str(), |record, _| {
             record.reads.flushed().merge(used)
         });
-        match self.counts.are_kept() {
-            true => Some(self.counts.pull(environment, member).await?.open),
-            false => Some(None),
-        }
+        Some(self.counts.pull(environment, member).await?.open)
     }
 
     /// What all members know, as far as they answer in time.

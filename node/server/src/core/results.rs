@@ -13,7 +13,6 @@ use pennon_client::api::ExperimentResults;
 use pennon_events::exposures::ExposureError;
 use pennon_raft_store::command::ObjectId;
 use pennon_raft_store::exposures::Exposures;
-use pennon_raft_store::level::{ANALYSIS, PAUSES};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PhaseSums};
 use tokio::time::Instant;
@@ -249,13 +248,7 @@ impl Core {
                 (false, Backend::Provisional) => continue,
                 (false, _) => sums.provisional_at_ms = Some(now_ms),
             }
-            if experiment.view.level() < PAUSES {
-                sums.findings.clear();
-            }
-            phase.sums = Some(match experiment.view.level() >= ANALYSIS {
-                true => sums,
-                false => sums.into_first_form(),
-            });
+            phase.sums = Some(sums);
         }
         Ok(config)
     }

@@ -153,10 +153,6 @@ impl Outbox {
 }
 
 impl UsageSink for Outbox {
-    fn keeps_counts(&self) -> bool {
-        true
-    }
-
     fn note(&self, environment: &EnvironmentKey, flags: &[String]) {
         let mut state = self.state();
         let known = &mut state

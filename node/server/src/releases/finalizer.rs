@@ -9,8 +9,6 @@ use pennon_analysis::query::{Query, final_ms, possible_ends_ms, test_end_ms};
 use pennon_analysis::report::Report;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::level::PLANNED_TESTS;
-use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::raft::Leader;
 use pennon_raft_store::values::{ExperimentConfig, ExperimentPhase, PendingChange, StoredValue};
@@ -27,8 +25,8 @@ const RETRY_MS: u64 = 30_000;
 /// What the leader remembers of an experiment.
 #[derive(Default)]
 struct Agenda {
-    /// The version and feature level for which `due_ms` holds.
-    read: Option<(Version, u32)>,
+    /// The version for which `due_ms` holds.
+    read: Option<Version>,
     due_ms: Option<u64>,
     /// The possible ends up to this time had too small a sample.
     checked_ms: u64,
@@ -47,7 +45,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         for environment in view.environments() {
             for (id, object) in view.objects_of(Kind::Experiment, Some(environment), None) {
                 let agenda = agendas.entry(id.clone()).or_default();
-                let read = Some((object.version, view.level()));
+                let read = Some(object.version);
                 if agenda.read == read && agenda.due_ms.is_none_or(|ms| ms > core.sharing.time_ms())
                 {
                     continue;
@@ -73,9 +71,9 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// When the sums of a phase are stored next.
-fn sums_due_ms(view: &Machine, config: &ExperimentConfig, phase: &ExperimentPhase) -> Option<u64> {
+fn sums_due_ms(config: &ExperimentConfig, phase: &ExperimentPhase) -> Option<u64> {
     let Some(sums) = &phase.sums else {
-        return test_end_ms(config, phase).filter(|_| view.level() >= PLANNED_TESTS);
+        return test_end_ms(config, phase);
     };
     sums.provisional_at_ms?;
     match sums.predate_stop() {
@@ -104,7 +102,7 @@ fn has_outcomes(experiment: Experiment<'_>, at: usize, until_ms: u64) -> bool {
 fn ready_phases(experiment: Experiment<'_>, now_ms: u64) -> Vec<u32> {
     let phases = experiment.config.phases.iter().enumerate();
     Vec::from_iter(phases.filter_map(|(at, phase)| {
-        let due_ms = sums_due_ms(experiment.view, experiment.config, phase)?;
+        let due_ms = sums_due_ms(experiment.config, phase)?;
         (due_ms <= now_ms && has_outcomes(experiment, at, due_ms)).then_some(phase.number)
     }))
 }
@@ -140,7 +138,7 @@ async fn attend(
     let sums_ms = config
         .phases
         .iter()
-        .filter_map(|phase| sums_due_ms(view, config, phase));
+        .filter_map(|phase| sums_due_ms(config, phase));
     agenda.due_ms = sums_ms.chain(next_end.map(|(_, end_ms)| end_ms)).min();
     let due_end =
         next_end.filter(|(at, end_ms)| *end_ms <= now_ms && has_outcomes(experiment, *at, *end_ms));
@@ -209,8 +207,8 @@ async fn with_due_sums(
     experiment: Experiment<'_>,
     now_ms: u64,
 ) -> Result<(ExperimentConfig, String), FinalizeError> {
-    let Experiment { view, config, .. } = experiment;
-    let due_ms = |phase: &ExperimentPhase| sums_due_ms(view, config, phase);
+    let config = experiment.config;
+    let due_ms = |phase: &ExperimentPhase| sums_due_ms(config, phase);
     let stage = |phase: &ExperimentPhase| {
         phase
             .sums

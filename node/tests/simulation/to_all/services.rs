@@ -53,16 +53,6 @@ async fn the_service_of_a_token_wins_at_a_node_and_at_a_relay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_relay_of_the_previous_level_gets_tokens_that_it_can_read() {
-    let fleet = Fleet::start().await;
-    fleet.new_token(json!({"service": "billing"})).await;
-    let view = fleet.cluster.core(0).await.view();
-    let has_service =
-        |level| format!("{:?}", view.excerpt(None, None).for_level(level)).contains("billing");
-    assert_eq!([0, 13].map(has_service), [false, true]);
-}
-
-#[tokio::test(start_paused = true)]
 #[ignore = "slow"]
 async fn a_frozen_on_demand_client_delays_only_the_time_until_all_have_settled() {
     for server in ["n1", "relay"] {

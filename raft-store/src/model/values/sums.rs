@@ -181,23 +181,4 @@ impl PhaseSums {
         self.metrics.len() == self.definitions.len()
             && self.cohorts.iter().chain(breakdowns).all(fits)
     }
-
-    /// The sums in the form that nodes below feature level 9 read.
-    #[must_use]
-    pub fn into_first_form(self) -> Self {
-        let cohorts = self.cohorts.into_iter().map(|cohort| CohortSums {
-            units: None,
-            moments: Vec::new(),
-            ..cohort
-        });
-        Self {
-            metrics: self.metrics,
-            definitions: self.definitions,
-            cohorts: cohorts.collect(),
-            multiple_variants: self.multiple_variants,
-            unknown_variant: self.unknown_variant,
-            incomplete: self.incomplete,
-            ..Self::default()
-        }
-    }
 }

@@ -8,7 +8,7 @@ use crate::sinks::{BATCH_LEN, SinkError};
 
 pub(super) const LEN_MIN: usize = 16;
 
-/// The partition of a key. Consumers may rely on it, so it must stay as in 0.2.0.
+/// The partition of a key. Consumers may rely on it, so it must never change.
 pub(super) fn partition(key: &str, partitions: usize) -> i32 {
     (xxh3_64(key.as_bytes()) % partitions as u64) as i32
 }

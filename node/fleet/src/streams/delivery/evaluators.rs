@@ -62,7 +62,7 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
         .into_iter()
         .filter_map(|(key, all)| Some((key.clone(), combine(key, &all)?)));
     let mut by_key: BTreeMap<ClientKey, Known> = combined.collect();
-    // A client leaves its plain id on older nodes, and with requests made beside its stream.
+    // A client leaves its plain id with requests made beside its stream.
     let streaming = by_key.iter().filter(|(_, known)| known.connected);
     let streaming: BTreeSet<String> = streaming.map(|(key, _)| key.id().to_owned()).collect();
     by_key.retain(|key, known| {

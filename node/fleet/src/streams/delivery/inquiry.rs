@@ -35,7 +35,7 @@ impl<'a> Inquiry<'a> {
     ) -> Self {
         let mut members = tracker.replica.raft.status().members;
         members.sort_by(|a, b| a.member.name.cmp(&b.member.name));
-        let query = pages::first_query(&tracker.replica.raft.view());
+        let query = pages::first_query();
         Self {
             tracker,
             environment,

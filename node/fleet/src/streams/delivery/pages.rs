@@ -3,15 +3,13 @@
 //! A report that would name too many clients is sent in pages, in the order of their keys. All members' pages are cut at
 //! the same key, so that everything known of one client is merged together, and each page gives an exact result for its clients.
 
-use pennon_raft_store::level::RECEIPT_PAGES;
-use pennon_raft_store::machine::View;
 use pennon_raft_store::tail::Field;
 
 use super::Heard;
 use crate::protocol::compat::{ClientKey, ClientList};
 use crate::protocol::messages::{Tally, TallyQuery};
 
-/// In a query: the first key of the page. Without it the report is whole, as older members expect.
+/// In a query: the first key of the page.
 pub(super) const FROM: Field<ClientKey> = Field::new("from");
 /// In a report that was cut: the first key of the next page.
 pub(super) const NEXT: Field<ClientKey> = Field::new("next");
@@ -24,12 +22,10 @@ pub(super) fn first() -> ClientKey {
     ClientKey::plain("")
 }
 
-/// Asks for a summary, which is bounded once all members can send pages.
-pub(super) fn first_query(view: &View) -> TallyQuery {
+/// Asks for the first page of a summary.
+pub(super) fn first_query() -> TallyQuery {
     let mut query = TallyQuery::default();
-    if view.level() >= RECEIPT_PAGES {
-        query.tail.set(&FROM, &first());
-    }
+    query.tail.set(&FROM, &first());
     query
 }
 

@@ -54,7 +54,7 @@ pub fn summarize(
     Summary {
         connected: bounded(connected, u64::saturating_add),
         gone_ms: bounded(gone_ms, u64::min),
-        streams_gone_ms: Some(bounded(streams_gone_ms, u64::min)),
+        streams_gone_ms: bounded(streams_gone_ms, u64::min),
         named: named.collect(),
         unnamed: receipts.unnamed,
         doubt_ms: receipts
@@ -193,7 +193,7 @@ impl Relays {
                 lacking.map(|(_, ms)| *ms).min()
             };
             let gone_ms = least_ms(&summary.gone_ms);
-            let streams_gone_ms = summary.streams_gone_ms.as_deref();
+            let stream_gone_ms = least_ms(&summary.streams_gone_ms);
             Some(RelayPart {
                 name: one.name.clone(),
                 run: *run,
@@ -212,7 +212,7 @@ impl Relays {
                     .cloned()
                     .collect(),
                 doubt_ms: gone_ms.into_iter().chain(summary.doubt_ms).min(),
-                stream_doubt_ms: streams_gone_ms.map(|all| least_ms(all).unwrap_or(u64::MAX)),
+                stream_doubt_ms: Some(stream_gone_ms.unwrap_or(u64::MAX)),
                 bound_ms: summary.bound_ms,
             })
         });

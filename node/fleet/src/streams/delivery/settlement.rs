@@ -1,7 +1,7 @@
 //! How long a streaming client may still be `FRESH` without a version. Pure.
 //!
 //! Unlike [`Delivery::settled_ms`](super::Delivery::settled_ms), this leaves out the clients that only poll, run on
-//! demand or have said goodbye. Where a node or relay of an earlier release cannot tell them apart, they count.
+//! demand or have said goodbye.
 
 use std::collections::BTreeMap;
 
@@ -101,10 +101,9 @@ impl Unsettled {
         let passed_ms = match may_serve_older {
             // Ages add up, so its clients are no fresher than the last proof that it got. (I5)
             true => Some(relay.served_ms),
-            false => {
-                let at_report_ms = relay.stream_doubt_ms.or(relay.doubt_ms);
-                at_report_ms.map(|ms| ms.saturating_add(relay.reported_ms))
-            }
+            false => relay
+                .stream_doubt_ms
+                .map(|ms| ms.saturating_add(relay.reported_ms)),
         };
         self.extend_to(passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms)));
     }

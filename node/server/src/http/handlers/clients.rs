@@ -7,7 +7,6 @@ use pennon_evaluator::wire::HEADER_USAGE;
 use pennon_fleet::protocol::compat::ClientKey;
 use pennon_fleet::roster::{Credential, Profile};
 use pennon_fleet::usage::shortened;
-use pennon_raft_store::level::SERVICES;
 use percent_encoding::percent_decode;
 
 use super::stream;
@@ -31,12 +30,12 @@ pub(super) enum Reports {
 }
 
 impl Reports {
-    /// The most that both the client and the cluster can do.
+    /// What the client says that it reports.
     pub(super) fn agreed(call: &Call) -> Result<Self, Problem> {
         Ok(match call.header(HEADER_USAGE)?.map(str::parse::<u8>) {
             None => Self::Nothing,
             Some(Ok(0)) => Self::NoEvaluations,
-            Some(Ok(2..)) if call.plane()?.usage.keeps_counts() => Self::Counts,
+            Some(Ok(2..)) => Self::Counts,
             Some(_) => Self::Keys,
         })
     }
@@ -93,14 +92,11 @@ pub(super) fn described(client: Option<&ClientKey>, profile: &Profile) -> String
     format!("client {id} ({})", profile.service_name())
 }
 
-/// Until every member knows such clients, they are tracked like any other.
+/// Whether the client says that it runs on demand.
 pub(super) fn is_on_demand(call: &Call) -> bool {
     call.headers()
         .get(ON_DEMAND)
         .is_some_and(|value| value == "1")
-        && call
-            .plane()
-            .is_ok_and(|plane| plane.view().level() >= SERVICES)
 }
 
 /// Tells the roster of a request that was refused for its token, if it is a relay's, or a client's stream or poll.

@@ -15,7 +15,6 @@ use pennon_evaluator::document::{Document, Flag};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, FlagKey};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::level::ANALYSIS;
 use pennon_raft_store::machine::Object;
 use pennon_raft_store::plan::{Operation, RequestedWrite};
 use pennon_raft_store::values::{ExperimentConfig, LATE_SECONDS, PhaseSums, StoredValue};
@@ -239,11 +238,8 @@ impl Request {
 
     /// Whether an earlier experiment with this key may have left exposures.
     async fn was_key_used(&self, config: &ExperimentConfig) -> Result<bool, Problem> {
-        let (core, view, environment) =
-            (self.call.core()?, &self.read.view, self.read.key.as_str());
-        if view.level() < ANALYSIS {
-            return Ok(false);
-        }
+        let core = self.call.core()?;
+        let environment = self.read.key.as_str();
         if !self.catch_up().await? {
             return Ok(true);
         }
@@ -369,10 +365,6 @@ pub(crate) async fn start(call: Call) -> Result<Answer, Problem> {
     let is_new = edit
         .start(&request.flag(&body.flag)?, &body, !placeholders.is_empty())
         .map_err(|fault| Problem::faults(&[fault]))?;
-    if body.bucket_by.is_some() && request.read.view.level() < ANALYSIS {
-        let why = "needs all nodes to be upgraded first, because older ones do not store the unit of an exposure";
-        return Err(Problem::faults(&[Fault::new("/bucket_by", why)]));
-    }
     request.check_per_unit(&config, &edit)?;
     if let Some(note) = request.check_end(&config, is_new)? {
         edit.note(Code::Note.warning(note));
@@ -486,11 +478,8 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         edit.note(Code::Note.warning("the results are already final, and do not change".into()));
     }
     let is_settled = config.is_final() && !config.is_running();
-    if !is_settled && request.read.view.level() >= ANALYSIS {
+    if !is_settled {
         config.late_seconds = late_seconds.or(config.late_seconds).or(Some(LATE_SECONDS));
-    } else if !is_settled {
-        let message = "until all nodes are upgraded, the results are final at the stop, and later outcomes do not count";
-        edit.note(Code::Note.warning(message.into()));
     }
     // A ship after a stop leaves the sums alone, so that it can wait for an approval while they change.
     if !(is_settled || ship && config.is_stopped()) {
@@ -520,7 +509,6 @@ pub(crate) async fn finish(call: Call, ship: bool) -> Result<Answer, Problem> {
         && !request.awaits_outcomes(&config)
         && !pending::is_deferred(&request.call)
         && !config.one_time
-        && request.read.view.level() >= ANALYSIS
         && let Some(warning) = never_matured(sums, phase.design.unit.as_deref())
     {
         edit.note(warning);

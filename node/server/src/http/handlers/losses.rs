@@ -5,12 +5,10 @@
 use std::borrow::Cow;
 
 use pennon_editing::present::words;
-use pennon_editing::version::UNTIL_UPGRADED;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Retention, Setting};
 use pennon_fleet::usage::retirement::{Findings, Retirements};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::{GUARDS, SPARED_HISTORY};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{EventRetention, PendingAction, PendingChange, StoredValue};
@@ -129,7 +127,7 @@ async fn trimmed_history(core: &Core, operation: &Operation) -> Option<Warning> 
         _ => return None,
     };
     let now_ms = core.sharing.time_ms();
-    let mut message = match core
+    let message = match core
         .consult(move |changes| changes.losses(&retention, now_ms))
         .await
     {
@@ -137,9 +135,6 @@ async fn trimmed_history(core: &Core, operation: &Operation) -> Option<Warning> 
         Ok((lost, all)) => format!("this deletes {lost} of the history's {all} changes for good"),
         Err(why) => format!("this may delete history, which cannot be read now: {why}"),
     };
-    if core.view().level() < SPARED_HISTORY {
-        message += &format!(". Undo and apply lose their earlier values too, {UNTIL_UPGRADED}");
-    }
     Some(Code::DeletesHistory.warning(message))
 }
 
@@ -161,9 +156,6 @@ async fn connected_clients(core: &Core, environment: &str) -> Option<Warning> {
 
 /// Warns if an environment has events, which its deletion takes along.
 fn deleted_events(core: &Core, environment: &str) -> Option<Warning> {
-    if core.view().level() < GUARDS {
-        return None;
-    }
     let stored = match core
         .exposures()
         .store()

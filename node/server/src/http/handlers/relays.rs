@@ -19,7 +19,6 @@ use pennon_fleet::protocol::sessions::{Changes, RelayRun};
 use pennon_fleet::streams::hub::heartbeat_of;
 use pennon_fleet::usage::{ReadOrigin, shortened};
 use pennon_raft_store::codec;
-use pennon_raft_store::level::{LIVE_REVIEWS, RELAY_PATCHES, RELAYS};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::tail::Tail;
 use serde::de::DeserializeOwned;
@@ -40,12 +39,6 @@ const PIECE_LEN: u64 = 128 << 10;
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 
 fn request<T: DeserializeOwned>(call: &Call) -> Result<T, Problem> {
-    if call.core()?.view().level() < RELAYS {
-        return Err(Problem::not_ready(
-            "relay",
-            vec!["relays need every node to be upgraded".into()],
-        ));
-    }
     serde_json::from_slice(&call.body).map_err(invalid)
 }
 
@@ -80,7 +73,7 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
             base,
             wanted,
             confirms,
-            level,
+            level: _,
             proposals,
         },
         core,
@@ -156,13 +149,11 @@ pub(crate) async fn follow(call: Call) -> Result<Answer, Problem> {
     );
     let body = core.compute(move || {
         let mut tail = Tail::default();
-        if level >= LIVE_REVIEWS && !offers.is_empty() {
+        if !offers.is_empty() {
             tail.set(&OFFERS, &offers);
         }
-        let mut excerpt = view.excerpt(token.as_ref(), base).for_level(level);
-        if level >= RELAY_PATCHES {
-            excerpt.pack(&view, have);
-        }
+        let mut excerpt = view.excerpt(token.as_ref(), base);
+        excerpt.pack(&view, have);
         let update = Update {
             excerpt,
             fresh_ms,
