@@ -52,7 +52,7 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-node",
-        "evaluator raft-store client editing analysis server cli",
+        "evaluator raft-store client editing analysis fleet server cli",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (

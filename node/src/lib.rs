@@ -8,8 +8,8 @@ pub mod cli;
 #[doc(hidden)]
 pub use pennon_server::broken;
 pub use pennon_server::{
-    auth, clock, confirm, core, delivery, exposures, formation, http, hub, membership, net,
-    overview, peer, server, settings, space, tls, writer,
+    auth, clock, confirm, core, delivery, exposures, formation, http, membership, net, overview,
+    peer, server, settings, space, tls, writer,
 };
 
 /// The statistics of experiments.

@@ -49,7 +49,6 @@ pub use exchange::{Evicted, Offer};
 pub use last_used::LastUsed;
 pub use losses::{Loss, LossCause};
 pub use reading::{Cursor, EventPage, Select, Usage};
-#[doc(hidden)]
 pub use retention::Headroom;
 pub use salvage::Verified;
 pub use side_records::Checkpoint;

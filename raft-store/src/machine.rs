@@ -44,7 +44,6 @@ use crate::model::window::{Known, Window};
 use crate::storage::codec;
 use crate::storage::log::LogId;
 
-#[doc(hidden)]
 pub use self::excerpt::{Excerpt, ExcerptBase};
 pub(crate) use self::large::is_large;
 pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};

@@ -66,7 +66,6 @@ impl Sample {
     }
 
     /// A sample that has this mean, and this variance of one subject's value.
-    #[doc(hidden)]
     pub fn with(subjects: u64, mean: f64, variance: f64) -> Self {
         let n = subjects as f64;
         Self {
@@ -78,7 +77,6 @@ impl Sample {
     }
 
     /// Both as one sample, of this one's kind.
-    #[doc(hidden)]
     pub fn merged(self, other: Self) -> Self {
         Self {
             subjects: self.subjects + other.subjects,
@@ -89,7 +87,6 @@ impl Sample {
     }
 
     /// A sample of another size with the same distribution.
-    #[doc(hidden)]
     pub fn resized(self, subjects: u64) -> Self {
         let scaled = |sum: f64| sum * subjects as f64 / self.n().max(1.0);
         Self {
@@ -101,7 +98,6 @@ impl Sample {
     }
 
     /// The variance of one subject's value.
-    #[doc(hidden)]
     pub fn variance(self) -> f64 {
         self.uncertainty() * self.n()
     }
@@ -206,7 +202,6 @@ fn sequential_p(subjects: f64, z: f64) -> f64 {
 }
 
 /// Half the width of a sequential interval, in standard errors.
-#[doc(hidden)]
 pub fn sequential_errors(subjects: f64, tuning: f64) -> f64 {
     errors_at(mixture(subjects, tuning), ALPHA)
 }
@@ -267,7 +262,6 @@ pub fn decide(
 }
 
 /// Whether the sequential test finds a variant worse than the control, as one of so many tests.
-#[doc(hidden)]
 pub fn is_harmed(
     [control, variant]: [Sample; 2],
     kind: MetricKind,

@@ -12,7 +12,7 @@ use pennon_evaluator::{EnvironmentKey, ProposedSnapshots, Snapshot, Subject};
 use pennon_raft_store::machine::Machine;
 use tokio::sync::watch;
 
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::reviews::{
     ObservedReads, ReviewCounts, ReviewOffer, ReviewProgress, STREAMS_PER_SERVICE, ServiceCounts,
     rank,

@@ -1,7 +1,7 @@
 //! What members and relays tell each other about clients. Field order is part of the wire format.
 
 pub mod calls;
-pub mod compat;
+pub mod clients;
 pub mod messages;
 pub mod readers;
 pub mod relays;

@@ -17,7 +17,6 @@ extern crate pennon_evaluator;
 pub mod broken;
 pub mod core;
 pub mod http;
-pub mod hub;
 mod jwt;
 mod metrics;
 pub mod oidc;

@@ -13,7 +13,7 @@ use pennon_cluster::peer::messages::*;
 use pennon_evaluator::{Digest, EnvironmentKey, MemberAction, MemberEdit, Version};
 use pennon_events::exposures::calls::*;
 use pennon_fleet::protocol::calls::*;
-use pennon_fleet::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
+use pennon_fleet::protocol::clients::{ClientKey, ClientList, ClientReport, Report};
 use pennon_fleet::protocol::messages::*;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{

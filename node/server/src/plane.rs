@@ -8,7 +8,7 @@ use pennon_cluster::clock::Clock;
 use pennon_cluster::store::read_index::{Confirm, ReadError};
 use pennon_evaluator::{EnvironmentKey, Snapshot, Version};
 use pennon_events::exposures::recorder::Recorder;
-use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::protocol::clients::ClientKey;
 use pennon_fleet::roster::LocalSessions;
 use pennon_fleet::streams::hub::{self, Hub, Streaming, Subscription};
 use pennon_fleet::usage::UsageSink;

@@ -325,7 +325,9 @@ async fn who_is_served_by_a_node_that_was_removed_is_not_fresh_for_long() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_id_reused_on_another_node_does_not_inherit_a_receipt() {
-    use pennon_node::hub::{Encoding, Hub, Scope, Subscription};
+    use pennon_fleet::protocol::clients::ClientKey;
+    use pennon_fleet::streams::hub::{Encoding, Hub, Scope, Subscription};
+    use pennon_raft_store::raft::Blocking;
 
     let (cluster, leader, core) = Cluster::written().await;
     let other = cluster.core((leader + 1) % 3).await;
@@ -336,12 +338,19 @@ async fn a_client_id_reused_on_another_node_does_not_inherit_a_receipt() {
                 environment: environment(),
                 application: None,
             },
-            client: Some("shop".into()),
             since: None,
             encoding: Encoding::Frames,
             caller: pennon_node::auth::Caller::Anybody,
         };
-        Hub::open(core, subscription, core.now())
+        let client = ClientKey::plain("shop");
+        Hub::subscribe(
+            core.hub().clone(),
+            subscription,
+            Some(&client),
+            core.now(),
+            core.draining().clone(),
+            Blocking::Inline,
+        )
     };
     let acknowledge = || {
         core.hub()

@@ -104,7 +104,7 @@ async fn a_reader_that_does_not_is_cut() {
     let known = core
         .hub()
         .receipts()
-        .count(&environment(), core.now())
+        .report(&environment(), core.now())
         .evaluators;
     assert!(known.iter().all(|one| !one.connected), "{known:?}");
     cluster.stop().await;

@@ -132,7 +132,6 @@ impl Event {
     }
 
     /// Replaces the id, and keeps its tail. Returns the previous id with that tail.
-    #[doc(hidden)]
     pub fn rename(&mut self, id: &str) -> SmolStr {
         let renamed = [id, &self.id[tail::head(&self.id).len()..]].concat();
         std::mem::replace(&mut self.id, renamed.into())

@@ -76,7 +76,6 @@ impl Loss {
 
 impl Exposures {
     /// The losses of every environment.
-    #[doc(hidden)]
     pub fn all_losses(&self) -> Vec<Loss> {
         let side_records = lock(&self.side_records);
         let losses = side_records.iter().filter_map(|(name, record)| {

@@ -21,7 +21,6 @@ pub struct Headroom {
 
 impl Exposures {
     /// The headroom of an experiment's oldest exposures since a time, or else of events that arrive now.
-    #[doc(hidden)]
     pub fn headroom(
         &self,
         environment: &str,

@@ -17,7 +17,6 @@ pub struct UsagePart(Change);
 
 impl UsagePart {
     /// Holds the time of a recovery from a backup, which has no roster.
-    #[doc(hidden)]
     pub const RECOVERY_KEY: &[u8] = b"b";
 
     /// # Errors
@@ -27,7 +26,6 @@ impl UsagePart {
     }
 
     /// As [`Self::put`], with tagged fields.
-    #[doc(hidden)]
     pub fn put_with_tail(key: &[u8], value: &impl Serialize, tail: &Tail) -> io::Result<Self> {
         let bytes =
             codec::encode_with_tail(records::FORMAT, value, tail).map_err(io::Error::other)?;
@@ -64,7 +62,6 @@ impl Exposures {
     }
 
     /// The value of one key, with its tagged fields.
-    #[doc(hidden)]
     pub fn usage_part<T: DeserializeOwned>(&self, key: &[u8]) -> io::Result<Option<(T, Tail)>> {
         let mut found = None;
         let end = stored_key(&[key, &[0]].concat());

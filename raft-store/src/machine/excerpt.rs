@@ -57,7 +57,6 @@ pub struct Excerpt {
 
 impl Excerpt {
     /// Replaces large states with their edits since version `have`, where `source` knows those.
-    #[doc(hidden)]
     pub fn pack(&mut self, source: &Machine, have: Version) {
         for change in self
             .states
@@ -75,7 +74,6 @@ impl Excerpt {
     }
 
     /// Undoes [`Self::pack`] with what the relay had at that version. `None` if a patch does not fit.
-    #[doc(hidden)]
     pub fn unpacked(mut self, base: &Machine) -> Option<Self> {
         for change in &mut self.states {
             if let Some(state) = change
@@ -131,7 +129,6 @@ const TOKEN_FIELDS: [&str; 9] = [
     "service",
 ];
 
-#[doc(hidden)]
 impl Machine {
     /// The objects that a relay with this token gets, besides flags. Without a token it gets those of every environment.
     fn relayed_objects<'a>(

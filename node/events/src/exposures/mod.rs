@@ -21,32 +21,21 @@ use tokio::sync::{Semaphore, SemaphorePermit, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-#[doc(hidden)]
 pub mod calls;
-#[doc(hidden)]
 pub mod catalog;
-#[doc(hidden)]
 pub mod forecast;
-#[doc(hidden)]
 pub mod json;
 mod mending;
-#[doc(hidden)]
 pub mod names;
-#[doc(hidden)]
 pub mod progress;
 mod quorum;
-#[doc(hidden)]
 pub mod rate;
-#[doc(hidden)]
 pub mod recorder;
 mod refusals;
 mod repeats;
-#[doc(hidden)]
 pub mod retention;
-#[doc(hidden)]
 pub mod reuse;
 mod scrub;
-#[doc(hidden)]
 pub mod sharing;
 
 use rate::Rate;
@@ -58,7 +47,6 @@ pub const RATE_DEFAULT: u32 = 20_000;
 pub const HELD_DEFAULT: u64 = 5_000_000;
 
 /// The browser tokens of an environment, which are public, get this fraction of the rate.
-#[doc(hidden)]
 pub const BROWSER_DIVISOR: u32 = 20;
 
 /// Requests of clients that are worked on at once.
@@ -113,14 +101,12 @@ pub struct Collector {
     requests: Semaphore,
     /// Whether a majority said which period it is.
     ready: watch::Sender<bool>,
-    #[doc(hidden)]
     pub refusals: refusals::Refusals,
 }
 
 impl Collector {
     /// Opens the store in the background, and takes up to `rate` events a second from then on. `open` is told how often it
     /// was called before.
-    #[doc(hidden)]
     pub fn start(
         open: impl Fn(u64) -> io::Result<Exposures> + Clone + Send + 'static,
         rate: u32,
@@ -180,14 +166,12 @@ impl Collector {
     }
 
     /// Waits until the store is open, or has failed to open.
-    #[doc(hidden)]
     pub async fn opened(&self) {
         // Fails only without a sender, and `self` is one.
         let _ = self.store.subscribe().wait_for(Option::is_some).await;
     }
 
     /// What is wrong with the store, in one sentence.
-    #[doc(hidden)]
     pub fn complaint(&self) -> Option<String> {
         match self.store.borrow().as_ref()? {
             Ok(store) => store.failed().or_else(|| store.damage()),
@@ -205,7 +189,6 @@ impl Collector {
     ///
     /// # Errors
     /// `Busy` when there are too many.
-    #[doc(hidden)]
     pub fn admit(
         &self,
         environment: &str,
@@ -218,7 +201,6 @@ impl Collector {
     }
 
     /// Admits and counts events from the browser tokens of an environment.
-    #[doc(hidden)]
     pub fn admit_browser(
         &self,
         environment: &str,
@@ -250,7 +232,6 @@ impl Collector {
     }
 
     /// Counts what was let in, whatever became of it.
-    #[doc(hidden)]
     pub fn count(&self, environment: &str, events: usize, now: Duration) {
         self.with_rate(environment, |rate| rate.count(events.max(1), now));
     }

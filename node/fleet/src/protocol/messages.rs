@@ -1,9 +1,9 @@
 //! The contents of the calls for receipts.
 
-use pennon_evaluator::{EnvironmentKey, Version};
+use pennon_evaluator::EnvironmentKey;
 use serde::{Deserialize, Serialize};
 
-use super::compat::{ClientList, Report};
+use super::clients::{ClientList, Report};
 
 /// What a `tally` call asks for beside laggards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,34 +40,6 @@ pub struct Said {
     pub count: Report,
 }
 
-/// What a node knows of an evaluator.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Known {
-    /// What it calls itself.
-    pub id: String,
-    /// The version that it acknowledged last; 0 when it never did.
-    pub version: Version,
-    /// Whether it has a stream from this node.
-    pub connected: bool,
-    /// How long ago it was last heard of, in milliseconds.
-    pub seen_ms: u64,
-}
-
-/// Who has a version, as far as one node knows.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Count {
-    /// Every evaluator by name, by its name.
-    pub evaluators: Vec<Known>,
-    /// Streams without a name.
-    pub unnamed: u64,
-    /// How long ago somebody was given something last who is neither of these, in milliseconds;
-    /// `None` when nobody ever was.
-    pub doubt_ms: Option<u64>,
-    /// The greatest staleness bound that anybody may still go by who has or had a stream from this
-    /// node, in milliseconds.
-    pub bound_ms: u64,
-}
-
 /// Who is connected to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Roll {
@@ -82,6 +54,6 @@ pub struct Roll {
 pub struct Present {
     /// The evaluators, by name.
     pub evaluators: Vec<String>,
-    /// As in [`Count`].
+    /// As in [`Report`].
     pub bound_ms: u64,
 }

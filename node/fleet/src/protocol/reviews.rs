@@ -9,7 +9,7 @@ use pennon_raft_store::tail::Field;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::compat::ClientKey;
+use super::clients::ClientKey;
 
 /// In the tail of a relay's update.
 pub const OFFERS: Field<Vec<ReviewOffer>> = Field::new("offers");

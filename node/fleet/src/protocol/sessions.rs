@@ -10,7 +10,7 @@ use pennon_raft_store::tail::{Field, Tail};
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::compat::ClientKey;
+use super::clients::ClientKey;
 
 pub type Key = (EnvironmentKey, ClientKey);
 

@@ -9,7 +9,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use super::relays::{self, Relay};
 use super::table::Rows;
 use super::{RECENT_MS, REFRESH_MS, excuses};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::{Credential, Key, Mark, Presence, Profile, Run, Session};
 
 /// A client that refuses the cluster closes its stream at once. A proxy may pass that on later.

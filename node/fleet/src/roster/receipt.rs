@@ -6,7 +6,7 @@ use pennon_client::api::AbsentClients;
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::census::{Census, Client, ClientState};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::Mark;
 
 pub struct Absences<'a> {

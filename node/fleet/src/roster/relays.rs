@@ -7,7 +7,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::census::{Client, ClientState, Situation};
 use super::excuses::{Lifetime, replacements, successors};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::{Mark, Presence, Run, Session};
 
 const RELAY_PREFIX: &str = "relay ";

@@ -9,7 +9,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::table::RosterTable;
 use super::{REFRESH_MS, relay_label};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::{
     Changes, Details, Key, Mark, Presence, Profile, RelayRun, Run, Session,
 };

@@ -12,7 +12,7 @@ use pennon_cluster::net::Breakage;
 use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::*;
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::{Key, RelayRun};
 
 const DAY: u64 = 24 * 60;

@@ -27,7 +27,7 @@ use self::evaluators::{Known, evaluators};
 use self::inquiry::Inquiry;
 use self::settlement::Unsettled;
 use crate::protocol::calls;
-use crate::protocol::compat::{ClientKey, ClientList};
+use crate::protocol::clients::{ClientKey, ClientList};
 use crate::protocol::messages::{Said, Tally, TallyQuery};
 use crate::protocol::relays::{RELAY_PARTS, RelayPart};
 use crate::roster::{Absences, Census, LocalSessions, Roster, Tallied};
@@ -43,9 +43,7 @@ mod tally;
 #[cfg(test)]
 mod tests;
 
-#[doc(hidden)]
 pub use self::relays::{Relays, summarize};
-#[doc(hidden)]
 pub use self::rolls::{Rolls, call_rolls};
 
 /// In a tally: the member's run, and the revision of its roster.
@@ -174,7 +172,6 @@ impl Delivery {
 
 /// A delivery, and whose reports are in it.
 #[derive(Default)]
-#[doc(hidden)]
 pub struct Findings {
     pub delivery: Delivery,
     pub tallied: Tallied,
@@ -404,7 +401,6 @@ fn unreachable(
 
 /// The environments that these objects can be seen in. One that was deleted is among them: its applications go on with
 /// what they have, for a while.
-#[doc(hidden)]
 pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey> {
     let of = |object: &ObjectId| match object.stored_kind() {
         Kind::Environment => EnvironmentKey::try_from(object.key()).ok(),
@@ -418,7 +414,6 @@ pub fn environments_of(view: &View, written: &[ObjectId]) -> Vec<EnvironmentKey>
 }
 
 /// Collects receipts from all members.
-#[doc(hidden)]
 pub struct Tracker {
     pub replica: Replica,
     pub peers: PeerClient,

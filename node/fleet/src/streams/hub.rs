@@ -5,7 +5,7 @@
 //!                   (what   (what is shown, with     (what next?)
 //!                   changed?) shared messages)
 //! ```
-//! A stream has a [`Cursor`]: the version its client has. Each time the connection can take more,
+//! A stream has a `Cursor`: the version its client has. Each time the connection can take more,
 //! the cursor is compared with what is shown: nothing new, one merged delta, or a full snapshot.
 //! So a slow reader never grows a queue: it is skipped ahead. Whole versions only (I3). A message
 //! is encoded once per node and encoding and shared by all streams that need the same one; only
@@ -39,13 +39,13 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
-pub use self::cursor::{Cursor, Step};
+use self::cursor::{Cursor, Step};
 pub use self::proposals::Participant;
 use self::receipts::{Receipts, Seat, Start};
-pub use self::shown::{Reads, heartbeat_of};
-pub use self::shown::{Scope, Shown};
+use self::shown::Shown;
+pub use self::shown::{Reads, Scope, heartbeat_of};
 use crate::leases::Leases;
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
 
 /// What a draining node asks of its clients: within how long to connect again, each at a moment of
@@ -101,8 +101,6 @@ pub struct Subscription {
     pub scope: Scope,
     /// The version the client has.
     pub since: Option<Version>,
-    /// What the evaluator calls itself.
-    pub client: Option<String>,
     /// How to write.
     pub encoding: Encoding,
     /// By what right.
@@ -329,20 +327,15 @@ pub struct Streaming {
     started: Duration,
     queued: VecDeque<Bytes>,
     ended: bool,
-    #[doc(hidden)]
     pub reads: Reads,
-    #[doc(hidden)]
     pub wants_visibility: bool,
-    #[doc(hidden)]
     pub participant: Option<Box<Participant>>,
     /// The one that was sent last.
     visibility: Option<Arc<Visibility>>,
-    #[doc(hidden)]
     pub propagation: Option<Histogram>,
     /// Whether it has had all there was, so that a delta is news rather than a backlog.
     is_caught_up: bool,
     /// Held for a client that does not report its usage.
-    #[doc(hidden)]
     pub unreported: Option<Arc<str>>,
 }
 
@@ -381,19 +374,16 @@ impl Streaming {
     }
 
     /// Takes a stream without a client id out of receipts, except for the time until all clients have settled.
-    #[doc(hidden)]
     pub fn set_on_demand(&mut self) {
         self.open.seat.set_on_demand();
     }
 
     /// Keeps the stream in the roster until it ends.
-    #[doc(hidden)]
     pub fn set_session(&mut self, session: StreamSession) {
         self.open.seat.session = Some(session);
     }
 
     /// Where receipts go that come by the stream itself.
-    #[doc(hidden)]
     pub fn receiving(&self) -> Receiving {
         let seat = &self.open.seat;
         Receiving {

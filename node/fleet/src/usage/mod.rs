@@ -21,7 +21,6 @@ pub use self::recent::RecentReaders;
 pub use self::summary::{Selection, Summary};
 use crate::context::NodeContext;
 use crate::protocol::calls::{ProcessReadsCall, UsageCall};
-pub use crate::protocol::readers::REPORT_DELAY_MS;
 use crate::protocol::readers::{ProcessReads, Reader};
 use crate::usage_ledger::{ReadCount, ReadResult, Series};
 

@@ -21,10 +21,10 @@ use pennon_events::exposures::recorder::Recorder;
 use pennon_events::exposures::sharing::Sharing;
 use pennon_events::exposures::{Collector, retention};
 use pennon_events::sinks::Sinks;
-use pennon_fleet::protocol::compat::ClientKey;
 use pennon_fleet::reviews::Reviews;
 use pennon_fleet::roster::Roster;
 use pennon_fleet::streams::delivery::{Delivery, NodePart, Tracker};
+use pennon_fleet::streams::hub::Hub;
 use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
@@ -36,7 +36,6 @@ use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::hub::{Hub, Streaming, Subscription};
 use crate::plane::DataPlane;
 use crate::webhook_queues::WebhookQueues;
 
@@ -60,7 +59,7 @@ pub struct Core {
     pub(crate) peers: PeerClient,
     pub(crate) transfers: Transfers,
     pub(crate) plane: Arc<DataPlane>,
-    pub(crate) hub: Hub,
+    pub(crate) hub: Arc<Hub>,
     pub(crate) tracker: Arc<Tracker>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) failover: Arc<Failover>,
@@ -286,7 +285,7 @@ impl Core {
     }
 
     /// The streams.
-    pub fn hub(&self) -> &Hub {
+    pub fn hub(&self) -> &Arc<Hub> {
         &self.hub
     }
 
@@ -500,15 +499,5 @@ impl Core {
     ) -> Delivery {
         let found = self.tracker.delivery(environments, version, within);
         found.await.delivery
-    }
-}
-
-impl Hub {
-    /// Opens a stream; the request began at `started` of the node's monotonic clock. The caller
-    /// has made sure that this node has reached `since`.
-    pub fn open(core: &Arc<Core>, subscription: Subscription, started: Duration) -> Streaming {
-        let client = subscription.client.as_deref().map(ClientKey::plain);
-        core.plane
-            .open_stream(subscription, client.as_ref(), started)
     }
 }

@@ -730,7 +730,7 @@ impl Shared {
             failover: Arc::new(failover),
             raft: raft.clone(),
             replica,
-            hub: crate::hub::Hub(hub),
+            hub,
             complaint,
             writer,
             space,

@@ -2,7 +2,7 @@ use proptest::prelude::*;
 
 use super::Presence::*;
 use super::*;
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::sessions::Profile;
 
 fn key(id: &str) -> Key {

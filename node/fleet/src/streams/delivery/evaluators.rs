@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 
 /// What the members together say of one evaluator.
 pub(super) struct Known {

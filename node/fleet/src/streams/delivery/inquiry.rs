@@ -14,7 +14,7 @@ use super::{
     Tracker, left_of, merge, pages, relays, tally,
 };
 use crate::protocol::calls;
-use crate::protocol::compat::ClientList;
+use crate::protocol::clients::ClientList;
 use crate::protocol::messages::TallyQuery;
 use crate::protocol::relays::{RELAY_PARTS, RelayPart};
 

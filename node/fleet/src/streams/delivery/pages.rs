@@ -6,7 +6,7 @@
 use pennon_raft_store::tail::Field;
 
 use super::Heard;
-use crate::protocol::compat::{ClientKey, ClientList};
+use crate::protocol::clients::{ClientKey, ClientList};
 use crate::protocol::messages::{Tally, TallyQuery};
 
 /// In a query: the first key of the page.
@@ -81,7 +81,7 @@ mod tests {
     use super::super::{Delivery, Lost, merge};
     use super::*;
     use crate::protocol::calls::TallyCall;
-    use crate::protocol::compat::{ClientReport, Report};
+    use crate::protocol::clients::{ClientReport, Report};
     use crate::protocol::messages::Said;
 
     const BOUND: u64 = 10_000;

@@ -7,7 +7,7 @@ use pennon_evaluator::{Environment, EnvironmentKey, Version};
 use tokio::sync::watch;
 
 use super::{Delivery, Lag, Laggard, left_of};
-use crate::protocol::compat::{ClientKey, Report as Receipts};
+use crate::protocol::clients::{ClientKey, Report as Receipts};
 use crate::protocol::relays::{Named, RelayPart, Report, Summary, Wanted};
 use crate::roster::relay_label;
 
@@ -305,7 +305,7 @@ pub(super) fn add(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::compat::ClientReport;
+    use crate::protocol::clients::ClientReport;
 
     const BOUND: u64 = 10_000;
 

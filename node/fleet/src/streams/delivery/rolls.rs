@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::tally::keepers;
 use super::{Lost, Tracker};
 use crate::protocol::calls;
-use crate::protocol::compat::ClientList;
+use crate::protocol::clients::ClientList;
 use crate::protocol::messages::Roll;
 
 /// How often members are asked who is connected to them.

@@ -9,7 +9,7 @@ use pennon_evaluator::{EnvironmentKey, Version};
 
 use super::evaluators::evaluators;
 use super::{Heard, left_of};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::protocol::relays::RelayPart;
 use crate::roster::Census;
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use pennon_evaluator::Version;
 
 use super::Heard;
-use crate::protocol::compat::{ClientReport, Report};
+use crate::protocol::clients::{ClientReport, Report};
 
 /// How many other members keep a member's client list, to name its clients if it dies. In a cluster of five, all do.
 pub(super) const KEEPERS: usize = 4;
@@ -82,7 +82,7 @@ mod tests {
 
     use super::super::{Lost, merge};
     use super::*;
-    use crate::protocol::compat::{ClientKey, ClientList};
+    use crate::protocol::clients::{ClientKey, ClientList};
     use crate::protocol::messages::Said;
 
     const BOUND: u64 = 10_000;

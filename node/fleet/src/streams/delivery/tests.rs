@@ -1,5 +1,5 @@
 use super::*;
-use crate::protocol::compat::{ClientReport, Report};
+use crate::protocol::clients::{ClientReport, Report};
 use crate::protocol::messages::{Present, Roll};
 
 fn e() -> EnvironmentKey {

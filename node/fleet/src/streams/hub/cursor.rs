@@ -15,7 +15,7 @@ const AT_ONCE: Duration = Duration::ZERO;
 
 /// Where one stream stands.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Cursor {
+pub(crate) struct Cursor {
     /// The version the client has; `None` before its first snapshot.
     version: Option<Version>,
     /// The staleness bound that it was told.
@@ -31,7 +31,7 @@ pub struct Cursor {
 
 /// What a stream does next.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// Say hello, or say it again with another staleness bound: this will follow.
     Hello(Intent),
     /// Send everything.
@@ -52,7 +52,7 @@ impl Cursor {
     /// Starts a stream for a client that has `since`. The first heartbeat, and the first one after
     /// a change, comes earlier by `skipped` of the interval, 0 to 1: streams that were opened
     /// together, or told something together, must not all beat together from then on.
-    pub fn new(since: Option<Version>, skipped: f64) -> Self {
+    pub(crate) fn new(since: Option<Version>, skipped: f64) -> Self {
         Self {
             version: since,
             bound: None,
@@ -64,7 +64,7 @@ impl Cursor {
     }
 
     /// The version the client has, if everything sent arrives.
-    pub fn version(&self) -> Option<Version> {
+    pub(crate) fn version(&self) -> Option<Version> {
         self.version
     }
 
@@ -74,7 +74,7 @@ impl Cursor {
     }
 
     /// Decides what comes next and assumes that it is sent; `now` is a reading of any monotonic clock.
-    pub fn next(&mut self, shown: &Shown, now: Duration) -> Step {
+    pub(crate) fn next(&mut self, shown: &Shown, now: Duration) -> Step {
         if self.running_out.is_some_and(|sent| shown.fresh_at > sent) {
             self.next_heartbeat = AT_ONCE;
         }

@@ -9,7 +9,7 @@ use pennon_evaluator::wire::{ProposalMessage, SharedEvent, SharedFrame};
 
 use super::channel::{Encoded, Encoding};
 use super::{Shown, Streaming};
-use crate::protocol::compat::ClientKey;
+use crate::protocol::clients::ClientKey;
 use crate::streams::json::JsonEncodings;
 
 /// Several heartbeats, with which a stream renews it.

@@ -22,8 +22,8 @@ use std::time::Duration;
 use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::Notify;
 
-use crate::protocol::compat::{ClientKey, ClientList, ClientReport, Report};
-pub use crate::protocol::messages::{Count, Known, Present, Roll};
+use crate::protocol::clients::{ClientKey, ClientList, ClientReport, Report};
+use crate::protocol::messages::{Present, Roll};
 use crate::roster::StreamSession;
 
 /// How long an evaluator is remembered after it left, at least as long as it could act on what it
@@ -149,7 +149,6 @@ impl Receipts {
 
     /// Notes that something is about to be said of a version, which this node has: whoever comes from
     /// now on is given no less. (I5)
-    #[doc(hidden)]
     pub fn say(&self, environment: &EnvironmentKey, version: Version) {
         let mut inner = self.lock();
         let here = inner.environments.entry(environment.clone()).or_default();
@@ -208,7 +207,6 @@ impl Receipts {
     }
 
     /// The same by key, with the stream that the receipt came over, if any.
-    #[doc(hidden)]
     pub fn acknowledge_on(
         &self,
         stream: Option<u64>,
@@ -223,7 +221,6 @@ impl Receipts {
     }
 
     /// Notes that a known client has applied a version, but cannot evaluate all of its flags.
-    #[doc(hidden)]
     pub fn needs_upgrade(&self, environment: &EnvironmentKey, id: &ClientKey, version: Version) {
         let mut inner = self.lock();
         let here = inner.environments.get_mut(environment);
@@ -239,7 +236,6 @@ impl Receipts {
     /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
     /// act on for as long as if it had had a stream until now. (I5) Returns the version below which it
     /// must not be served.
-    #[doc(hidden)]
     pub fn polled(
         &self,
         environment: &EnvironmentKey,
@@ -269,7 +265,6 @@ impl Receipts {
     }
 
     /// As [`Self::polled`], for a client that runs on demand.
-    #[doc(hidden)]
     pub fn polled_on_demand(
         &self,
         environment: &EnvironmentKey,
@@ -307,13 +302,7 @@ impl Receipts {
         }
     }
 
-    /// Says who has what in an environment.
-    pub fn count(&self, environment: &EnvironmentKey, now: Duration) -> Count {
-        self.report(environment, now).into()
-    }
-
-    /// The same by key.
-    #[doc(hidden)]
+    /// Says which client has which version in an environment.
     pub fn report(&self, environment: &EnvironmentKey, now: Duration) -> Report {
         let inner = self.lock();
         let since = |then: Duration| {
@@ -600,9 +589,9 @@ mod tests {
     }
 
     fn named(receipts: &Receipts) -> Vec<(String, u64, bool)> {
-        let known = receipts.count(&e(), NOW).evaluators.into_iter();
+        let known = receipts.report(&e(), NOW).evaluators.into_iter();
         known
-            .map(|one| (one.id, one.version.get(), one.connected))
+            .map(|one| (one.key.id().to_owned(), one.version.get(), one.connected))
             .collect()
     }
 
@@ -632,7 +621,7 @@ mod tests {
         assert_eq!(named(&receipts), [("a".to_owned(), 7, true)]);
         drop(again);
         assert_eq!(named(&receipts), [("a".to_owned(), 7, false)]);
-        assert_eq!(receipts.count(&e(), NOW).unnamed, 1);
+        assert_eq!(receipts.report(&e(), NOW).unnamed, 1);
     }
 
     #[test]
@@ -641,9 +630,11 @@ mod tests {
         let bound = Duration::from_secs(10);
         receipts.polled(&e(), Some(&ClientKey::plain("p")), None, bound, NOW);
         let later = NOW + Duration::from_secs(3);
-        let of = |now| receipts.count(&e(), now);
-        let known = |version, seen_ms| Known {
-            id: "p".into(),
+        let of = |now| receipts.report(&e(), now);
+        let known = |version, seen_ms| ClientReport {
+            key: ClientKey::plain("p"),
+            has_ended: false,
+            unreadable: Version::ZERO,
             version: Version::new(version).unwrap(),
             connected: false,
             seen_ms,
@@ -668,7 +659,7 @@ mod tests {
     #[test]
     fn whoever_is_known_by_no_name_leaves_a_doubt() {
         let s = Duration::from_secs;
-        let doubt_ms = |receipts: &Receipts| receipts.count(&e(), s(20)).doubt_ms;
+        let doubt_ms = |receipts: &Receipts| receipts.report(&e(), s(20)).doubt_ms;
         let first = Arc::new(Receipts::new(Start::default(), None));
         let (named, unnamed) = (sit(&first, Some("a")), sit(&first, None));
         drop(named);
@@ -771,7 +762,7 @@ mod tests {
         drop(stays);
         // The last that went because there were too many.
         let doubt = NOW + Duration::from_millis(GONE_MAX as u64 + 9);
-        let count = receipts.count(&e(), doubt + NOW);
+        let count = receipts.report(&e(), doubt + NOW);
         assert_eq!(count.doubt_ms, Some(1_000));
     }
 
@@ -797,7 +788,7 @@ mod tests {
         let s = Duration::from_secs;
         let bound_ms = |at| {
             let all = receipts.roll(None, at).unwrap().environments;
-            assert_eq!(all[0].1.bound_ms, receipts.count(&e(), at).bound_ms);
+            assert_eq!(all[0].1.bound_ms, receipts.report(&e(), at).bound_ms);
             all[0].1.bound_ms
         };
         let (mut cut, mut stays) = (sit(&receipts, None), sit(&receipts, Some("a")));

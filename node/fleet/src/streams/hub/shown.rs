@@ -52,7 +52,7 @@ pub struct Reads {
 
 /// What is shown to the streams of a scope.
 #[derive(Clone, Debug)]
-pub struct Shown {
+pub(crate) struct Shown {
     pub(crate) scope: Arc<Scope>,
     pub(crate) view: View,
     /// A moment before which everything committed is in the view; `None` before the first proof.

@@ -4,7 +4,7 @@ use http::header::USER_AGENT;
 use pennon_cluster::auth::Caller;
 use pennon_evaluator::TokenId;
 use pennon_evaluator::wire::HEADER_USAGE;
-use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::protocol::clients::ClientKey;
 use pennon_fleet::roster::{Credential, Profile};
 use pennon_fleet::usage::shortened;
 use percent_encoding::percent_decode;

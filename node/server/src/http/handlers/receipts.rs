@@ -11,9 +11,9 @@ use http::StatusCode;
 use pennon_client::api;
 use pennon_evaluator::Fault;
 use pennon_evaluator::{EnvironmentKey, Subject, Version, json_kind};
+use pennon_fleet::protocol::clients::ClientReport;
 use pennon_fleet::roster::ClientState;
 use pennon_fleet::streams::delivery::{Findings, Lag, Laggard, NodePart, environments_of};
-use pennon_fleet::streams::hub::receipts::Known;
 use pennon_raft_store::command::{Change, ObjectId};
 use pennon_raft_store::plan::WRITES_MAX;
 use serde_json::Value;
@@ -289,7 +289,7 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
     let core = call.core()?;
     let delivery = look(core, &read.key, changed_at).await;
     let digest = compiled.map(|compiled| compiled.digest());
-    let here = core.hub().receipts().count(&read.key, core.now());
+    let here = core.hub().receipts().report(&read.key, core.now());
     let body = build!(api::EnvironmentStatus {
         delivery,
         environment: read.key.to_string(),
@@ -362,7 +362,7 @@ pub(super) fn shown_change(change: &Change) -> api::LastChange {
 }
 
 /// How many evaluators that are connected have which version, from newest.
-fn by_version(evaluators: &[Known]) -> Vec<api::VersionCount> {
+fn by_version(evaluators: &[ClientReport]) -> Vec<api::VersionCount> {
     let mut counts: BTreeMap<Version, usize> = BTreeMap::new();
     for known in evaluators.iter().filter(|known| known.connected) {
         *counts.entry(known.version).or_default() += 1;

@@ -23,7 +23,7 @@ use pennon_evaluator::wire::{
     HEADER_CLIENT_INSTANCE, HEADER_ENCODINGS, HEADER_NEEDS_UPGRADE, HEADER_USAGE,
     MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES,
 };
-use pennon_fleet::protocol::compat::ClientKey;
+use pennon_fleet::protocol::clients::ClientKey;
 use pennon_fleet::streams::hub::{Encoding, Participant, Reads, Scope, Subscription};
 use pennon_fleet::streams::json::JsonEncodings;
 use pennon_raft_store::command::ObjectId;
@@ -91,7 +91,6 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
             environment: environment.clone(),
             application: application.map(Arc::from),
         },
-        client: None,
         since,
         encoding,
         caller: call.caller.clone(),

@@ -9,8 +9,9 @@ use pennon_editing::cleanup::Survey;
 use pennon_editing::stored::document;
 use pennon_evaluator::EnvironmentKey;
 use pennon_evaluator::document::{Flag, Policy};
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::roster::{Census, ClientState};
-use pennon_fleet::usage::{Gathered, REPORT_DELAY_MS, Selection};
+use pennon_fleet::usage::{Gathered, Selection};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 

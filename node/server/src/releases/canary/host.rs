@@ -4,8 +4,8 @@ use std::ops::Range;
 
 use pennon_fleet::exits::{Process, RECONNECT_MS};
 use pennon_fleet::protocol::readers::ProcessReads;
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::protocol::sessions::Presence;
-use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::Canary;
 
 use super::fleet::Fleet;

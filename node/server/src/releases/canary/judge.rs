@@ -10,7 +10,7 @@ mod later;
 use std::collections::BTreeSet;
 
 use pennon_fleet::exits::Process;
-use pennon_fleet::usage::REPORT_DELAY_MS;
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_raft_store::values::{Canary, CanaryAction};
 
 use super::fleet::{Fleet, Hosts};

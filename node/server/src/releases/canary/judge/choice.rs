@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use pennon_fleet::usage::REPORT_DELAY_MS;
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_raft_store::values::CanaryAction;
 
 use super::{CanaryVerdict, Host, Hosts, Rival, Situation, listed, wait};

@@ -1,7 +1,7 @@
 //! Compares the exits on a canary with those on the other hosts of its service.
 
 use pennon_fleet::exits::{BASELINE_MS, ExitRate, Exits, Process};
-use pennon_fleet::usage::REPORT_DELAY_MS;
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 
 use super::{FULL_LIFE, Host, Hosts, RECYCLING_MEMORY_MS, Situation};
 

@@ -1,8 +1,8 @@
 //! The steps after the canary. They judge each service as a whole, because a replacement may have another host name.
 
 use pennon_fleet::exits::{Exits, LOOP_FACTOR, Lifetimes};
+use pennon_fleet::protocol::readers::REPORT_DELAY_MS;
 use pennon_fleet::protocol::sessions::Presence;
-use pennon_fleet::usage::REPORT_DELAY_MS;
 use pennon_raft_store::values::CanaryAction;
 
 use super::{

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use pennon_evaluator::Version;
 use serde::{Deserialize, Serialize};
 
-use super::messages::{Count, Known, Present};
+use super::messages::Present;
 
 /// Joins a client id and its instance.
 const INSTANCE_SEPARATOR: char = '\u{1f}';
@@ -116,12 +116,15 @@ impl ClientKey {
     }
 }
 
-/// What one node knows of a client; see [`Known`].
+/// What one node knows of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientReport {
     pub key: ClientKey,
+    /// The version that it acknowledged last; 0 if it never did.
     pub version: Version,
+    /// Whether it has a stream from this node.
     pub connected: bool,
+    /// The time since it was last heard of.
     pub seen_ms: u64,
     /// Whether the receipt is of an ended stream without an instance, so that it must not be
     /// credited to a stream elsewhere.
@@ -130,13 +133,16 @@ pub struct ClientReport {
     pub unreadable: Version,
 }
 
-/// What one node knows of an environment's clients; see [`Count`].
+/// What one node knows of an environment's clients.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     #[serde(serialize_with = "encode_clients", deserialize_with = "decode_clients")]
     pub evaluators: Vec<ClientReport>,
+    /// Streams without a name.
     pub unnamed: u64,
+    /// The time since any other client was last served, if one ever was.
     pub doubt_ms: Option<u64>,
+    /// The greatest staleness bound that a client of this node may still use.
     pub bound_ms: u64,
     /// How long ago a client that runs on demand was last served. It travels in the tail of a tally.
     #[serde(skip)]
@@ -146,15 +152,14 @@ pub struct Report {
     pub stream_doubt_ms: Option<u64>,
 }
 
-impl ClientReport {
-    fn named(&self, id: String) -> Known {
-        Known {
-            id,
-            version: self.version,
-            connected: self.connected,
-            seen_ms: self.seen_ms,
-        }
-    }
+/// A client in a message.
+#[derive(Clone, Serialize, Deserialize)]
+struct Entry {
+    /// The encoded key.
+    id: String,
+    version: Version,
+    connected: bool,
+    seen_ms: u64,
 }
 
 fn encode_clients<S: serde::Serializer>(
@@ -163,9 +168,14 @@ fn encode_clients<S: serde::Serializer>(
 ) -> Result<S::Ok, S::Error> {
     let mut entries = Vec::with_capacity(clients.len());
     for client in clients {
-        let entry = client.named(client.key.encode());
+        let entry = Entry {
+            id: client.key.encode(),
+            version: client.version,
+            connected: client.connected,
+            seen_ms: client.seen_ms,
+        };
         let is_marked = client.has_ended || client.unreadable > client.version;
-        let marker = is_marked.then(|| Known {
+        let marker = is_marked.then(|| Entry {
             seen_ms: SECOND_ENTRY,
             version: client.version.max(client.unreadable),
             connected: false,
@@ -181,7 +191,7 @@ fn decode_clients<'de, D: serde::Deserializer<'de>>(
     from: D,
 ) -> Result<Vec<ClientReport>, D::Error> {
     let mut clients: Vec<ClientReport> = Vec::new();
-    for entry in Vec::<Known>::deserialize(from)? {
+    for entry in Vec::<Entry>::deserialize(from)? {
         match clients.last_mut() {
             Some(marked) if entry.seen_ms == SECOND_ENTRY => match marked.key.has_instance() {
                 true => marked.unreadable = entry.version,
@@ -198,21 +208,6 @@ fn decode_clients<'de, D: serde::Deserializer<'de>>(
         }
     }
     Ok(clients)
-}
-
-/// For callers of the released API, who get plain client ids.
-impl From<Report> for Count {
-    fn from(report: Report) -> Self {
-        let evaluators = report.evaluators.iter();
-        Self {
-            evaluators: evaluators
-                .map(|one| one.named(one.key.id().into()))
-                .collect(),
-            unnamed: report.unnamed,
-            doubt_ms: report.doubt_ms,
-            bound_ms: report.bound_ms,
-        }
-    }
 }
 
 /// The clients that stream from one node in an environment; see [`Present`].
