@@ -8,12 +8,12 @@
 //! - [`Exposures::ingest`] returns after what it stored is durable. An id that is held changes nothing.
 //! - Nodes that hold the same events have the same counts, whatever each has forgotten meanwhile.
 //! - What is held is bounded. Events belong to numbered **periods**, given by the node that takes them; the newest
-//!   [`PERIODS`] are held, and of what was before only the counts stay (`book.rs`). No clock is compared with
+//!   [`PERIODS`] are held, and of what was before only the counts stay (`index.rs`). No clock is compared with
 //!   another one, and none that can be set is read: a period ends when it is full, or after a time that the
 //!   store was open.
 //!
 //! The store also holds outcomes (`event.rs`). `reading.rs` serves exports and results, `exchange.rs` replication.
-//! `book.rs` is what is known of the events, pure and in memory; `records.rs` the layout; `shelf.rs` where
+//! `index.rs` is what is known of the events, pure and in memory; `records.rs` the layout; `log.rs` where
 //! records stand on a [`Disk`].
 //!
 //! Left out: how many nodes have to hold an event, and how they find out what they missed (the node's part).
@@ -28,24 +28,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::storage::disk::{Disk, Space};
 
-mod book;
 mod event;
 mod exchange;
 mod extent;
+mod index;
 mod last_used;
+mod log;
 mod losses;
 mod partition;
 mod reading;
 mod records;
 mod retention;
 mod salvage;
-mod shelf;
 mod side_records;
 mod usage_parts;
 
-pub use book::{Budget, Counted, PERIODS, Stored};
 pub use event::{Body, Context, Event, parse_time};
 pub use exchange::{Evicted, Offer};
+pub use index::{Budget, Counted, PERIODS, Stored};
 pub use last_used::LastUsed;
 pub use losses::{Loss, LossCause};
 pub use reading::{Cursor, EventPage, Select, Usage};
@@ -54,10 +54,10 @@ pub use salvage::Verified;
 pub use side_records::Checkpoint;
 pub use usage_parts::UsagePart;
 
-use book::Book;
+use index::EventIndex;
+use log::EventLog;
+pub(crate) use log::copy_files;
 use records::{Chunk, Meta};
-use shelf::Shelf;
-pub(crate) use shelf::copy_files;
 use side_records::SideRecords;
 
 /// Most events that one read returns, whatever limit it asks for.
@@ -145,7 +145,7 @@ impl Default for ExposureOptions {
 ///     body: Body::Outcome { metric: "revenue".into(), value: 9.5 },
 /// };
 /// let twice = Input { events: vec![(None, event.clone()), (None, event)], ..Input::default() };
-/// assert_eq!(store.ingest(&mut [twice], now)?, [[Stored::New(0), Stored::Held(0)]]);
+/// assert_eq!(store.ingest(&mut [twice], now)?, [[Stored::New(0), Stored::Duplicate(0)]]);
 /// assert_eq!(store.usage("production").retained, 1);
 ///
 /// // Refused: a closed store takes nothing any more.
@@ -161,15 +161,15 @@ pub struct Exposures {
     runs: Vec<(u64, u64)>,
     /// Events below this number are durable.
     readable: AtomicU64,
-    /// Held by whoever writes, from the first look at the book until all is durable.
+    /// Held by whoever writes, from the first look at the index until all is durable.
     writing: Mutex<Writing>,
     /// That of `writing`, for health checks, which must not wait for a sync.
     failed: Arc<OnceLock<String>>,
     is_configured: OnceLock<IsConfigured>,
-    book: Mutex<Book>,
+    index: Mutex<EventIndex>,
     exchange: Mutex<exchange::State>,
     side_records: Mutex<SideRecords>,
-    shelf: Shelf,
+    log: EventLog,
 }
 
 /// Whether the names in an event are those of a flag or a metric that exists.
@@ -217,7 +217,7 @@ impl Exposures {
     ) -> io::Result<(Self, Option<String>)> {
         match Self::read(disk.clone(), options.clone(), now) {
             Err(why) if why.kind() == io::ErrorKind::InvalidData => {
-                shelf::set_aside(&*disk)?;
+                log::set_aside(&*disk)?;
                 let why = format!("{why}; the files were renamed to exposures/*.damaged");
                 Ok((Self::read(disk, options, now)?, Some(why)))
             }
@@ -228,15 +228,15 @@ impl Exposures {
     fn read(disk: Arc<dyn Disk>, options: ExposureOptions, now: Duration) -> io::Result<Self> {
         // Some twenty files when all is there that may be.
         let file_len = options.events_max.saturating_mul(8);
-        let shelf = Shelf::open(disk, file_len.clamp(FILE_LEN_MIN, FILE_LEN_MAX))?;
-        let mut book = Book::new(options.events_max, options.held_min);
-        let meta = records::read(&shelf, &mut book)?;
-        if shelf.has_lost() {
+        let log = EventLog::open(disk, file_len.clamp(FILE_LEN_MIN, FILE_LEN_MAX))?;
+        let mut index = EventIndex::new(options.events_max, options.held_min);
+        let meta = records::read(&log, &mut index)?;
+        if log.has_lost() {
             // Compaction may have moved events that were copied long ago into the batches that are gone.
-            book.readers.clear();
+            index.readers.clear();
         }
         let (is_new, meta) = (meta.is_none(), meta.unwrap_or_default());
-        let (forgotten, next) = (book.take_forgotten(), book.next());
+        let (forgotten, next) = (index.take_forgotten(), index.next());
         let mut runs = meta.runs;
         runs.push((options.run, next));
         runs.drain(..runs.len().saturating_sub(RUNS_MAX));
@@ -253,15 +253,15 @@ impl Exposures {
             }),
             failed,
             is_configured: OnceLock::new(),
-            exchange: Mutex::new(exchange::State::new(book.readers.clone())),
-            side_records: Mutex::new(SideRecords::new(records::side_records(&shelf)?)),
-            book: Mutex::new(book),
-            shelf,
+            exchange: Mutex::new(exchange::State::new(index.readers.clone())),
+            side_records: Mutex::new(SideRecords::new(records::side_records(&log)?)),
+            index: Mutex::new(index),
+            log,
         };
         // Whoever reads from a place of this start has to be understood after the next one. Without space that is left to
         // the next batch: at worst somebody reads all of it again.
         if !is_new && store.check_space().is_ok() {
-            store.shelf.apply(&[store.meta(now)?])?;
+            store.log.apply(&[store.meta(now)?])?;
         }
         Ok(store)
     }
@@ -277,36 +277,36 @@ impl Exposures {
         self.check_space()?;
         let ran_ms = self.ran_ms(now);
         let (mut changes, mut chunks, mut said) = (Vec::new(), BTreeMap::new(), Vec::new());
-        let mut book = lock(&self.book);
+        let mut index = lock(&self.index);
         for input in inputs {
             let first_ms = input.tried.map(|since| {
                 ran_ms.saturating_sub(since.as_millis().try_into().unwrap_or(u64::MAX))
             });
             if let Some((node, next)) = input.copied
-                && book.read_up_to(node, next)
+                && index.read_up_to(node, next)
             {
                 changes.push(records::reader(node, next)?);
             }
             let enter = |(period, event): &mut (Option<u64>, Event)| {
                 if let (None, Some(is_configured)) = (&period, self.is_configured.get()) {
-                    book.admit_names(event, is_configured);
+                    index.admit_names(event, is_configured);
                 }
                 let stored = match first_ms {
-                    Some(first_ms) => book.enter_again(event, first_ms, ran_ms),
-                    None => book.enter(event, *period, ran_ms),
+                    Some(first_ms) => index.enter_again(event, first_ms, ran_ms),
+                    None => index.enter(event, *period, ran_ms),
                 };
-                if let Stored::Held(_) = stored {
-                    event.time_ms = book.time_of(event).unwrap_or(event.time_ms);
+                if let Stored::Duplicate(_) = stored {
+                    event.time_ms = index.time_of(event).unwrap_or(event.time_ms);
                 }
                 *period = stored.period();
                 stored
             };
             said.push(input.events.iter_mut().map(enter).collect());
-            book = self
-                .redate(book, &mut chunks)
+            index = self
+                .redate(index, &mut chunks)
                 .inspect_err(|why| writing.fail(why))?;
             // A batch forms the same chunks on every node, which therefore need not copy them from each other.
-            for chunk in book.take_chunks(ran_ms) {
+            for chunk in index.take_chunks(ran_ms) {
                 lock(&self.exchange).remember(&chunk);
                 chunks.insert(chunk.first, chunk);
             }
@@ -314,7 +314,7 @@ impl Exposures {
         for chunk in chunks.into_values() {
             changes.push(chunk.record()?);
         }
-        self.finish(&mut writing, book, changes, now)?;
+        self.finish(&mut writing, index, changes, now)?;
         Ok(said)
     }
 
@@ -325,7 +325,7 @@ impl Exposures {
 
     /// Whether an environment still takes events with names that are new and not configured.
     pub fn has_room_for_names(&self, environment: &str) -> bool {
-        lock(&self.book).has_room_for_names(environment)
+        lock(&self.index).has_room_for_names(environment)
     }
 
     /// The budget of an environment that has none of its own.
@@ -336,13 +336,13 @@ impl Exposures {
         }
     }
 
-    fn update(&self, now: Duration, change: impl FnOnce(&mut Book, u64)) -> io::Result<()> {
+    fn update(&self, now: Duration, change: impl FnOnce(&mut EventIndex, u64)) -> io::Result<()> {
         let mut writing = lock(&self.writing);
         writing.check()?;
         self.check_space()?;
-        let mut book = lock(&self.book);
-        change(&mut book, self.ran_ms(now));
-        self.finish(&mut writing, book, Vec::new(), now)
+        let mut index = lock(&self.index);
+        change(&mut index, self.ran_ms(now));
+        self.finish(&mut writing, index, Vec::new(), now)
     }
 
     /// Whether another store can say more of events that were first sent so long ago: this one is younger than that, and
@@ -350,57 +350,57 @@ impl Exposures {
     pub fn is_too_young(&self, since: Duration, now: Duration) -> bool {
         let ran = Duration::from_millis(self.ran_ms(now));
         ran < since.min(YOUNG_MAX) && {
-            let book = lock(&self.book);
-            book.newest() >= PERIODS || book.partitions.values().any(|one| one.evicted > 0)
+            let index = lock(&self.index);
+            index.newest() >= PERIODS || index.partitions.values().any(|one| one.evicted > 0)
         }
     }
 
     /// Writes events anew that belong to an older period than the one they were written in: seldom any, and late ones.
     fn redate<'a>(
         &'a self,
-        mut book: MutexGuard<'a, Book>,
+        mut index: MutexGuard<'a, EventIndex>,
         unwritten: &mut BTreeMap<u64, Chunk>,
-    ) -> io::Result<MutexGuard<'a, Book>> {
-        for ((environment, written_in), mut ids) in book.take_redated() {
-            for first in book.chunks_of(&environment, written_in) {
+    ) -> io::Result<MutexGuard<'a, EventIndex>> {
+        for ((environment, written_in), mut ids) in index.take_redated() {
+            for first in index.chunks_of(&environment, written_in) {
                 if ids.is_empty() {
                     break;
                 }
                 let chunk = match unwritten.get(&first) {
                     Some(chunk) => Some(chunk.clone()),
                     None => {
-                        // Async workers lock the book, so it is released for the read. The caller still excludes other
+                        // Async workers lock the index, so it is released for the read. The caller still excludes other
                         // writers, and readers stop at the last durable event.
-                        drop(book);
-                        let chunk = records::chunk(&self.shelf, first)?;
-                        book = lock(&self.book);
+                        drop(index);
+                        let chunk = records::chunk(&self.log, first)?;
+                        index = lock(&self.index);
                         chunk
                     }
                 };
                 let pieces = chunk
                     .into_iter()
-                    .flat_map(|chunk| book.split(chunk, &mut ids));
+                    .flat_map(|chunk| index.split(chunk, &mut ids));
                 unwritten.extend(pieces.map(|piece| (piece.first, piece)));
             }
         }
-        Ok(book)
+        Ok(index)
     }
 
-    /// Writes what the book says has changed, without holding up those who read it.
+    /// Writes what the index says has changed, without holding up those who read it.
     fn finish(
         &self,
         writing: &mut Writing,
-        mut book: MutexGuard<'_, Book>,
-        mut changes: Vec<shelf::Change>,
+        mut index: MutexGuard<'_, EventIndex>,
+        mut changes: Vec<log::Change>,
         now: Duration,
     ) -> io::Result<()> {
-        for (counted, count) in book.take_folded() {
+        for (counted, count) in index.take_folded() {
             changes.push(records::old_count(&counted, count)?);
         }
-        writing.forgotten.extend(book.take_forgotten());
-        let next = book.next();
-        let readers = book.readers.clone();
-        for (environment, partition) in &mut book.partitions {
+        writing.forgotten.extend(index.take_forgotten());
+        let next = index.next();
+        let readers = index.readers.clone();
+        for (environment, partition) in &mut index.partitions {
             if partition.saved.as_ref() != Some(&partition.head) {
                 changes.push(records::head(
                     environment,
@@ -408,7 +408,7 @@ impl Exposures {
                 )?);
             }
         }
-        drop(book);
+        drop(index);
         changes.extend(lock(&self.side_records).take_unsaved()?);
         if changes.is_empty() && writing.forgotten.is_empty() {
             return Ok(());
@@ -416,19 +416,19 @@ impl Exposures {
         let removed = writing.forgotten.len().min(REMOVED_LEN_MAX);
         changes.extend(writing.forgotten.drain(..removed).map(Chunk::removal));
         changes.push(self.meta(now)?);
-        let applied = self.shelf.apply(&changes);
+        let applied = self.log.apply(&changes);
         applied.inspect_err(|why| writing.fail(why))?;
         self.readable.store(next, Ordering::Release);
         lock(&self.exchange).copied = readers;
         Ok(())
     }
 
-    fn meta(&self, now: Duration) -> io::Result<shelf::Change> {
-        let book = lock(&self.book);
+    fn meta(&self, now: Duration) -> io::Result<log::Change> {
+        let index = lock(&self.index);
         let meta = Meta {
-            newest: book.newest(),
-            next: book.next(),
-            kept_from: book.kept_from(),
+            newest: index.newest(),
+            next: index.next(),
+            kept_from: index.kept_from(),
             ran_ms: self.ran_ms(now),
             runs: self.runs.clone(),
         };
@@ -458,8 +458,8 @@ impl Exposures {
         let next = self.readable.load(Ordering::Acquire);
         let (mut events, mut at, mut seen) = (Vec::new(), begin, 0);
         let full = |events: &Vec<_>, seen| events.len() >= PAGE_LEN_MAX || seen >= SCAN_LEN_MAX;
-        records::chunks(&self.shelf, begin, &mut |chunk| {
-            let (chunk_end, book) = (chunk.end(), lock(&self.book));
+        records::chunks(&self.log, begin, &mut |chunk| {
+            let (chunk_end, index) = (chunk.end(), lock(&self.index));
             for (number, event) in (chunk.first..).zip(chunk.events) {
                 if number < at || number >= next {
                     continue;
@@ -468,7 +468,7 @@ impl Exposures {
                     return Ok(false);
                 }
                 (at, seen) = (number + 1, seen + 1);
-                if chunk.period >= book.floor(&event.environment) {
+                if chunk.period >= index.floor(&event.environment) {
                     events.push((Some(chunk.period), event));
                 }
             }
@@ -494,12 +494,12 @@ impl Exposures {
 
     /// From where to read on in the store of another node.
     pub fn reader(&self, node: u64) -> Place {
-        lock(&self.book).reader(node)
+        lock(&self.index).reader(node)
     }
 
     /// How often each variant was seen in an environment, of one flag if one is named. In the order of their names.
     pub fn counts(&self, environment: &str, flag: Option<&str>) -> Vec<(Counted, u64)> {
-        lock(&self.book).counts(environment, flag)
+        lock(&self.index).counts(environment, flag)
     }
 
     /// What went wrong, if nothing is stored any more because of that.
@@ -509,13 +509,13 @@ impl Exposures {
 
     /// The damage that a read has found. Opening the store again sets its files aside.
     pub fn damage(&self) -> Option<String> {
-        self.shelf.damage.get().cloned()
+        self.log.damage.get().cloned()
     }
 
     /// Lets go of the files. Later calls fail.
     pub fn close(&self) {
         lock(&self.writing).closed = true;
-        self.shelf.close();
+        self.log.close();
     }
 }
 

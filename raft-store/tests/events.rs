@@ -130,7 +130,10 @@ fn a_flood_evicts_only_its_own_environment_also_from_format_1_chunks() {
             (usage.retained, usage.evicted, usage.evicted_until_ms),
             (800, 4_200, 5_279)
         );
-        assert_eq!(take(&store, [event("production", 0)]), [Stored::Held(0)]);
+        assert_eq!(
+            take(&store, [event("production", 0)]),
+            [Stored::Duplicate(0)]
+        );
     }
 }
 

@@ -199,15 +199,15 @@ fn an_id_counts_once_whatever_is_sent_and_however_often_the_store_is_opened() {
         let store = place.open(run(1));
         assert_eq!(
             take(&store, [1, 2, 1]),
-            [Stored::New(0), Stored::New(0), Stored::Held(0)]
+            [Stored::New(0), Stored::New(0), Stored::Duplicate(0)]
         );
         let said = store
             .ingest(&mut [sent([event(3)]), sent([event(3)])], NOW)
             .unwrap();
-        assert_eq!(said, [[Stored::New(0)], [Stored::Held(0)]]);
+        assert_eq!(said, [[Stored::New(0)], [Stored::Duplicate(0)]]);
         drop(store);
         let store = place.open(run(2));
-        assert_eq!(take(&store, [3, 4]), [Stored::Held(0), Stored::New(0)]);
+        assert_eq!(take(&store, [3, 4]), [Stored::Duplicate(0), Stored::New(0)]);
         assert_eq!(counts(&store), expected(1..=4));
         // An id means something within its environment.
         let mut other = event(1);
@@ -253,7 +253,7 @@ fn of_what_is_forgotten_the_counts_stay() {
         assert_eq!(held.last(), Some(&499));
         assert!(matches!(
             take(&store, [499, held[0]])[..],
-            [Stored::Held(_), Stored::Held(_)]
+            [Stored::Duplicate(_), Stored::Duplicate(_)]
         ));
         drop(store);
         let store = place.open(options(2));
@@ -668,7 +668,7 @@ fn a_store_that_is_opened_on_a_full_disk_takes_events_when_there_is_space() {
     let events = [event(4)];
     assert!(store.ingest(&mut [sent(events)], NOW).is_err());
     disk.set_capacity(None);
-    assert_eq!(take(&store, 3..5), [Stored::Held(0), Stored::New(0)]);
+    assert_eq!(take(&store, 3..5), [Stored::Duplicate(0), Stored::New(0)]);
 }
 
 #[test]

@@ -511,7 +511,10 @@ fn questions_are_frozen() {
 
 #[test]
 fn the_response_to_shared_events_is_frozen() {
-    frozen("exposures-hold-answer", &[Held::All, Held::Not, Held::Busy]);
+    frozen(
+        "exposures-hold-answer",
+        &[StoreResult::Stored, StoreResult::Failed, StoreResult::Busy],
+    );
 }
 
 #[test]

@@ -106,7 +106,7 @@ impl Exposures {
             false => (Vec::new(), begin),
         };
         let (checkpoints, tail) = lock(&self.side_records).offer();
-        let (end, book, state) = (self.end(), lock(&self.book), lock(&self.exchange));
+        let (end, index, state) = (self.end(), lock(&self.index), lock(&self.exchange));
         let is_recent = state.recent.front().is_some_and(|(first, ..)| *first <= at);
         let following = state
             .recent
@@ -114,14 +114,14 @@ impl Exposures {
         let following = following
             .take_while(|(first, ..)| is_recent && *first < end)
             .take(OFFERED_MAX);
-        let partitions = book.partitions.iter().map(|(environment, one)| Summary {
+        let partitions = index.partitions.iter().map(|(environment, one)| Summary {
             environment: environment.clone(),
             newest: one.head.newest,
             has_evicted: one.evicted > 0,
             has_gap: begin < one.head.kept_from,
         });
         Ok(Offer {
-            shared_newest: book.newest(),
+            shared_newest: index.newest(),
             partitions: partitions.collect(),
             checkpoints,
             tail,
@@ -137,22 +137,22 @@ impl Exposures {
     /// The environments in which the offering store evicted events that may never have been here. Only their counts
     /// may be merged: two nodes can hold an event in two periods, and one of them evicts it first. (I10)
     pub fn lacks_counts(&self, offer: &Offer) -> Vec<String> {
-        let book = lock(&self.book);
+        let index = lock(&self.index);
         let evicted = offer.partitions.iter().filter(|one| one.has_evicted);
         let lacking =
-            evicted.filter(|one| one.has_gap || book.has_missed(&one.environment, one.newest));
+            evicted.filter(|one| one.has_gap || index.has_missed(&one.environment, one.newest));
         lacking.map(|one| one.environment.to_string()).collect()
     }
 
     /// The counts of an environment's evicted events.
     pub fn evicted(&self, environment: &str) -> Evicted {
-        let book = lock(&self.book);
-        let head = book.partitions.get(environment).map(|one| &one.head);
+        let index = lock(&self.index);
+        let head = index.partitions.get(environment).map(|one| &one.head);
         Evicted {
             environment: environment.into(),
             newest: head.map_or(0, |head| head.newest),
             until_ms: head.map_or(0, |head| head.evicted_until_ms),
-            counts: book.old_counts(environment),
+            counts: index.old_counts(environment),
         }
     }
 
@@ -163,18 +163,18 @@ impl Exposures {
     /// As [`Exposures::ingest`].
     pub fn accept(&self, offer: &Offer, evicted: Vec<Evicted>, now: Duration) -> io::Result<Place> {
         lock(&self.side_records).accept(&offer.checkpoints, &offer.tail);
-        self.update(now, |book, ran_ms| {
-            book.rise(offer.shared_newest);
+        self.update(now, |index, ran_ms| {
+            index.rise(offer.shared_newest);
             for one in &offer.partitions {
-                book.rise_one(&one.environment, one.newest, ran_ms);
+                index.rise_one(&one.environment, one.newest, ran_ms);
             }
             for one in evicted {
-                book.rise_one(&one.environment, one.newest, ran_ms);
-                if epoch(one.newest) < epoch(book.partition(&one.environment).head.newest) {
+                index.rise_one(&one.environment, one.newest, ran_ms);
+                if epoch(one.newest) < epoch(index.partition(&one.environment).head.newest) {
                     continue;
                 }
-                book.merge(one.counts);
-                let head = &mut book.partition(&one.environment).head;
+                index.merge(one.counts);
+                let head = &mut index.partition(&one.environment).head;
                 head.evicted_until_ms = head.evicted_until_ms.max(one.until_ms);
             }
         })?;

@@ -17,7 +17,7 @@ const FILE: &str = "events.extent";
 const FORMAT: u8 = 1;
 const RECORD_LEN: usize = 25;
 
-/// The files of a shelf reach from one with this number, or an older one, at least up to this batch.
+/// The files of a log reach from one with this number, or an older one, at least up to this batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Extent {
     pub(super) oldest_file: u64,
@@ -25,7 +25,7 @@ pub(super) struct Extent {
 }
 
 impl Extent {
-    /// No shelf reaches it, so a loss is still known after more batches and a restart.
+    /// No log reaches it, so a loss is still known after more batches and a restart.
     pub(super) const LOST: Self = Self {
         oldest_file: u64::MAX,
         next_batch: u64::MAX,

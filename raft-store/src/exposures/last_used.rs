@@ -37,7 +37,7 @@ impl Exposures {
     /// # Errors
     /// The files are damaged or unreadable.
     pub fn last_used(&self) -> io::Result<Vec<(String, LastUsed)>> {
-        records::all_last_used(&self.shelf)
+        records::all_last_used(&self.log)
     }
 
     /// Replaces the saved usage of an environment.
@@ -53,9 +53,9 @@ impl Exposures {
         let mut writing = lock(&self.writing);
         writing.check()?;
         self.check_space()?;
-        let tail = records::last_used_tail(&self.shelf, environment)?;
+        let tail = records::last_used_tail(&self.log, environment)?;
         let change = records::last_used(environment, used, &tail)?;
-        self.finish(&mut writing, lock(&self.book), vec![change], now)
+        self.finish(&mut writing, lock(&self.index), vec![change], now)
     }
 }
 
@@ -73,12 +73,12 @@ mod tests {
         tail.set(&Field::new("later"), &true);
         let mut used = LastUsed::default();
         let later = records::last_used("e", &used, &tail).unwrap();
-        store.shelf.apply(&[later]).unwrap();
+        store.log.apply(&[later]).unwrap();
 
         used.unreported_ms = 5;
         store.save_last_used("e", &used, Duration::ZERO).unwrap();
         assert_eq!(store.last_used().unwrap(), [("e".into(), used)]);
-        assert_eq!(records::last_used_tail(&store.shelf, "e").unwrap(), tail);
+        assert_eq!(records::last_used_tail(&store.log, "e").unwrap(), tail);
     }
 
     #[test]

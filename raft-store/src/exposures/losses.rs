@@ -119,7 +119,7 @@ impl Exposures {
     /// Whether this store has lost events that it had made durable, because its files were damaged, deleted or truncated.
     /// That holds across restarts, until [`Exposures::settle_loss`].
     pub fn lacks_events(&self) -> bool {
-        self.shelf.has_lost()
+        self.log.has_lost()
     }
 
     /// Ends [`Exposures::lacks_events`], once the events were copied again or their loss was recorded.
@@ -128,7 +128,7 @@ impl Exposures {
     /// As [`Exposures::ingest`].
     pub fn settle_loss(&self, now: Duration) -> io::Result<()> {
         self.save(now)?;
-        self.shelf.accept_loss()
+        self.log.accept_loss()
     }
 
     /// Saves what was recorded.

@@ -7,8 +7,8 @@ use foldhash::HashMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::book::{Budget, Counted, floor};
 use super::event::{Body, Event, IdHash, Stamp};
+use super::index::{Budget, Counted, floor};
 
 /// The periods of an epoch. The deletion of an environment begins the next one, which evicts all events and drops their
 /// counts. Nodes agree on that as they do on periods.

@@ -145,7 +145,7 @@ impl Exposures {
         let mut events = Vec::new();
         for (first, chunk) in self.extents(environment, select, begin, end, limit.saturating_add(2))
         {
-            for piece in records::pieces(&self.shelf, first, chunk.end)? {
+            for piece in records::pieces(&self.log, first, chunk.end)? {
                 events.extend(
                     (piece.first + 1..)
                         .zip(piece.events)
@@ -160,14 +160,14 @@ impl Exposures {
                 break;
             }
         }
-        let book = lock(&self.book);
-        let floor = book.floor(environment).max(after.floor);
+        let index = lock(&self.index);
+        let floor = index.floor(environment).max(after.floor);
         let gap = floor > after.floor
-            && book.partitions.get(environment).is_some_and(|one| {
+            && index.partitions.get(environment).is_some_and(|one| {
                 one.evicted > 0
                     && (begin == 0 || begin < one.head.kept_from.max(one.head.missed_before))
             });
-        drop(book);
+        drop(index);
         // This node may not know yet that it missed events below its floor.
         let floor = if gap { floor } else { after.floor };
         // Chunks that were evicted during the read leave the page short although more follows.
@@ -233,7 +233,7 @@ impl Exposures {
     ) -> io::Result<()> {
         let chunks = self.extents(environment, select, numbers.start, numbers.end, usize::MAX);
         for (first, chunk) in chunks {
-            records::visit(&self.shelf, first, chunk.end, &mut |first, events| {
+            records::visit(&self.log, first, chunk.end, &mut |first, events| {
                 for (number, event) in (first..).zip(events) {
                     if numbers.contains(&number)
                         && event.environment == environment
@@ -249,21 +249,21 @@ impl Exposures {
 
     /// A number that changes whenever events of an environment are evicted.
     pub fn generation(&self, environment: &str) -> u64 {
-        lock(&self.book).floor(environment)
+        lock(&self.index).floor(environment)
     }
 
     /// Whether this event's id is stored with another subject, variant or value. One such case in 65,536 is missed.
     pub fn has_other_contents(&self, event: &Event) -> bool {
-        let book = lock(&self.book);
-        let held = book.partitions.get(&event.environment);
+        let index = lock(&self.index);
+        let held = index.partitions.get(&event.environment);
         held.and_then(|one| one.find(&event.id_hash()))
             .is_some_and(|(_, stamp)| !stamp.has_content_of(event.stamp()))
     }
 
     /// The number of events in an environment's two latest periods, and the uptime in which they arrived.
     pub fn recent_arrivals(&self, environment: &str, now: Duration) -> Option<(u64, Duration)> {
-        let book = lock(&self.book);
-        let partition = book.partitions.get(environment)?;
+        let index = lock(&self.index);
+        let partition = index.partitions.get(environment)?;
         let latest = || partition.periods.iter().rev().take(2);
         let since_ms = partition.head.starts.get(latest().next_back()?.0)?;
         Some((
@@ -290,8 +290,8 @@ impl Exposures {
         end: u64,
         limit: usize,
     ) -> Vec<(u64, Extent)> {
-        let book = lock(&self.book);
-        let chunks = book
+        let index = lock(&self.index);
+        let chunks = index
             .partitions
             .get(environment)
             .into_iter()
@@ -304,7 +304,7 @@ impl Exposures {
 
     /// The environments that have, or had, events.
     pub fn environments(&self) -> Vec<String> {
-        lock(&self.book)
+        lock(&self.index)
             .partitions
             .keys()
             .map(ToString::to_string)
@@ -313,8 +313,8 @@ impl Exposures {
 
     /// An environment's retained and evicted events.
     pub fn usage(&self, environment: &str) -> Usage {
-        let book = lock(&self.book);
-        let partition = book.partitions.get(environment);
+        let index = lock(&self.index);
+        let partition = index.partitions.get(environment);
         Usage {
             retained: partition
                 .iter()
@@ -323,7 +323,7 @@ impl Exposures {
                 .sum(),
             evicted: partition.map_or(0, |one| one.evicted),
             evicted_until_ms: partition.map_or(0, |one| one.head.evicted_until_ms),
-            budget: book.budget(environment),
+            budget: index.budget(environment),
         }
     }
 }

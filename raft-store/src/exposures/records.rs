@@ -21,9 +21,9 @@ use crate::legacy::events as legacy;
 use crate::storage::codec;
 use crate::storage::tail::Tail;
 
-use super::book::{Book, CHUNK_LEN_MAX, Counted};
+use super::index::{CHUNK_LEN_MAX, Counted, EventIndex};
+use super::log::{Change, EventLog, Visit};
 use super::partition::Head;
-use super::shelf::{Change, Shelf, Visit};
 use super::side_records::SideRecord;
 use super::{Event, Place};
 
@@ -135,29 +135,29 @@ fn named(kind: u8, name: &str, value: &impl Serialize, tail: &Tail) -> io::Resul
 }
 
 /// The tail of an environment's saved usage.
-pub(super) fn last_used_tail(shelf: &Shelf, environment: &str) -> io::Result<Tail> {
+pub(super) fn last_used_tail(log: &EventLog, environment: &str) -> io::Result<Tail> {
     let key = [&[USED], environment.as_bytes()].concat();
     let end = [&key[..], &[0]].concat();
     let mut tail = Tail::default();
-    shelf.scan(key, end, &mut |_, value| {
+    log.scan(key, end, &mut |_, value| {
         tail = decode_with_tail::<(String, super::LastUsed)>(value)?.1;
         Ok(false)
     })?;
     Ok(tail)
 }
 
-pub(super) fn all_last_used(shelf: &Shelf) -> io::Result<Vec<(String, super::LastUsed)>> {
+pub(super) fn all_last_used(log: &EventLog) -> io::Result<Vec<(String, super::LastUsed)>> {
     let mut all = Vec::new();
-    each(shelf, USED, 0, &mut |_, value| {
+    each(log, USED, 0, &mut |_, value| {
         all.push(decode_with_tail(value)?.0);
         Ok(true)
     })?;
     Ok(all)
 }
 
-pub(super) fn side_records(shelf: &Shelf) -> io::Result<BTreeMap<String, SideRecord>> {
+pub(super) fn side_records(log: &EventLog) -> io::Result<BTreeMap<String, SideRecord>> {
     let mut all = BTreeMap::new();
-    each(shelf, CHECKPOINT, 0, &mut |_, value| {
+    each(log, CHECKPOINT, 0, &mut |_, value| {
         let ((name, checkpoint), tail) = decode_with_tail(value)?;
         all.insert(name, SideRecord { checkpoint, tail });
         Ok(true)
@@ -166,9 +166,9 @@ pub(super) fn side_records(shelf: &Shelf) -> io::Result<BTreeMap<String, SideRec
 }
 
 /// Reads a chunk, or the pieces that it was split into meanwhile.
-pub(super) fn pieces(shelf: &Shelf, first: u64, end: u64) -> io::Result<Vec<Chunk>> {
+pub(super) fn pieces(log: &EventLog, first: u64, end: u64) -> io::Result<Vec<Chunk>> {
     let mut found = Vec::new();
-    shelf.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
+    log.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
         found.push(Chunk::decode(value)?);
         Ok(true)
     })?;
@@ -177,12 +177,12 @@ pub(super) fn pieces(shelf: &Shelf, first: u64, end: u64) -> io::Result<Vec<Chun
 
 /// Visits the events of [`pieces`] without copying their strings.
 pub(super) fn visit(
-    shelf: &Shelf,
+    log: &EventLog,
     first: u64,
     end: u64,
     f: &mut dyn FnMut(u64, &[Event<&str>]),
 ) -> io::Result<()> {
-    shelf.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
+    log.scan(key(CHUNK, first), key(CHUNK, end), &mut |_, value| {
         let converted = match value.first() {
             Some(&legacy::CHUNK_FORMAT) => Chunk::decode(value)?.record()?.1,
             _ => None,
@@ -197,46 +197,46 @@ pub(super) fn visit(
     })
 }
 
-/// Fills a book from everything that was written; none in a new store.
-pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
+/// Fills an index from everything that was written; none in a new store.
+pub(super) fn read(log: &EventLog, index: &mut EventIndex) -> io::Result<Option<Meta>> {
     let mut meta: Option<Meta> = None;
-    each(shelf, META, 0, &mut |_, value| {
+    each(log, META, 0, &mut |_, value| {
         meta = Some(decode(value)?);
         Ok(true)
     })?;
     if let Some(meta) = &meta {
-        book.begin_at(meta.newest, meta.next, meta.kept_from);
+        index.begin_at(meta.newest, meta.next, meta.kept_from);
     }
     let mut records = 0_u64;
-    each(shelf, HEAD, 0, &mut |_, value| {
+    each(log, HEAD, 0, &mut |_, value| {
         let (environment, head): (String, Head) = decode(value)?;
         records += 1;
-        book.put_head(&environment, head);
+        index.put_head(&environment, head);
         Ok(true)
     })?;
-    each(shelf, OLD, 0, &mut |key, value| {
+    each(log, OLD, 0, &mut |key, value| {
         let (counted, count): (Counted, u64) = decode(value)?;
         if key[1..] != counted.hash().to_be_bytes() {
             return Err(damaged("a count is stored under the wrong key"));
         }
         records += 1;
-        book.put_old(counted, count);
+        index.put_old(counted, count);
         Ok(true)
     })?;
-    each(shelf, READER, 0, &mut |_, value| {
+    each(log, READER, 0, &mut |_, value| {
         let (node, next): (u64, Place) = decode(value)?;
         records += 1;
-        book.read_up_to(node, next);
+        index.read_up_to(node, next);
         Ok(true)
     })?;
     let mut end = 0;
-    chunks(shelf, 0, &mut |chunk| {
+    chunks(log, 0, &mut |chunk| {
         if chunk.first < end {
             return Err(damaged("two events have the same sequence number"));
         }
         records += 1;
         end = chunk.end();
-        book.put_chunk(&chunk);
+        index.put_chunk(&chunk);
         Ok(true)
     })?;
     match &meta {
@@ -248,12 +248,12 @@ pub(super) fn read(shelf: &Shelf, book: &mut Book) -> io::Result<Option<Meta>> {
 
 /// Reads chunks on from the one that has the event `from`, until `f` says false.
 pub(super) fn chunks(
-    shelf: &Shelf,
+    log: &EventLog,
     from: u64,
     f: &mut dyn FnMut(Chunk) -> io::Result<bool>,
 ) -> io::Result<()> {
     let first = from.saturating_sub(CHUNK_LEN_MAX as u64 - 1);
-    each(shelf, CHUNK, first, &mut |at, value| {
+    each(log, CHUNK, first, &mut |at, value| {
         let chunk = Chunk::decode(value)?;
         if at != key(CHUNK, chunk.first) {
             return Err(damaged("a chunk is stored under the wrong key"));
@@ -266,22 +266,22 @@ pub(super) fn chunks(
 }
 
 /// The chunk that begins with an event.
-pub(super) fn chunk(shelf: &Shelf, first: u64) -> io::Result<Option<Chunk>> {
+pub(super) fn chunk(log: &EventLog, first: u64) -> io::Result<Option<Chunk>> {
     let mut found = None;
-    shelf.scan(key(CHUNK, first), key(CHUNK, first + 1), &mut |_, value| {
+    log.scan(key(CHUNK, first), key(CHUNK, first + 1), &mut |_, value| {
         found = Some(Chunk::decode(value)?);
         Ok(false)
     })?;
     Ok(found)
 }
 
-fn each(shelf: &Shelf, kind: u8, from: u64, f: Visit<'_>) -> io::Result<()> {
+fn each(log: &EventLog, kind: u8, from: u64, f: Visit<'_>) -> io::Result<()> {
     let from = if from == 0 {
         vec![kind]
     } else {
         key(kind, from)
     };
-    shelf.scan(from, vec![kind + 1], f)
+    log.scan(from, vec![kind + 1], f)
 }
 
 fn key(kind: u8, number: u64) -> Vec<u8> {

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use super::book::{Book, PERIODS};
+use super::index::{EventIndex, PERIODS};
 use super::partition::{EPOCH_PERIODS, EVENT_BYTES, epoch};
 use super::{Budget, Exposures, lock};
 
@@ -28,10 +28,10 @@ impl Exposures {
         since_ms: u64,
         now: Duration,
     ) -> Headroom {
-        let book = lock(&self.book);
-        let budget = book.budget(environment);
+        let index = lock(&self.index);
+        let budget = index.budget(environment);
         let empty = Default::default();
-        let partition = book.partitions.get(environment).unwrap_or(&empty);
+        let partition = index.partitions.get(environment).unwrap_or(&empty);
         let newest = partition.head.newest;
         let oldest = partition
             .tallies
@@ -76,22 +76,22 @@ impl Exposures {
         let budgets = budgets
             .into_iter()
             .map(|(name, budget)| (name.into(), budget));
-        self.evict(now, |book, ran_ms| {
-            book.set_budgets(budgets.collect(), ran_ms);
-            book.expire(ran_ms);
+        self.evict(now, |index, ran_ms| {
+            index.set_budgets(budgets.collect(), ran_ms);
+            index.expire(ran_ms);
         })?;
-        if lock(&self.book).has_shrunk {
+        if lock(&self.index).has_shrunk {
             while !lock(&self.writing).forgotten.is_empty() {
                 self.evict(now, |_, _| {})?;
             }
-            lock(&self.book).has_shrunk = false;
-            self.shelf.retire()?;
+            lock(&self.index).has_shrunk = false;
+            self.log.retire()?;
         }
         // A file at a time, so that new events get their turn.
         loop {
             let mut writing = lock(&self.writing);
             writing.check()?;
-            if !self.shelf.compact().inspect_err(|why| writing.fail(why))? {
+            if !self.log.compact().inspect_err(|why| writing.fail(why))? {
                 return Ok(());
             }
         }
@@ -104,8 +104,8 @@ impl Exposures {
 
     /// The epoch of the events that an environment has here.
     pub fn epoch(&self, environment: &str) -> u64 {
-        let book = lock(&self.book);
-        let newest = book
+        let index = lock(&self.index);
+        let newest = index
             .partitions
             .get(environment)
             .map_or(0, |one| one.head.newest);
@@ -117,13 +117,13 @@ impl Exposures {
     /// # Errors
     /// As [`Exposures::maintain`].
     pub fn begin_epoch(&self, environment: &str, epoch: u32, now: Duration) -> io::Result<()> {
-        self.evict(now, |book, ran_ms| {
-            book.rise_one(environment, u64::from(epoch) * EPOCH_PERIODS, ran_ms)
+        self.evict(now, |index, ran_ms| {
+            index.rise_one(environment, u64::from(epoch) * EPOCH_PERIODS, ran_ms)
         })
     }
 
     /// Writes a change that frees space. It is small, so it may use half of what is kept free.
-    fn evict(&self, now: Duration, change: impl FnOnce(&mut Book, u64)) -> io::Result<()> {
+    fn evict(&self, now: Duration, change: impl FnOnce(&mut EventIndex, u64)) -> io::Result<()> {
         let mut writing = lock(&self.writing);
         writing.check()?;
         let space = &self.options.space;
@@ -133,8 +133,8 @@ impl Exposures {
         {
             self.check_space()?;
         }
-        let mut book = lock(&self.book);
-        change(&mut book, self.ran_ms(now));
-        self.finish(&mut writing, book, Vec::new(), now)
+        let mut index = lock(&self.index);
+        change(&mut index, self.ran_ms(now));
+        self.finish(&mut writing, index, Vec::new(), now)
     }
 }

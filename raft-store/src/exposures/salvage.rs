@@ -18,7 +18,7 @@ impl Exposures {
     /// # Errors
     /// Those of the disk; or damage, which [`Exposures::damage`] then reports.
     pub fn verify(&self, from: Verified) -> io::Result<Option<Verified>> {
-        Ok(self.shelf.verify(from.0)?.map(Verified))
+        Ok(self.log.verify(from.0)?.map(Verified))
     }
 
     /// Stores the intact events of the files that [`Exposures::open`] has just set aside, as if a peer had sent them.
@@ -27,7 +27,7 @@ impl Exposures {
     /// # Errors
     /// As [`Exposures::ingest`].
     pub fn salvage(&self, now: Duration) -> io::Result<usize> {
-        let remains = self.shelf.remains()?;
+        let remains = self.log.remains()?;
         let (mut batch, mut count) = (Input::default(), 0);
         let mut store = |batch: Input| {
             count += batch.events.len();

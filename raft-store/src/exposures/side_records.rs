@@ -8,7 +8,7 @@ use std::io;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::shelf::Change;
+use super::log::Change;
 use super::{Cursor, Exposures, lock, records};
 use crate::legacy::events as legacy;
 use crate::storage::tail::{Field, Tail};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::shelf::Change;
+use super::log::Change;
 use super::{Exposures, lock, records};
 use crate::codec;
 use crate::tail::Tail;
@@ -54,7 +54,7 @@ impl Exposures {
     ) -> io::Result<()> {
         let mut end = stored_key(keys.end());
         end.push(0);
-        self.shelf
+        self.log
             .scan(stored_key(keys.start()), end, &mut |key, value| {
                 visit(&key[1..], records::decode_with_tail(value)?.0);
                 Ok(true)
@@ -65,7 +65,7 @@ impl Exposures {
     pub fn usage_part<T: DeserializeOwned>(&self, key: &[u8]) -> io::Result<Option<(T, Tail)>> {
         let mut found = None;
         let end = stored_key(&[key, &[0]].concat());
-        self.shelf.scan(stored_key(key), end, &mut |_, value| {
+        self.log.scan(stored_key(key), end, &mut |_, value| {
             found = Some(records::decode_with_tail(value)?);
             Ok(false)
         })?;
@@ -84,6 +84,6 @@ impl Exposures {
         writing.check()?;
         self.check_space()?;
         let changes = parts.into_iter().map(|part| part.0).collect();
-        self.finish(&mut writing, lock(&self.book), changes, now)
+        self.finish(&mut writing, lock(&self.index), changes, now)
     }
 }

@@ -23,7 +23,10 @@ pub(super) fn disk_with(bytes: &[u8]) -> MemoryDisk {
 fn a_store_with_shared_periods_keeps_its_events_and_counts() {
     let disk = disk_with(FORMAT_1_EVICTED);
     let store = open(&disk, 2);
-    assert_eq!(take(&store, [event("staging", 49)]), [Stored::Held(24)]);
+    assert_eq!(
+        take(&store, [event("staging", 49)]),
+        [Stored::Duplicate(24)]
+    );
     assert_eq!(take(&store, [event("staging", 51)]), [Stored::New(24)]);
     let peer = empty_store(3);
     copy(&peer, 1, &store);
@@ -58,7 +61,7 @@ fn an_event_with_markers_counts_once_if_it_is_sent_again() {
     let mut marked = event("e", 7);
     marked.id = r#"browser/7 {"u":"a b"}"#.into();
     let stored = take(&empty_store(1), [marked, from_browser(7)]);
-    assert_eq!(stored, [Stored::New(0), Stored::Held(0)]);
+    assert_eq!(stored, [Stored::New(0), Stored::Duplicate(0)]);
 }
 
 #[test]

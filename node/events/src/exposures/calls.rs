@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 // Events and side records. A response of `None` means that the peer's store is unavailable.
 calls! {
     /// Events to store, with their periods.
-    "events-hold", Bulk: HoldEventsCall { events: Vec<(Option<u64>, Event)> } -> Held;
+    "events-hold", Bulk: HoldEventsCall { events: Vec<(Option<u64>, Event)> } -> StoreResult;
     "events-offer", Bulk: OfferCall { from: Place, with_events: bool } -> Option<Offer> where {
         fn response_tail(offer: &mut Option<Offer>) -> Option<&mut Tail> {
             Some(&mut offer.as_mut()?.tail)
@@ -19,11 +19,11 @@ calls! {
 
 /// The response to a request to hold events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Held {
+pub enum StoreResult {
     /// It holds all of them, durably.
-    All,
+    Stored,
     /// It does not hold all of them, and cannot.
-    Not,
+    Failed,
     /// It has too much to do.
     Busy,
 }

@@ -30,7 +30,7 @@ pub(super) fn sort_out(
             .zip(stored)
             .zip(sent_ms)
             .map(|(((period, event), stored), sent_ms)| {
-                if matches!(stored, Stored::Held(_)) && store.has_other_contents(event) {
+                if matches!(stored, Stored::Duplicate(_)) && store.has_other_contents(event) {
                     *period = None;
                     return Err(Reuse::OtherContents);
                 }

@@ -32,7 +32,7 @@ use super::retention::{self, Retention};
 use super::reuse::{self, Taken};
 use super::scrub::Scrub;
 use super::{Collector, ExposureError, mending};
-use crate::exposures::calls::{EvictedCall, Held, HoldEventsCall, OfferCall};
+use crate::exposures::calls::{EvictedCall, HoldEventsCall, OfferCall, StoreResult};
 
 /// Between two looks at what others took.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -255,7 +255,7 @@ impl Sharing {
         }
         while !is_majority(&self.raft.status().members, &holders) {
             match timeout_at(deadline, asked.next()).await {
-                Ok(Some((voter, Some(Held::All)))) => drop(holders.insert(voter)),
+                Ok(Some((voter, Some(StoreResult::Stored)))) => drop(holders.insert(voter)),
                 Ok(Some(_)) => {}
                 Ok(None) | Err(_) => return Err(ExposureError::NoMajority),
             }
@@ -264,18 +264,18 @@ impl Sharing {
     }
 
     /// Holds events that another node took.
-    pub async fn hold_events(&self, events: Vec<(Option<u64>, Event)>) -> Held {
+    pub async fn hold_events(&self, events: Vec<(Option<u64>, Event)>) -> StoreResult {
         if self.store().is_err() {
-            return Held::Not;
+            return StoreResult::Failed;
         }
         let batch = Input {
             events,
             ..Input::default()
         };
         match self.exposures.submit(batch).await {
-            Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => Held::All,
-            Err(ExposureError::Busy(_)) => Held::Busy,
-            Ok(_) | Err(_) => Held::Not,
+            Ok((_, said)) if said.iter().all(|said| said.period().is_some()) => StoreResult::Stored,
+            Err(ExposureError::Busy(_)) => StoreResult::Busy,
+            Ok(_) | Err(_) => StoreResult::Failed,
         }
     }
 

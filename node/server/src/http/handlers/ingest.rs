@@ -167,7 +167,7 @@ pub(super) fn results(
         let result = match rejection.ok_or_else(|| stored.next()) {
             Ok(rejection) => Err((rejection.code, rejection.detail)),
             Err(Some(Ok(Stored::New(_)))) => Ok(("accepted", &mut taken.accepted)),
-            Err(Some(Ok(Stored::Held(_)))) => Ok(("duplicate", &mut taken.duplicate)),
+            Err(Some(Ok(Stored::Duplicate(_)))) => Ok(("duplicate", &mut taken.duplicate)),
             Err(Some(Err(Reuse::OtherTime(ms)))) => {
                 recorded_at = jiff::Timestamp::from_millisecond(*ms as i64).ok();
                 Ok(("duplicate", &mut taken.duplicate))

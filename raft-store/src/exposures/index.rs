@@ -5,10 +5,10 @@
 //! any more: their ids are forgotten, and of each variant one number stays. Floors are the same on nodes that
 //! know of the same newest period, and by then everybody has had days to copy those events. Who has not, because
 //! it begins empty or was away, takes the numbers of the others over; they are about what it has and more, so the
-//! greater one is right ([`Book::merge`]).
+//! greater one is right ([`EventIndex::merge`]).
 //!
 //! Two nodes may have taken one event, from a client that asked both, and one of them a period later. It belongs to the
-//! older period, and who hears of that puts it there ([`Book::split`]): otherwise one node would have folded it
+//! older period, and who hears of that puts it there ([`EventIndex::split`]): otherwise one node would have folded it
 //! while another one still holds it, and who takes over from both would count it twice.
 //!
 //! Each environment has a partition with its own periods, so one environment cannot evict another's events.
@@ -75,7 +75,7 @@ pub enum Stored {
     /// It is held from now on, in this period.
     New(u64),
     /// It was held before, in this period.
-    Held(u64),
+    Duplicate(u64),
     /// Its period is not held any more: it may have been counted, and was not taken.
     Late,
     /// There are as many different variants as are counted, in its environment or in all, and it is of another one. Or it
@@ -87,7 +87,7 @@ impl Stored {
     /// The period that it is held in, if it is.
     pub fn period(self) -> Option<u64> {
         match self {
-            Self::New(period) | Self::Held(period) => Some(period),
+            Self::New(period) | Self::Duplicate(period) => Some(period),
             Self::Late | Self::Uncounted => None,
         }
     }
@@ -117,7 +117,7 @@ type Redated = HashMap<(SmolStr, IdHash), u64>;
 
 /// See the module.
 #[derive(Debug)]
-pub(super) struct Book {
+pub(super) struct EventIndex {
     default_budget: Budget,
     /// `None` until they are set.
     budgets: Option<BTreeMap<SmolStr, Budget>>,
@@ -141,7 +141,7 @@ pub(super) struct Book {
     forgotten: Vec<u64>,
 }
 
-impl Book {
+impl EventIndex {
     pub(super) fn new(events: u64, age: Duration) -> Self {
         Self {
             default_budget: Budget { events, age },
@@ -250,9 +250,9 @@ impl Book {
         let (id, environment) = (event.id_hash(), &event.environment);
         let partition = self.partition(environment);
         let period = match (partition.find(&id), period) {
-            (Some((held, _)), None) => return Stored::Held(held),
+            (Some((held, _)), None) => return Stored::Duplicate(held),
             (Some(held), Some(period)) => {
-                return Stored::Held(self.reconcile(event, held, period, ran_ms));
+                return Stored::Duplicate(self.reconcile(event, held, period, ran_ms));
             }
             // A correction follows its original, so that was evicted.
             (None, Some(period)) if period < partition.floor() || event.corrects.is_some() => {
@@ -653,7 +653,7 @@ fn original(event: &Event) -> Option<(SmolStr, IdHash)> {
 }
 
 /// From what was written, in the order: where it was, heads, old counts and readers, chunks.
-impl Book {
+impl EventIndex {
     pub(super) fn begin_at(&mut self, newest: u64, next: u64, kept_from: u64) {
         (self.newest, self.next, self.kept_from) = (newest, next, kept_from);
     }
@@ -703,51 +703,54 @@ mod tests {
 
     #[test]
     fn what_clients_name_is_not_counted_without_bound() {
-        let mut book = Book::new(1 << 30, Duration::MAX);
+        let mut index = EventIndex::new(1 << 30, Duration::MAX);
         let elsewhere = |environment: usize, event: Event| Event {
             environment: environment.to_string().into(),
             ..event
         };
         for n in 0..COUNTED_HERE_MAX {
             let event = event(n, &n.to_string());
-            assert_eq!(book.enter(&event, None, 0), Stored::New(0));
+            assert_eq!(index.enter(&event, None, 0), Stored::New(0));
         }
         let more = event(COUNTED_HERE_MAX, "one more");
-        assert_eq!(book.enter(&more, None, 0), Stored::Uncounted);
+        assert_eq!(index.enter(&more, None, 0), Stored::Uncounted);
         let known = event(COUNTED_HERE_MAX, "7");
-        assert_eq!(book.enter(&known, None, 0), Stored::New(0));
+        assert_eq!(index.enter(&known, None, 0), Stored::New(0));
         // Others go on, up to what all may have together.
         for n in COUNTED_HERE_MAX..COUNTED_MAX {
             let event = elsewhere(n % 20, event(n, &n.to_string()));
-            assert_eq!(book.enter(&event, None, 0), Stored::New(0));
+            assert_eq!(index.enter(&event, None, 0), Stored::New(0));
         }
         let other = elsewhere(20, more.clone());
-        assert_eq!(book.enter(&other, None, 0), Stored::Uncounted);
+        assert_eq!(index.enter(&other, None, 0), Stored::Uncounted);
         // What another node took is counted here as well, or the two would differ.
         let other = Event {
             id: "x".into(),
             ..more
         };
-        assert_eq!(book.enter(&other, Some(0), 0), Stored::New(0));
+        assert_eq!(index.enter(&other, Some(0), 0), Stored::New(0));
     }
 
     // I10
     #[test]
     fn an_id_that_came_twice_as_different_events_counts_once() {
-        let total = |book: &Book| -> u64 {
-            let counts = book.counts("e", Some("f")).into_iter();
+        let total = |index: &EventIndex| -> u64 {
+            let counts = index.counts("e", Some("f")).into_iter();
             counts.map(|(_, count)| count).sum()
         };
         // Of the other variant nothing is held in that period, or another event, or one that was and went.
         for (others, expected) in [(&[][..], 1), (&[2], 2), (&[2, 1], 2)] {
-            let mut book = Book::new(1 << 30, Duration::MAX);
-            assert_eq!(book.enter(&event(0, "off"), Some(2), 0), Stored::New(2));
+            let mut index = EventIndex::new(1 << 30, Duration::MAX);
+            assert_eq!(index.enter(&event(0, "off"), Some(2), 0), Stored::New(2));
             for period in others {
-                book.enter(&event(1, "on"), Some(*period), 0);
+                index.enter(&event(1, "on"), Some(*period), 0);
             }
-            assert_eq!(total(&book), expected);
-            assert_eq!(book.enter(&event(0, "on"), Some(1), 0), Stored::Held(1));
-            assert_eq!(total(&book), expected, "{others:?}");
+            assert_eq!(total(&index), expected);
+            assert_eq!(
+                index.enter(&event(0, "on"), Some(1), 0),
+                Stored::Duplicate(1)
+            );
+            assert_eq!(total(&index), expected, "{others:?}");
         }
     }
 
@@ -755,46 +758,46 @@ mod tests {
     #[test]
     fn what_may_have_been_forgotten_is_not_counted_again() {
         // Ten events a period, one a millisecond.
-        let mut book = Book::new(10 * PERIODS, Duration::MAX);
+        let mut index = EventIndex::new(10 * PERIODS, Duration::MAX);
         for n in 0..200 {
             assert!(matches!(
-                book.enter(&event(n, "v"), None, n as u64),
+                index.enter(&event(n, "v"), None, n as u64),
                 Stored::New(_)
             ));
         }
-        let held = 10 * book.floor("e") as usize;
+        let held = 10 * index.floor("e") as usize;
         assert_eq!(held, 120);
         for (n, first_ms, expected) in [
             (7, 7, Stored::Late),
             (held - 1, held - 1, Stored::Late),
-            (held, held, Stored::Held(12)),
+            (held, held, Stored::Duplicate(12)),
             // New ones: whether they were here in the oldest period that is held, or just before it, nobody knows.
             (300, held + 9, Stored::Late),
             (301, held + 10, Stored::New(20)),
         ] {
-            let again = book.enter_again(&event(n, "v"), first_ms as u64, 200);
+            let again = index.enter_again(&event(n, "v"), first_ms as u64, 200);
             assert_eq!(again, expected, "{n}");
         }
-        assert_eq!(book.counts("e", None)[0].1, 201);
+        assert_eq!(index.counts("e", None)[0].1, 201);
         // Who has forgotten nothing yet knows them all.
-        let mut young = Book::new(1 << 30, Duration::MAX);
+        let mut young = EventIndex::new(1 << 30, Duration::MAX);
         assert_eq!(young.enter_again(&event(1, "v"), 0, 200), Stored::New(0));
     }
 
     #[test]
     fn the_largest_period_and_count_from_a_peer_do_not_wrap() {
-        let mut book = Book::new(PERIODS, Duration::MAX);
+        let mut index = EventIndex::new(PERIODS, Duration::MAX);
         let last = Stored::New(u64::MAX);
-        assert_eq!(book.enter(&event(0, "v"), Some(u64::MAX), 0), last);
-        assert_eq!(book.enter(&event(1, "v"), None, 0), last);
-        let (counted, _) = book.counts("e", None).remove(0);
-        book.merge(vec![(counted, u64::MAX)]);
-        assert_eq!(book.counts("e", None)[0].1, u64::MAX);
+        assert_eq!(index.enter(&event(0, "v"), Some(u64::MAX), 0), last);
+        assert_eq!(index.enter(&event(1, "v"), None, 0), last);
+        let (counted, _) = index.counts("e", None).remove(0);
+        index.merge(vec![(counted, u64::MAX)]);
+        assert_eq!(index.counts("e", None)[0].1, u64::MAX);
     }
 
     #[test]
     fn a_chunk_is_bounded_in_bytes_and_never_empty() {
-        let mut book = Book::new(1 << 30, Duration::MAX);
+        let mut index = EventIndex::new(1 << 30, Duration::MAX);
         for n in 0..40 {
             let subject_key = "s".repeat(if n % 10 == 9 { CHUNK_BYTES_MAX } else { 900 });
             let subject_key = subject_key.into();
@@ -802,9 +805,9 @@ mod tests {
                 subject_key,
                 ..event(n, "v")
             };
-            book.enter(&event, None, 0);
+            index.enter(&event, None, 0);
         }
-        let chunks = book.take_chunks(0);
+        let chunks = index.take_chunks(0);
         let lens: Vec<usize> = chunks.iter().map(|chunk| chunk.events.len()).collect();
         assert_eq!(lens, [9, 1, 9, 1, 9, 1, 9, 1]);
         let firsts: Vec<u64> = chunks.iter().map(|chunk| chunk.first).collect();

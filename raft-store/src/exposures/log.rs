@@ -9,9 +9,9 @@
 //! values are not. When more is written than twice what stands, what still stands in the oldest file is written
 //! again at the end, and that file goes.
 //!
-//! What must hold: [`Shelf::apply`] returns after everything is durable, and nothing is written before the batch
+//! What must hold: [`EventLog::apply`] returns after everything is durable, and nothing is written before the batch
 //! before is: so only the last batch can be incomplete, or in doubt after a failed sync. That one is cut away,
-//! or written again, when the shelf is opened. Anything else that cannot be read is damage, and an error of the kind
+//! or written again, when the log is opened. Anything else that cannot be read is damage, and an error of the kind
 //! `InvalidData`. Batches that are missing at the end show only in `extent.rs`.
 //!
 //! Not sled, in which the history is: a cut of the power left it in a state that it did not open, with all that was
@@ -54,14 +54,14 @@ const FILE_LEN_MAX: u64 = 1 << 32;
 const SCAN_LEN: usize = 64;
 
 /// See the module.
-pub(super) struct Shelf {
+pub(super) struct EventLog {
     disk: Arc<dyn Disk>,
     /// Bytes after which a file is full.
     file_len: u64,
     state: Mutex<State>,
     /// The first damage that a read has found.
     pub(super) damage: OnceLock<String>,
-    /// Whether durable batches are gone, until [`Shelf::accept_loss`]. Outside of `state`, which is held during a sync.
+    /// Whether durable batches are gone, until [`EventLog::accept_loss`]. Outside of `state`, which is held during a sync.
     has_lost: AtomicBool,
 }
 
@@ -93,8 +93,8 @@ struct Place {
     len: u32,
 }
 
-impl Shelf {
-    /// Reads all files. A shelf without any has none until something is written.
+impl EventLog {
+    /// Reads all files. A log without any has none until something is written.
     ///
     /// # Errors
     /// Damage, of the kind `InvalidData`; or those of the disk.
@@ -142,7 +142,7 @@ impl Shelf {
     }
 
     /// Makes these changes, all or none of them; durable when it returns. After an error nothing may be written any
-    /// more until the shelf is opened again.
+    /// more until the log is opened again.
     pub(super) fn apply(&self, changes: &[Change]) -> io::Result<()> {
         let mut state = self.lock()?;
         self.write(&mut state, changes)?;
@@ -183,7 +183,7 @@ impl Shelf {
         }
     }
 
-    /// Has [`Shelf::compact`] rewrite all present files.
+    /// Has [`EventLog::compact`] rewrite all present files.
     pub(super) fn retire(&self) -> io::Result<()> {
         let mut state = self.lock()?;
         state.retired_below = state.files.last_key_value().map_or(0, |(last, _)| last + 1);
@@ -487,7 +487,7 @@ pub(super) fn set_aside(disk: &dyn Disk) -> io::Result<()> {
     disk.sync_dir(DIRECTORY)
 }
 
-/// Copies the files of a closed shelf to a disk that has none, durably.
+/// Copies the files of a closed log to a disk that has none, durably.
 pub(crate) fn copy_files(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
     to.create_dir_all(DIRECTORY)?;
     let numbers = files_in(from)?;

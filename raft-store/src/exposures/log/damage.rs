@@ -1,18 +1,18 @@
-//! Finds damage in the files of an open shelf, and reads what is intact in those that were set aside.
+//! Finds damage in the files of an open log, and reads what is intact in those that were set aside.
 
 use std::io;
 use std::sync::Mutex;
 
 use super::{
-    Batch, DIRECTORY, FILE_LEN_MAX, HEADER_LEN, SECTOR_LEN, SUFFIX, SUFFIX_ASIDE, Segment, Shelf,
-    State, damaged, names_in, number_at, path,
+    Batch, DIRECTORY, EventLog, FILE_LEN_MAX, HEADER_LEN, SECTOR_LEN, SUFFIX, SUFFIX_ASIDE,
+    Segment, State, damaged, names_in, number_at, path,
 };
 use crate::storage::disk::{DiskFile, Open, read_fully, read_whole};
 
-/// About how many bytes one call of [`Shelf::verify`] reads.
+/// About how many bytes one call of [`EventLog::verify`] reads.
 const STEP_LEN: u64 = 4 << 20;
 
-impl Shelf {
+impl EventLog {
     /// Checks the next batches from a file number and an offset on, as opening does. Returns where to continue, if anywhere.
     pub(in crate::exposures) fn verify(&self, from: (u64, u64)) -> io::Result<Option<(u64, u64)>> {
         let state = self.lock()?;
