@@ -352,6 +352,29 @@ fn updates_for_relays_are_frozen() {
     frozen("relay-update", &update);
 }
 
+/// These travel as JSON, so their field names are frozen.
+#[test]
+fn the_receipts_of_relays_are_frozen() {
+    use pennon_fleet::protocol::relays::{RelayPart, Summary};
+    use serde_json::json;
+
+    let summary = json!({
+        "connected": [[7, 2]], "gone_ms": [[6, 3]], "streams_gone_ms": [[6, 4]], "named": [],
+        "unnamed": 1, "doubt_ms": 5, "bound_ms": 10_000,
+    });
+    let read: Summary = serde_json::from_value(summary.clone()).unwrap();
+    assert_eq!(json!(read), summary);
+    let part = json!({
+        "name": "eu", "run": 1, "sequence": 2, "reported_ms": 3, "served_ms": 4, "has_stopped": false,
+        "version": 7, "connected": 2, "acknowledged": 1, "unnamed": 0, "laggards": [],
+        "doubt_ms": 5, "stream_doubt_ms": 6, "bound_ms": 10_000,
+    });
+    let read: RelayPart = serde_json::from_value(part.clone()).unwrap();
+    assert_eq!(json!(read), part);
+    let key = json!({"id": "web", "instance": "1", "reads_format_2": true});
+    assert_eq!(json!(ClientKey::new("web", Some("1"))), key);
+}
+
 #[test]
 fn calls_before_there_is_a_cluster_are_frozen() {
     frozen("hello", &());
@@ -461,10 +484,10 @@ fn questions_are_frozen() {
     };
     let count = Report {
         on_demand_ms: None,
-        stream_doubt_ms: None,
-        evaluators: vec![known],
+        untracked_stream_ms: None,
+        clients: vec![known],
         unnamed: 2,
-        doubt_ms: Some(3),
+        untracked_ms: Some(3),
         bound_ms: 10_000,
     };
     let said = Said {
@@ -472,10 +495,10 @@ fn questions_are_frozen() {
         count,
     };
     frozen("receipts-answer", &said);
-    let roll = RollCall { known: Some(3) };
-    frozen_call("roll", &roll);
+    let client_lists = ClientListsCall { known: Some(3) };
+    frozen_call("roll", &client_lists);
     let present = Present {
-        evaluators: vec!["shop-1".into()],
+        clients: vec!["shop-1".into()],
         bound_ms: 10_000,
     };
     let query = TallyQuery {
@@ -502,11 +525,11 @@ fn questions_are_frozen() {
         lost: vec![(3, present.clone().into(), 9)],
     };
     frozen("tally-answer", &tally);
-    let roll = Roll {
+    let client_lists = ClientLists {
         generation: 4,
         environments: vec![(environment(), present)],
     };
-    frozen("roll-answer", &Some(roll));
+    frozen("roll-answer", &Some(client_lists));
 }
 
 #[test]
@@ -652,21 +675,21 @@ fn client(key: ClientKey, has_ended: bool) -> ClientReport {
 
 #[test]
 fn typed_clients_keep_the_bytes_of_0_2_0() {
-    let evaluators = vec![
+    let clients = vec![
         client(ClientKey::plain("a"), true),
         client(ClientKey::service("b", "1"), false),
         client(ClientKey::new("c", Some("2")), false),
     ];
     let list = ClientList {
-        evaluators: evaluators.iter().map(|one| one.key.clone()).collect(),
+        clients: clients.iter().map(|one| one.key.clone()).collect(),
         bound_ms: 10_000,
     };
     let report = Report {
         on_demand_ms: None,
-        stream_doubt_ms: None,
-        evaluators,
+        untracked_stream_ms: None,
+        clients,
         unnamed: 2,
-        doubt_ms: None,
+        untracked_ms: None,
         bound_ms: 10_000,
     };
     frozen("clients-marked", &(report, list));
@@ -680,8 +703,8 @@ fn an_unreadable_version_travels_as_a_second_entry() {
     };
     let report = Report {
         on_demand_ms: None,
-        stream_doubt_ms: None,
-        evaluators: vec![blocked],
+        untracked_stream_ms: None,
+        clients: vec![blocked],
         ..Report::default()
     };
     frozen("clients-unreadable", &report);
@@ -692,12 +715,12 @@ fn a_client_id_cannot_claim_an_instance() {
     for id in ["a\u{1f}1", "a\u{1e}", "a\u{1f}1\u{1e}", "\u{1f}"] {
         for instance in [None, Some("1"), Some("1\u{1e}")] {
             let sent = ClientList {
-                evaluators: vec![ClientKey::new(id, instance)],
+                clients: vec![ClientKey::new(id, instance)],
                 bound_ms: 0,
             };
             let received = ClientList::from(Present::from(sent.clone()));
             assert_eq!(received, sent);
-            let key = &received.evaluators[0];
+            let key = &received.clients[0];
             assert_eq!(key.has_instance(), instance.is_some(), "{key:?}");
         }
     }
@@ -706,11 +729,11 @@ fn a_client_id_cannot_claim_an_instance() {
 #[test]
 fn a_process_is_one_client_with_or_without_its_mark() {
     let present = Present {
-        evaluators: vec!["a\u{1f}1\u{1e}".into(), "a\u{1f}1".into()],
+        clients: vec!["a\u{1f}1\u{1e}".into(), "a\u{1f}1".into()],
         bound_ms: 0,
     };
     let received = ClientList::from(present.clone());
     let key = ClientKey::new("a", Some("1"));
-    assert_eq!(received.evaluators, [key.clone(), key]);
+    assert_eq!(received.clients, [key.clone(), key]);
     assert_eq!(Present::from(received), present);
 }

@@ -81,7 +81,7 @@ async fn a_kill_switch_names_exactly_those_who_were_cut_off() {
     back.expect("healed, it converges");
     assert!(!clients[1].is_enabled("checkout", &alice));
     assert!(healed.is_delivered(), "{healed:?}");
-    tokio::time::sleep(2 * second).await; // until the roll was called again
+    tokio::time::sleep(2 * second).await; // until the client lists were copied again
     cluster.network.cut(&format!("n{}", nodes[2]), true);
     let (_, silent) = switch(&core, 4, second).await;
     assert_eq!(laggards(&silent), [("web-3", Lag::NodeUnreachable)]);
@@ -259,7 +259,7 @@ async fn who_lost_a_node_that_then_restarted_is_named_as_long_as_it_can_be_fresh
     let client = client(&cluster, "web", at, 1).await;
     let (_, all) = switch(&core, 1, WITHIN).await;
     assert_eq!((laggards(&all), all.settled_ms), (vec![], 0));
-    tokio::time::sleep(Duration::from_secs(2)).await; // until the roll was called again
+    tokio::time::sleep(Duration::from_secs(2)).await; // until the client lists were copied again
 
     // It cannot be reached, and its node has forgotten that it ever was there.
     cluster.network.cut("web", true);
@@ -267,7 +267,7 @@ async fn who_lost_a_node_that_then_restarted_is_named_as_long_as_it_can_be_fresh
     cluster.start_node(at).await;
     let back = cluster.core(at).await;
     back.proved(WITHIN).await.unwrap();
-    tokio::time::sleep(Duration::from_secs(2)).await; // and the roll was called once more
+    tokio::time::sleep(Duration::from_secs(2)).await; // and the client lists were copied once more
     let (_, lost) = switch(&core, 2, Duration::from_secs(1)).await;
     assert!(lost.nodes.iter().all(|node| node.applied), "{lost:?}");
     assert!(client.status().is_fresh());

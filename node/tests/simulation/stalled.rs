@@ -105,7 +105,7 @@ async fn a_reader_that_does_not_is_cut() {
         .hub()
         .receipts()
         .report(&environment(), core.now())
-        .evaluators;
+        .clients;
     assert!(known.iter().all(|one| !one.connected), "{known:?}");
     cluster.stop().await;
 }

@@ -13,7 +13,7 @@ use pennon_raft_store::raft::{Member, MemberStatus};
 use pennon_raft_store::tail::Tail;
 use tokio::time::Instant;
 
-use super::messages::{Roll, Tally, TallyQuery};
+use super::messages::{ClientLists, Tally, TallyQuery};
 use super::readers::{ProcessReads, Reader};
 use super::reviews::{ReviewOffer, ReviewProgress};
 use super::sessions::Changes;
@@ -27,7 +27,7 @@ calls! {
         fn tail(&mut self) -> Option<&mut Tail> { Some(&mut self.query.tail) }
         fn response_tail(tally: &mut Tally) -> Option<&mut Tail> { Some(&mut tally.tail) }
     };
-    "roll", Http: RollCall { known: Option<u64> } -> Option<Roll>;
+    "roll", Http: ClientListsCall { known: Option<u64> } -> Option<ClientLists>;
     /// What changed in the roster after a revision of one of the peer's runs. The response names its present run.
     "roster", Bulk: RosterCall { run: u64, revision: u64 } -> Option<(u64, Changes)> where {
         fn encode_response(response: Self::Response) -> Result<Bytes, Unreadable> {
@@ -91,11 +91,14 @@ pub async fn tally(
 }
 
 /// Asks a member who is connected to it, if that changed; `None` without an answer.
-pub async fn roll(
+pub async fn client_lists(
     peers: &PeerClient,
     to: &Member,
     known: Option<u64>,
     deadline: Instant,
-) -> Option<Option<Roll>> {
-    peers.ask(to, RollCall { known }, deadline).await.ok()
+) -> Option<Option<ClientLists>> {
+    peers
+        .ask(to, ClientListsCall { known }, deadline)
+        .await
+        .ok()
 }

@@ -137,19 +137,19 @@ pub struct ClientReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     #[serde(serialize_with = "encode_clients", deserialize_with = "decode_clients")]
-    pub evaluators: Vec<ClientReport>,
+    pub clients: Vec<ClientReport>,
     /// Streams without a name.
     pub unnamed: u64,
     /// The time since any other client was last served, if one ever was.
-    pub doubt_ms: Option<u64>,
+    pub untracked_ms: Option<u64>,
     /// The greatest staleness bound that a client of this node may still use.
     pub bound_ms: u64,
     /// How long ago a client that runs on demand was last served. It travels in the tail of a tally.
     #[serde(skip)]
     pub on_demand_ms: Option<u64>,
-    /// As `doubt_ms`, without the polls of unnamed clients. It travels in the tail of a tally.
+    /// As `untracked_ms`, without the polls of unnamed clients. It travels in the tail of a tally.
     #[serde(skip)]
-    pub stream_doubt_ms: Option<u64>,
+    pub untracked_stream_ms: Option<u64>,
 }
 
 /// A client in a message.
@@ -214,15 +214,15 @@ fn decode_clients<'de, D: serde::Deserializer<'de>>(
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "Present", into = "Present")]
 pub struct ClientList {
-    pub evaluators: Vec<ClientKey>,
+    pub clients: Vec<ClientKey>,
     pub bound_ms: u64,
 }
 
 impl From<Present> for ClientList {
     fn from(present: Present) -> Self {
-        let keys = present.evaluators.iter().map(|key| ClientKey::decode(key));
+        let keys = present.clients.iter().map(|key| ClientKey::decode(key));
         Self {
-            evaluators: keys.collect(),
+            clients: keys.collect(),
             bound_ms: present.bound_ms,
         }
     }
@@ -230,9 +230,9 @@ impl From<Present> for ClientList {
 
 impl From<ClientList> for Present {
     fn from(list: ClientList) -> Self {
-        let keys = list.evaluators.iter().map(ClientKey::encode);
+        let keys = list.clients.iter().map(ClientKey::encode);
         Self {
-            evaluators: keys.collect(),
+            clients: keys.collect(),
             bound_ms: list.bound_ms,
         }
     }

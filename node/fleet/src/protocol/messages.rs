@@ -42,7 +42,7 @@ pub struct Said {
 
 /// Who is connected to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Roll {
+pub struct ClientLists {
     /// Rises when somebody comes or goes.
     pub generation: u64,
     /// Who is there, by environment.
@@ -52,8 +52,8 @@ pub struct Roll {
 /// Who is connected to a node in an environment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Present {
-    /// The evaluators, by name.
-    pub evaluators: Vec<String>,
+    /// The clients, by name.
+    pub clients: Vec<String>,
     /// As in [`Report`].
     pub bound_ms: u64,
 }

@@ -84,7 +84,8 @@ pub struct Summary {
     /// Those that lag most.
     pub named: Vec<Named>,
     pub unnamed: u64,
-    pub doubt_ms: Option<u64>,
+    #[serde(rename = "doubt_ms")]
+    pub untracked_ms: Option<u64>,
     pub bound_ms: u64,
 }
 
@@ -134,9 +135,10 @@ pub struct RelayPart {
     pub unnamed: u64,
     pub laggards: Vec<Named>,
     /// The least time since a client that may lack the version left it.
-    pub doubt_ms: Option<u64>,
+    #[serde(rename = "doubt_ms")]
+    pub untracked_ms: Option<u64>,
     /// The same for the clients in [`Summary::streams_gone_ms`], or `u64::MAX` if there are none. It may be absent before the relay's first report.
-    #[serde(default)]
-    pub stream_doubt_ms: Option<u64>,
+    #[serde(default, rename = "stream_doubt_ms")]
+    pub untracked_stream_ms: Option<u64>,
     pub bound_ms: u64,
 }

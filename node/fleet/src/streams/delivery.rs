@@ -1,10 +1,10 @@
-//! How far a version has come (D6): which nodes have applied it, which evaluators.
+//! How far a version has come (D6): which nodes have applied it, which clients.
 //!
 //! The node that is asked asks every member, itself included, and puts the answers together. A few
-//! members keep the names of the evaluators that are connected to each, so that a receipt can name
+//! members keep the names of the clients that are connected to each, so that a receipt can name
 //! them when it does not answer (`tally`).
 //!
-//! What must hold: an evaluator is called current only if it acknowledged the version or a later
+//! What must hold: a client is called current only if it acknowledged the version or a later
 //! one; whoever is connected to any node and did not is named; how long an older state may still be
 //! acted on as fresh is bounded from above: whatever was proved fresh before this node had the
 //! version is past the staleness bound by then (I5).
@@ -23,7 +23,7 @@ use pennon_raft_store::raft::Change;
 use pennon_raft_store::tail::{Field, Tail};
 use tokio::time::Instant;
 
-use self::evaluators::{Known, evaluators};
+use self::clients::{Known, combine_reports};
 use self::inquiry::Inquiry;
 use self::settlement::Unsettled;
 use crate::protocol::calls;
@@ -33,26 +33,26 @@ use crate::protocol::relays::{RELAY_PARTS, RelayPart};
 use crate::roster::{Absences, Census, LocalSessions, Roster, Tallied};
 use crate::streams::hub::Hub;
 
-mod evaluators;
+mod clients;
 mod inquiry;
 mod pages;
+mod peer_lists;
 mod relays;
-mod rolls;
 mod settlement;
 mod tally;
 #[cfg(test)]
 mod tests;
 
+pub use self::peer_lists::{PeerClientLists, copy_client_lists};
 pub use self::relays::{Relays, summarize};
-pub use self::rolls::{Rolls, call_rolls};
 
 /// In a tally: the member's run, and the revision of its roster.
 const ROSTER_POSITION: Field<(u64, u64)> = Field::new("roster");
 /// Always false. Without it, a member of the previous release warns of old clients whenever one has no name.
 const HAS_FORMAT_1_CLIENTS: Field<bool> = Field::new("format_1");
 const ON_DEMAND_MS: Field<u64> = Field::new("on_demand_ms");
-/// Present only if it differs from the report's `doubt_ms`.
-const STREAM_DOUBT_MS: Field<Option<u64>> = Field::new("stream_doubt_ms");
+/// Present only if it differs from the report's `untracked_ms`.
+const UNTRACKED_STREAM_MS: Field<Option<u64>> = Field::new("stream_doubt_ms");
 
 /// How often all that the members know is put together while they wait, each for those who are connected
 /// to it: behind a balancer a receipt comes to another one.
@@ -73,14 +73,14 @@ pub struct NodePart {
     pub answers: bool,
     /// Whether it has applied the version.
     pub applied: bool,
-    /// Evaluators connected to it.
+    /// Clients connected to it.
     pub connected: usize,
     /// How long somebody who is known by no name may act on an older state that it has from there: it
     /// left, or was there before the node started. 0 for a node that does not answer.
-    pub doubt_ms: u64,
+    pub untracked_ms: u64,
 }
 
-/// Why an evaluator counts as a laggard.
+/// Why a client counts as a laggard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lag {
     /// It is connected and has not acknowledged the version.
@@ -102,7 +102,7 @@ impl Lag {
     }
 }
 
-/// An evaluator that may still act on an older state.
+/// A client that may still act on an older state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Laggard {
     /// What it calls itself.
@@ -126,7 +126,7 @@ pub struct Laggard {
 pub struct Delivery {
     /// The members.
     pub nodes: Vec<NodePart>,
-    /// Evaluators that are connected, by name.
+    /// Clients that are connected, by name.
     pub connected: usize,
     /// Those of them that have acknowledged the version.
     pub acknowledged: usize,
@@ -159,7 +159,7 @@ impl Delivery {
                 mine.answers &= theirs.answers;
                 mine.applied &= theirs.applied;
                 mine.connected += theirs.connected;
-                mine.doubt_ms = mine.doubt_ms.max(theirs.doubt_ms);
+                mine.untracked_ms = mine.untracked_ms.max(theirs.untracked_ms);
             }
         }
         self.connected += other.connected;
@@ -233,7 +233,7 @@ impl Findings {
             && delivery.laggards.is_empty()
             && delivery.acknowledged == delivery.connected
             && delivery.unnamed == 0
-            && delivery.nodes.iter().all(|node| node.doubt_ms == 0)
+            && delivery.nodes.iter().all(|node| node.untracked_ms == 0)
     }
 }
 
@@ -295,13 +295,13 @@ fn merge(
     left: u64,
 ) -> Delivery {
     let mut delivery = Delivery::default();
-    let mut by_id = evaluators(heard);
+    let mut by_id = combine_reports(heard);
     for member in heard {
         let said = member.said.as_ref();
-        let doubt_ms = said.and_then(|said| said.count.doubt_ms);
+        let untracked_ms = said.and_then(|said| said.count.untracked_ms);
         let of = |said: &Said| {
             said.count
-                .evaluators
+                .clients
                 .iter()
                 .filter(|one| one.connected)
                 .count()
@@ -314,7 +314,7 @@ fn merge(
             answers: said.is_some(),
             applied: said.is_some_and(|said| said.applied),
             connected: said.map_or(0, of) + counted,
-            doubt_ms: doubt_ms.map_or(0, |passed| left.min(left_of(bound, passed))),
+            untracked_ms: untracked_ms.map_or(0, |passed| left.min(left_of(bound, passed))),
         });
         let Some(said) = said else {
             let lost = unreachable(environment, version, member, &mut by_id, left);
@@ -358,12 +358,12 @@ fn merge(
         false => 0,
     };
     let laggards = delivery.laggards.iter().map(|one| one.fresh_ms);
-    let doubts = delivery.nodes.iter().map(|node| node.doubt_ms);
+    let untracked = delivery.nodes.iter().map(|node| node.untracked_ms);
     let on_demand = heard
         .iter()
         .filter_map(|member| member.said.as_ref()?.count.on_demand_ms);
-    let doubts = doubts.chain(on_demand.map(|passed| left.min(left_of(bound, passed))));
-    delivery.settled_ms = laggards.chain(doubts).max().unwrap_or(0).max(unknown);
+    let untracked = untracked.chain(on_demand.map(|passed| left.min(left_of(bound, passed))));
+    delivery.settled_ms = laggards.chain(untracked).max().unwrap_or(0).max(unknown);
     delivery
         .laggards
         .sort_by(|a, b| (a.lag, &a.id).cmp(&(b.lag, &b.id)));
@@ -380,7 +380,7 @@ fn unreachable(
     left: u64,
 ) -> Vec<Laggard> {
     let mut lost = Vec::new();
-    for id in &member.remembered.evaluators {
+    for id in &member.remembered.clients {
         let has_it = |one: &Known| one.connected || one.version >= version;
         if by_id.get(id).is_some_and(has_it) {
             continue;
@@ -419,7 +419,7 @@ pub struct Tracker {
     pub peers: PeerClient,
     pub hub: Arc<Hub>,
     pub sessions: Arc<LocalSessions>,
-    pub rolls: Rolls,
+    pub peer_lists: PeerClientLists,
     pub relays: Relays,
 }
 
@@ -446,7 +446,7 @@ impl Tracker {
                 answers: applied.is_some(),
                 applied: applied == Some(true),
                 connected: 0,
-                doubt_ms: 0,
+                untracked_ms: 0,
             }
         });
         let mut parts = join_all(parts).await;
@@ -569,8 +569,8 @@ impl Tracker {
         if let Some(passed_ms) = said.count.on_demand_ms {
             tail.set(&ON_DEMAND_MS, &passed_ms);
         }
-        if said.count.stream_doubt_ms != said.count.doubt_ms {
-            tail.set(&STREAM_DOUBT_MS, &said.count.stream_doubt_ms);
+        if said.count.untracked_stream_ms != said.count.untracked_ms {
+            tail.set(&UNTRACKED_STREAM_MS, &said.count.untracked_stream_ms);
         }
         let parts = self.relays.parts(environment, version, self.replica.now());
         if !parts.is_empty() {
@@ -587,7 +587,8 @@ impl Tracker {
         let lost = members.iter().filter(|_| is_large).map(|member| {
             (
                 member.id,
-                self.rolls.lost(member.id, environment, self.replica.now()),
+                self.peer_lists
+                    .lost(member.id, environment, self.replica.now()),
             )
         });
         let mut tally = Tally {
@@ -597,10 +598,10 @@ impl Tracker {
             remembered: query
                 .members
                 .iter()
-                .filter_map(|node| Some((*node, self.rolls.of(*node, environment)?)))
+                .filter_map(|node| Some((*node, self.peer_lists.of(*node, environment)?)))
                 .collect(),
             lost: lost
-                .filter(|(_, lost)| lost.is_recent() && !lost.present.evaluators.is_empty())
+                .filter(|(_, lost)| lost.is_recent() && !lost.present.clients.is_empty())
                 .map(|(node, lost)| (node, lost.present, lost.noticed_ms))
                 .collect(),
         };
@@ -618,7 +619,7 @@ impl Tracker {
             .members(members, settled, self.replica.now());
     }
 
-    /// What this node says of a version, after waiting for it and for its evaluators until the
+    /// What this node says of a version, after waiting for it and for its clients until the
     /// deadline, with the position of its roster just before.
     async fn say(
         &self,
@@ -642,7 +643,7 @@ impl Tracker {
         let position = self.sessions.position();
         let mut count = receipts.report(environment, self.replica.now());
         // Whoever asks may have been started after a member that told a greater one. (I5)
-        let elsewhere = self.rolls.bound_ms(environment, self.replica.now());
+        let elsewhere = self.peer_lists.bound_ms(environment, self.replica.now());
         count.bound_ms = count.bound_ms.max(elsewhere);
         (Said { applied, count }, position)
     }

@@ -14,8 +14,8 @@
 mod channel;
 mod cursor;
 mod proposals;
+mod published;
 pub mod receipts;
-mod shown;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -41,9 +41,9 @@ pub use self::channel::Encoding;
 use self::channel::{Channel, Encoded, encode};
 use self::cursor::{Cursor, Step};
 pub use self::proposals::Participant;
+use self::published::PublishedView;
+pub use self::published::{Reads, Scope, heartbeat_of};
 use self::receipts::{Receipts, Seat, Start};
-use self::shown::Shown;
-pub use self::shown::{Reads, Scope, heartbeat_of};
 use crate::leases::Leases;
 use crate::protocol::clients::ClientKey;
 use crate::roster::{LocalSessions, StreamSession};
@@ -148,7 +148,7 @@ impl Hub {
         &self.receipts
     }
 
-    /// Asks every evaluator of an environment for a receipt of a version.
+    /// Asks every client of an environment for a receipt of a version.
     pub fn want(&self, environment: &EnvironmentKey, version: Version) {
         let channels = self.open_channels().into_iter();
         for (_, channel) in channels.filter(|(here, _)| here == environment) {
@@ -188,7 +188,7 @@ impl Hub {
             channel.show(&view, fresh_at, hub.source.clock.monotonic());
         }
         Streaming {
-            shown: channel.follow(),
+            published: channel.follow(),
             cluster: hub.source.confirm.view().cluster().to_string(),
             open: Open { hub, channel, seat },
             drained: Box::pin(draining.clone().cancelled_owned()),
@@ -315,7 +315,7 @@ impl Drop for Open {
 /// One open stream.
 pub struct Streaming {
     open: Open,
-    shown: watch::Receiver<Shown>,
+    published: watch::Receiver<PublishedView>,
     draining: CancellationToken,
     /// Both are kept between waits, so that a message does not register them again.
     drained: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -404,33 +404,33 @@ impl Streaming {
             if self.ended {
                 return None;
             }
-            let shown = self.shown.borrow_and_update().clone();
+            let published = self.published.borrow_and_update().clone();
             if self.draining.is_cancelled() {
                 self.end();
                 let hub = &self.open.hub;
                 let retry = hub.goodbye.get_or_init(|| goodbye_retry(hub.streams()));
                 let retry_ms = retry.as_millis() as u64;
-                self.say(&shown, &StreamMessage::Goodbye { retry_ms });
+                self.say(&published, &StreamMessage::Goodbye { retry_ms });
                 continue;
             }
             let caller = &self.subscription.caller;
-            if !caller.stands(&shown.view) || is_expired(caller, &*self.open.hub.source.clock) {
+            if !caller.stands(&published.view) || is_expired(caller, &*self.open.hub.source.clock) {
                 // Nothing newer than the end of its token is sent, whenever this node hears of it. (I12)
                 self.end();
                 let reason = "the token was revoked or has expired, or the cluster now requires \
                               authentication"
                     .into();
-                self.say(&shown, &StreamMessage::Reset { reason });
+                self.say(&published, &StreamMessage::Reset { reason });
                 continue;
             }
-            if self.lacks_visibility(&shown) {
+            if self.lacks_visibility(&published) {
                 self.cursor.hurry();
             }
             let now = self.now();
-            match self.cursor.next(&shown, now) {
-                Step::Wait(_) if self.queue_proposal(&shown, now) => {}
+            match self.cursor.next(&published, now) {
+                Step::Wait(_) if self.queue_proposal(&published, now) => {}
                 Step::Wait(until) => self.wait(until.saturating_sub(now)).await?,
-                step => self.send(&shown, step).await?,
+                step => self.send(&published, step).await?,
             }
         }
     }
@@ -452,56 +452,56 @@ impl Streaming {
         self.timer.as_mut().reset(Instant::now() + within);
         tokio::select! {
             biased;
-            changed = self.shown.changed() => changed.ok(),
+            changed = self.published.changed() => changed.ok(),
             () = &mut self.timer => Some(()),
             () = &mut self.drained => Some(()),
         }
     }
 
-    fn lacks_visibility(&self, shown: &Shown) -> bool {
-        let is_current = |sent| Arc::ptr_eq(sent, &shown.visibility);
+    fn lacks_visibility(&self, published: &PublishedView) -> bool {
+        let is_current = |sent| Arc::ptr_eq(sent, &published.visibility);
         self.wants_visibility && !self.visibility.as_ref().is_some_and(is_current)
     }
 
-    async fn send(&mut self, shown: &Shown, step: Step) -> Option<()> {
-        let version = shown.view.version();
+    async fn send(&mut self, published: &PublishedView, step: Step) -> Option<()> {
+        let version = published.view.version();
         // The client applies it together with the message that follows. (I12)
         if matches!(step, Step::Snapshot | Step::Delta(_) | Step::Heartbeat)
-            && self.lacks_visibility(shown)
+            && self.lacks_visibility(published)
         {
             let encoded = self
                 .open
                 .channel
-                .visibility(shown, self.subscription.encoding)?;
-            self.queue(shown, &encoded);
-            self.visibility = Some(shown.visibility.clone());
+                .visibility(published, self.subscription.encoding)?;
+            self.queue(published, &encoded);
+            self.visibility = Some(published.visibility.clone());
         }
         match step {
             Step::Hello(intent) => {
-                let bound = shown.bound();
+                let bound = published.bound();
                 self.open.seat.told(bound);
                 let hello = StreamMessage::Hello {
                     cluster_id: self.cluster.clone(),
-                    environment: shown.scope.environment.clone(),
+                    environment: published.scope.environment.clone(),
                     intent,
                     version,
                     staleness_bound_ms: bound.as_millis() as u64,
                     heartbeat_ms: heartbeat_of(bound).as_millis() as u64,
                 };
-                self.say(shown, &hello);
+                self.say(published, &hello);
             }
-            Step::Heartbeat => self.say(shown, &StreamMessage::Heartbeat { version }),
+            Step::Heartbeat => self.say(published, &StreamMessage::Heartbeat { version }),
             Step::Acknowledge(version) => {
-                self.say(shown, &StreamMessage::Acknowledge { version });
+                self.say(published, &StreamMessage::Acknowledge { version });
             }
             Step::Reset(reason) => {
                 self.end();
                 let reason = reason.into();
-                self.say(shown, &StreamMessage::Reset { reason });
+                self.say(published, &StreamMessage::Reset { reason });
             }
-            Step::Snapshot => self.send_shared(shown, None).await?,
+            Step::Snapshot => self.send_shared(published, None).await?,
             Step::Delta(from) => {
-                self.send_shared(shown, Some(from)).await?;
+                self.send_shared(published, Some(from)).await?;
                 if let Some(propagation) = self.propagation.as_ref().filter(|_| self.is_caught_up) {
                     let ms = self
                         .open
@@ -509,7 +509,7 @@ impl Streaming {
                         .source
                         .clock
                         .unix_ms()
-                        .saturating_sub(shown.view.time_ms());
+                        .saturating_sub(published.view.time_ms());
                     propagation.observe(Duration::from_millis(ms).as_secs_f64());
                 }
             }
@@ -519,44 +519,50 @@ impl Streaming {
     }
 
     /// Sends a snapshot, or the delta from a version.
-    async fn send_shared(&mut self, shown: &Shown, from: Option<Version>) -> Option<()> {
+    async fn send_shared(
+        &mut self,
+        published: &PublishedView,
+        from: Option<Version>,
+    ) -> Option<()> {
         let (channel, encoding, reads) =
             (&self.open.channel, self.subscription.encoding, self.reads);
-        let encoded = match channel.cached(shown, from, encoding, reads) {
+        let encoded = match channel.cached(published, from, encoding, reads) {
             Some(encoded) => encoded,
-            None if !reads.json.tables && from.is_some_and(|from| shown.is_small_since(from)) => {
-                channel.message(shown, from, encoding, reads)?
+            None if !reads.json.tables
+                && from.is_some_and(|from| published.is_small_since(from)) =>
+            {
+                channel.message(published, from, encoding, reads)?
             }
             // Building automata, or encoding or compressing megabytes, takes long enough to hold up others.
             None => {
-                let (channel, of) = (channel.clone(), shown.clone());
+                let (channel, of) = (channel.clone(), published.clone());
                 self.blocking
                     .run(move || channel.message(&of, from, encoding, reads))
                     .await
                     .ok()??
             }
         };
-        self.queue(shown, &encoded);
+        self.queue(published, &encoded);
         Some(())
     }
 
     /// Sends a small message of this stream alone.
-    fn say(&mut self, shown: &Shown, message: &StreamMessage) {
+    fn say(&mut self, published: &PublishedView, message: &StreamMessage) {
         let encoding = self.subscription.encoding;
         if let Some(encoded) = encode(
             encoding,
-            &shown.scope.environment,
+            &published.scope.environment,
             message,
             JsonEncoder::default(),
         ) {
-            self.queue(shown, &encoded);
+            self.queue(published, &encoded);
         }
     }
 
-    fn queue(&mut self, shown: &Shown, encoded: &Encoded) {
+    fn queue(&mut self, published: &PublishedView, encoded: &Encoded) {
         let now = self.now();
         // The age is unbounded until the first proof. (I5)
-        let fresh_age = shown
+        let fresh_age = published
             .fresh_at
             .map_or(Duration::MAX, |at| now.saturating_sub(at));
         let ages = Ages::new(now.saturating_sub(self.started), fresh_age);

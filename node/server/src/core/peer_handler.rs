@@ -51,7 +51,7 @@ impl Handler for Core {
             MemberCall => member,
             AppliedCall => applied,
             TallyCall => tally,
-            RollCall => roll,
+            ClientListsCall => client_lists,
             HoldEventsCall => hold_events,
             OfferCall => offer,
             EvictedCall => evicted,
@@ -224,8 +224,8 @@ async fn tally(core: &Core, call: TallyCall) -> Served<TallyCall> {
     Ok(tally.await)
 }
 
-async fn roll(core: &Core, call: RollCall) -> Served<RollCall> {
-    Ok(core.hub.receipts().roll(call.known, core.now()))
+async fn client_lists(core: &Core, call: ClientListsCall) -> Served<ClientListsCall> {
+    Ok(core.hub.receipts().client_lists(call.known, core.now()))
 }
 
 async fn hold_events(core: &Core, call: HoldEventsCall) -> Served<HoldEventsCall> {

@@ -33,7 +33,7 @@ use pennon_events::sinks::{Sink, Sinks};
 use pennon_fleet::context::NodeContext;
 use pennon_fleet::reviews::Reviews;
 use pennon_fleet::roster::{self, Roster};
-use pennon_fleet::streams::delivery::{Rolls, Tracker, call_rolls};
+use pennon_fleet::streams::delivery::{PeerClientLists, Tracker, copy_client_lists};
 use pennon_fleet::streams::hub::Hub;
 use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
@@ -563,7 +563,7 @@ impl Shared {
         self.raft
             .set(raft)
             .map_err(|_| "consensus was started twice".to_owned())?;
-        let rolls = call_rolls(Arc::downgrade(&core.tracker));
+        let peer_lists = copy_client_lists(Arc::downgrade(&core.tracker));
         let failover = failover::watch(Arc::downgrade(&core.failover));
         let exposures = sharing::copy(Arc::downgrade(&core.sharing));
         let upgrade = upgrade::watch(Arc::downgrade(&core.membership));
@@ -580,7 +580,7 @@ impl Shared {
         }
         self.spawn(async move {
             tokio::join!(
-                rolls, failover, upgrade, membership, exposures, health, clocks
+                peer_lists, failover, upgrade, membership, exposures, health, clocks
             );
         });
         self.spawn(core.recorder.clone().run());
@@ -696,7 +696,7 @@ impl Shared {
                 peers: peers.clone(),
                 hub: hub.clone(),
                 sessions: roster.local.clone(),
-                rolls: Rolls::default(),
+                peer_lists: PeerClientLists::default(),
                 relays: Default::default(),
             }),
             membership: Arc::new(Membership {

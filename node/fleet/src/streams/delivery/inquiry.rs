@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 use super::settlement::{Target, Unsettled};
 use super::{
-    Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, STREAM_DOUBT_MS, Tallied,
-    Tracker, left_of, merge, pages, relays, tally,
+    Delivery, Findings, Heard, Lost, ON_DEMAND_MS, ROSTER_POSITION, Tallied, Tracker,
+    UNTRACKED_STREAM_MS, left_of, merge, pages, relays, tally,
 };
 use crate::protocol::calls;
 use crate::protocol::clients::ClientList;
@@ -219,8 +219,9 @@ impl<'a> Inquiry<'a> {
         let (mut remembered, mut lost) = (BTreeMap::new(), BTreeMap::new());
         for tally in tallies.iter_mut().filter_map(|(tally, _)| tally.as_mut()) {
             tally.said.count.on_demand_ms = tally.tail.get(&ON_DEMAND_MS);
-            let stream_doubt_ms = tally.tail.get(&STREAM_DOUBT_MS);
-            tally.said.count.stream_doubt_ms = stream_doubt_ms.unwrap_or(tally.said.count.doubt_ms);
+            let untracked_stream_ms = tally.tail.get(&UNTRACKED_STREAM_MS);
+            tally.said.count.untracked_stream_ms =
+                untracked_stream_ms.unwrap_or(tally.said.count.untracked_ms);
             remembered.extend(tally.remembered.drain(..));
             lost.extend(tally.lost.drain(..).map(|(node, present, noticed_ms)| {
                 (
@@ -241,12 +242,12 @@ impl<'a> Inquiry<'a> {
                     Some(_) => ClientList::default(),
                     None => remembered
                         .remove(&member.id)
-                        .or_else(|| tracker.rolls.of(member.id, environment))
+                        .or_else(|| tracker.peer_lists.of(member.id, environment))
                         .unwrap_or_default(),
                 },
                 lost: lost.remove(&member.id).unwrap_or_else(|| {
                     tracker
-                        .rolls
+                        .peer_lists
                         .lost(member.id, environment, tracker.replica.now())
                 }),
                 counted: tally.as_ref().and_then(|tally| tally.counted),

@@ -35,12 +35,12 @@ pub(super) fn cut(tally: &mut Tally, from: &ClientKey) {
     let remembered = tally.remembered.iter_mut().map(|(_, list)| list);
     let lost = tally.lost.iter_mut().map(|(_, list, _)| list);
     let mut lists: Vec<&mut ClientList> = remembered.chain(lost).collect();
-    report.evaluators.retain(|one| one.key >= *from);
+    report.clients.retain(|one| one.key >= *from);
     for list in &mut lists {
-        list.evaluators.retain(|key| key >= from);
+        list.clients.retain(|key| key >= from);
     }
-    let mut keys = Vec::from_iter(report.evaluators.iter().map(|one| &one.key));
-    keys.extend(lists.iter().flat_map(|list| &list.evaluators));
+    let mut keys = Vec::from_iter(report.clients.iter().map(|one| &one.key));
+    keys.extend(lists.iter().flat_map(|list| &list.clients));
     if keys.len() <= ENTRIES_MAX {
         return;
     }
@@ -48,9 +48,9 @@ pub(super) fn cut(tally: &mut Tally, from: &ClientKey) {
     // A key is once in each list, and there are far fewer lists than entries in a page.
     debug_assert!(*next > from);
     let next = (*next).clone();
-    report.evaluators.retain(|one| one.key < next);
+    report.clients.retain(|one| one.key < next);
     for list in lists {
-        list.evaluators.retain(|key| *key < next);
+        list.clients.retain(|key| *key < next);
     }
     tally.tail.set(&NEXT, &next);
 }
@@ -62,10 +62,10 @@ pub(super) fn align(heard: &mut [Heard], from: &ClientKey) -> Option<ClientKey> 
     let is_in_page = |key: &ClientKey| key >= from && next.as_ref().is_none_or(|next| key < next);
     for member in heard {
         // These may be this node's own copies, which are whole.
-        member.remembered.evaluators.retain(is_in_page);
-        member.lost.present.evaluators.retain(is_in_page);
+        member.remembered.clients.retain(is_in_page);
+        member.lost.present.clients.retain(is_in_page);
         if let Some(said) = &mut member.said {
-            said.count.evaluators.retain(|one| is_in_page(&one.key));
+            said.count.clients.retain(|one| is_in_page(&one.key));
         }
     }
     next
@@ -105,7 +105,7 @@ mod tests {
             unreadable: Version::ZERO,
         };
         let count = Report {
-            evaluators: clients.map(client).collect(),
+            clients: clients.map(client).collect(),
             ..Report::default()
         };
         Tally {
@@ -122,7 +122,7 @@ mod tests {
 
     fn list(clients: impl Iterator<Item = usize>) -> ClientList {
         ClientList {
-            evaluators: clients.map(key).collect(),
+            clients: clients.map(key).collect(),
             bound_ms: BOUND,
         }
     }
@@ -148,7 +148,7 @@ mod tests {
             tally.remembered.push((2, list(0..clients)));
             tally.lost.push((3, list(0..clients), 0));
             cut(&mut tally, &first());
-            let named = tally.said.count.evaluators.len();
+            let named = tally.said.count.clients.len();
             assert_eq!(tally.tail.get(&NEXT), Some(key(named)));
             let bytes = TallyCall::encode_response(tally).unwrap().len();
             assert!(bytes < ENTRIES_MAX * 70, "{bytes}");

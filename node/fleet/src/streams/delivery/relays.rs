@@ -22,10 +22,10 @@ pub fn summarize(
     receipts: Receipts,
     has_left_or_only_polls: impl Fn(&ClientKey) -> bool,
 ) -> Summary {
-    let mut clients = receipts.evaluators;
+    let mut clients = receipts.clients;
     clients.retain(|one| one.connected || one.seen_ms <= receipts.bound_ms);
     let (mut connected, mut gone_ms) = (BTreeMap::new(), BTreeMap::new());
-    let unnamed_gone_ms = receipts.stream_doubt_ms.map(|ms| (Version::ZERO, ms));
+    let unnamed_gone_ms = receipts.untracked_stream_ms.map(|ms| (Version::ZERO, ms));
     let mut streams_gone_ms = BTreeMap::from_iter(unnamed_gone_ms);
     for one in &clients {
         if one.connected {
@@ -57,8 +57,8 @@ pub fn summarize(
         streams_gone_ms: bounded(streams_gone_ms, u64::min),
         named: named.collect(),
         unnamed: receipts.unnamed,
-        doubt_ms: receipts
-            .doubt_ms
+        untracked_ms: receipts
+            .untracked_ms
             .into_iter()
             .chain(receipts.on_demand_ms)
             .min(),
@@ -211,8 +211,8 @@ impl Relays {
                     .filter(|one| one.version < version)
                     .cloned()
                     .collect(),
-                doubt_ms: gone_ms.into_iter().chain(summary.doubt_ms).min(),
-                stream_doubt_ms: Some(stream_gone_ms.unwrap_or(u64::MAX)),
+                untracked_ms: gone_ms.into_iter().chain(summary.untracked_ms).min(),
+                untracked_stream_ms: Some(stream_gone_ms.unwrap_or(u64::MAX)),
                 bound_ms: summary.bound_ms,
             })
         });
@@ -274,7 +274,7 @@ pub(super) fn add(
         if part.version < version
             || part.acknowledged < part.connected
             || part.unnamed > 0
-            || part.doubt_ms.is_some_and(|ms| ms <= bound)
+            || part.untracked_ms.is_some_and(|ms| ms <= bound)
         {
             lags(node.clone(), part.version, false, part.served_ms);
         }
@@ -292,14 +292,14 @@ pub(super) fn add(
     delivery.connected += part.connected as usize;
     delivery.acknowledged += part.acknowledged as usize;
     delivery.unnamed += part.unnamed;
-    let doubt_ms = if part.unnamed > 0 {
+    let untracked_ms = if part.unnamed > 0 {
         Some(0)
     } else {
-        part.doubt_ms
+        part.untracked_ms
     };
     delivery.settled_ms = delivery
         .settled_ms
-        .max(doubt_ms.map_or(0, |passed| left.min(left_of(bound, passed))));
+        .max(untracked_ms.map_or(0, |passed| left.min(left_of(bound, passed))));
 }
 
 #[cfg(test)]
@@ -324,7 +324,7 @@ mod tests {
             unreadable: Version::ZERO,
         };
         let receipts = Receipts {
-            evaluators: versions.enumerate().map(client).collect(),
+            clients: versions.enumerate().map(client).collect(),
             bound_ms: BOUND,
             ..Receipts::default()
         };

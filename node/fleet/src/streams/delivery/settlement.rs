@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use pennon_evaluator::{EnvironmentKey, Version};
 
-use super::evaluators::evaluators;
+use super::clients::combine_reports;
 use super::{Heard, left_of};
 use crate::protocol::clients::ClientKey;
 use crate::protocol::relays::RelayPart;
@@ -62,7 +62,7 @@ impl Unsettled {
         for member in heard {
             let fresh_ms = match &member.said {
                 Some(said) if said.applied && said.count.unnamed == 0 => {
-                    let passed_ms = said.count.stream_doubt_ms;
+                    let passed_ms = said.count.untracked_stream_ms;
                     passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms))
                 }
                 // It may be serving an older version to clients that nobody can name.
@@ -70,7 +70,7 @@ impl Unsettled {
             };
             self.extend_to(fresh_ms);
         }
-        for (key, client) in evaluators(heard) {
+        for (key, client) in combine_reports(heard) {
             let has_version = client.version >= target.version;
             let cannot_read = !has_version && client.unreadable >= target.version;
             let passed_ms = if client.connected { 0 } else { client.seen_ms };
@@ -102,7 +102,7 @@ impl Unsettled {
             // Ages add up, so its clients are no fresher than the last proof that it got. (I5)
             true => Some(relay.served_ms),
             false => relay
-                .stream_doubt_ms
+                .untracked_stream_ms
                 .map(|ms| ms.saturating_add(relay.reported_ms)),
         };
         self.extend_to(passed_ms.map_or(0, |passed_ms| target.fresh_ms(passed_ms)));

@@ -33,19 +33,19 @@ pub(super) fn summarize(
     bound_ms: u64,
     wanted: &BTreeSet<String>,
 ) -> Option<u64> {
-    if count.evaluators.len() <= NAMED_MAX {
+    if count.clients.len() <= NAMED_MAX {
         return None;
     }
     let lags =
         |one: &&ClientReport| one.version < version && (one.connected || one.seen_ms <= bound_ms);
     let lagging: BTreeSet<String> = count
-        .evaluators
+        .clients
         .iter()
         .filter(lags)
         .map(|one| one.key.id().to_owned())
         .collect();
     let mut counted = 0;
-    count.evaluators.retain(|one| {
+    count.clients.retain(|one| {
         let is_named = [&lagging, wanted]
             .iter()
             .any(|ids| ids.contains(one.key.id()));
@@ -58,17 +58,17 @@ pub(super) fn summarize(
 /// The client ids that could be laggards, going by what was heard so far.
 pub(super) fn suspects(heard: &[Heard], version: Version) -> BTreeSet<String> {
     let keys = heard.iter().flat_map(|member| {
-        let named = member.said.iter().flat_map(|said| &said.count.evaluators);
+        let named = member.said.iter().flat_map(|said| &said.count.clients);
         let lagging = named
             .filter(move |one| one.version < version)
             .map(|one| &one.key);
         let lost = member
             .lost
             .present
-            .evaluators
+            .clients
             .iter()
             .filter(|_| member.lost.is_recent());
-        lagging.chain(&member.remembered.evaluators).chain(lost)
+        lagging.chain(&member.remembered.clients).chain(lost)
     });
     keys.map(|key| key.id().to_owned()).collect()
 }
@@ -116,8 +116,8 @@ mod tests {
                 lists[home].insert(n, known(acknowledged, true));
             }
             let ask = |wanted: Option<&BTreeSet<String>>| Vec::from_iter(lists.iter().take(4).enumerate().map(|(n, list)| {
-                let mut count = Report { evaluators: list.values().cloned().collect(), ..Report::default() };
-                let remembered = ClientList { evaluators: list.values().filter(|_| n == 3).map(|one| one.key.clone()).collect(), bound_ms: 0 };
+                let mut count = Report { clients: list.values().cloned().collect(), ..Report::default() };
+                let remembered = ClientList { clients: list.values().filter(|_| n == 3).map(|one| one.key.clone()).collect(), bound_ms: 0 };
                 let counted = wanted.filter(|_| n < 3).and_then(|wanted| summarize(&mut count, version, BOUND, wanted));
                 Heard { name: format!("n{n}"), said: (n < 3).then_some(Said { applied: true, count }), counted, next: None, at: Duration::ZERO, remembered, lost: Lost::default(), relays: Vec::new(), roster_position: None }
             }));

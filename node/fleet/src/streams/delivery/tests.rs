@@ -1,6 +1,6 @@
 use super::*;
 use crate::protocol::clients::{ClientReport, Report};
-use crate::protocol::messages::{Present, Roll};
+use crate::protocol::messages::{ClientLists, Present};
 
 fn e() -> EnvironmentKey {
     "e".parse().unwrap()
@@ -21,7 +21,7 @@ fn known(id: &str, version: u64, connected: bool, seen_ms: u64) -> ClientReport 
     }
 }
 
-fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
+fn heard(name: &str, clients: Vec<ClientReport>) -> Heard {
     Heard {
         at: Duration::ZERO,
         counted: None,
@@ -32,7 +32,7 @@ fn heard(name: &str, evaluators: Vec<ClientReport>) -> Heard {
         said: Some(Said {
             applied: true,
             count: Report {
-                evaluators,
+                clients,
                 ..Report::default()
             },
         }),
@@ -96,12 +96,12 @@ fn it_does_not_matter_which_node_answers_first() {
 
 #[test]
 fn who_left_is_named_as_long_as_it_can_act_on_what_it_has() {
-    let evaluators = vec![
+    let clients = vec![
         known("acked", 7, false, 100),
         known("long-ago", 6, false, 10_001),
         known("lately", 6, false, 4_000),
     ];
-    let found = merge(&e(), v(7), &[heard("n1", evaluators)], 10_000, 9_000);
+    let found = merge(&e(), v(7), &[heard("n1", clients)], 10_000, 9_000);
     assert_eq!(
         laggards(&found),
         [("lately", "n1", 6, "disconnected", 6_001)]
@@ -111,11 +111,11 @@ fn who_left_is_named_as_long_as_it_can_act_on_what_it_has() {
 }
 
 #[test]
-fn a_poll_without_a_name_leaves_a_doubt_as_long_as_it_can_be_acted_on() {
-    let polled = |doubt_ms, left| {
+fn a_poll_without_a_name_counts_as_untracked_while_it_can_be_fresh() {
+    let polled = |untracked_ms, left| {
         let mut heard = heard("n1", Vec::new());
         if let Some(said) = &mut heard.said {
-            said.count.doubt_ms = doubt_ms;
+            said.count.untracked_ms = untracked_ms;
         }
         merge(&e(), v(7), &[heard], 10_000, left).settled_ms
     };
@@ -129,11 +129,11 @@ fn a_poll_without_a_name_leaves_a_doubt_as_long_as_it_can_be_acted_on() {
 fn who_was_there_before_a_restart_is_named_unless_it_is_somewhere() {
     let mut restarted = heard("n2", vec![known("late", 6, true, 10)]);
     if let Some(said) = &mut restarted.said {
-        said.count.doubt_ms = Some(3_000);
+        said.count.untracked_ms = Some(3_000);
     }
     restarted.lost = Lost {
         present: ClientList {
-            evaluators: ["cut", "late", "moved", "old"].map(ClientKey::plain).into(),
+            clients: ["cut", "late", "moved", "old"].map(ClientKey::plain).into(),
             bound_ms: 10_000,
         },
         noticed_ms: 2_500,
@@ -148,7 +148,7 @@ fn who_was_there_before_a_restart_is_named_unless_it_is_somewhere() {
         ("old", "n2", 0, "disconnected", 7_501),
     ];
     assert_eq!(laggards(&found), expected);
-    assert_eq!(found.nodes[1].doubt_ms, 7_001);
+    assert_eq!(found.nodes[1].untracked_ms, 7_001);
 }
 
 #[test]
@@ -178,7 +178,7 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
         name: "n3".into(),
         said: None,
         remembered: ClientList {
-            evaluators: ["cut", "moved", "left"].map(ClientKey::plain).into(),
+            clients: ["cut", "moved", "left"].map(ClientKey::plain).into(),
             bound_ms: 10_000,
         },
         lost: Lost::default(),
@@ -197,26 +197,26 @@ fn those_of_a_silent_node_are_named_unless_they_are_elsewhere() {
 
 #[test]
 fn a_bound_that_a_member_told_before_its_restart_is_remembered() {
-    let roll = |generation, bound_ms| Roll {
+    let client_lists = |generation, bound_ms| ClientLists {
         generation,
         environments: vec![(
             e(),
             Present {
-                evaluators: Vec::new(),
+                clients: Vec::new(),
                 bound_ms,
             },
         )],
     };
     let at = Duration::from_secs;
-    let rolls = Rolls::default();
-    rolls.keep(3, roll(1 << 40, 600_000), at(1));
-    rolls.keep(3, roll(2 << 40, 10_000), at(100));
-    assert_eq!(rolls.bound_ms(&e(), at(150)), 600_000); // I5
-    assert_eq!(rolls.bound_ms(&e(), at(701)), 10_000);
+    let peer_lists = PeerClientLists::default();
+    peer_lists.keep(3, client_lists(1 << 40, 600_000), at(1));
+    peer_lists.keep(3, client_lists(2 << 40, 10_000), at(100));
+    assert_eq!(peer_lists.bound_ms(&e(), at(150)), 600_000); // I5
+    assert_eq!(peer_lists.bound_ms(&e(), at(701)), 10_000);
 }
 
 #[test]
-fn a_silent_node_without_evaluators_still_leaves_a_doubt() {
+fn a_silent_node_without_known_clients_may_have_untracked_ones() {
     let silent = Heard {
         at: Duration::ZERO,
         counted: None,

@@ -21,7 +21,7 @@ use pennon_raft_store::machine::View;
 use tokio::sync::watch;
 
 use super::proposals::EncodedProposals;
-use super::shown::{Reads, Scope, Shown, heartbeat_of};
+use super::published::{PublishedView, Reads, Scope, heartbeat_of};
 use crate::streams::json::Base;
 
 /// Encoded messages kept per scope, and their bytes; the newest is kept whatever its size. Of full
@@ -59,7 +59,7 @@ type Slot = Arc<OnceLock<Option<Encoded>>>;
 
 pub(crate) struct Channel {
     scope: Arc<Scope>,
-    shown: watch::Sender<Shown>,
+    published: watch::Sender<PublishedView>,
     pace: Mutex<Pace>,
     encoded: Mutex<VecDeque<(EncodedKey, Slot)>>,
     /// The last visibility that a stream needed, in each encoding.
@@ -78,10 +78,10 @@ struct Pace {
 
 impl Channel {
     pub(super) fn new(scope: Scope, view: View, fresh_at: Option<Duration>) -> Self {
-        let shown = Shown::new(scope, view, fresh_at);
+        let published = PublishedView::new(scope, view, fresh_at);
         Self {
-            scope: shown.scope.clone(),
-            shown: watch::Sender::new(shown),
+            scope: published.scope.clone(),
+            published: watch::Sender::new(published),
             pace: Mutex::default(),
             encoded: Mutex::default(),
             visibility: Mutex::default(),
@@ -91,8 +91,8 @@ impl Channel {
     }
 
     /// Follows what is shown; woken by changes and when receipts are wanted.
-    pub(super) fn follow(&self) -> watch::Receiver<Shown> {
-        self.shown.subscribe()
+    pub(super) fn follow(&self) -> watch::Receiver<PublishedView> {
+        self.published.subscribe()
     }
 
     /// Open streams.
@@ -104,14 +104,14 @@ impl Channel {
     /// latest: a change that waits, or the next quiet replacement.
     pub(super) fn offer(&self, view: &View, fresh_at: Option<Duration>, now: Duration) -> Duration {
         let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
-        let touched = self.shown.borrow().is_touched(view);
+        let touched = self.published.borrow().is_touched(view);
         if touched && now < pace.wake {
             return pace.wake;
         }
         let mut woken = false;
-        if touched || now >= pace.refresh || self.shown.borrow().is_renewed_by(fresh_at, now) {
+        if touched || now >= pace.refresh || self.published.borrow().is_renewed_by(fresh_at, now) {
             woken = self.show(view, fresh_at, now);
-            pace.refresh = now + heartbeat_of(self.shown.borrow().bound()) / 4;
+            pace.refresh = now + heartbeat_of(self.published.borrow().bound()) / 4;
         }
         if woken {
             let streams = self.streams.load(Ordering::Relaxed);
@@ -125,34 +125,36 @@ impl Channel {
     /// whether there was any.
     pub(crate) fn show(&self, view: &View, fresh_at: Option<Duration>, now: Duration) -> bool {
         // Made before the others are kept from reading.
-        let (mut later, differs) = self.shown.borrow().later(view, fresh_at); // I5
-        self.shown.send_if_modified(|shown| {
-            let older = view.version() < shown.view.version();
-            if older || (view.version() == shown.view.version() && fresh_at < shown.fresh_at) {
+        let (mut later, differs) = self.published.borrow().later(view, fresh_at); // I5
+        self.published.send_if_modified(|published| {
+            let older = view.version() < published.view.version();
+            if older
+                || (view.version() == published.view.version() && fresh_at < published.fresh_at)
+            {
                 return false; // I6
             }
-            later.wanted = shown.wanted;
-            let renewed = shown.is_renewed_by(fresh_at, now);
-            std::mem::swap(shown, &mut later);
+            later.wanted = published.wanted;
+            let renewed = published.is_renewed_by(fresh_at, now);
+            std::mem::swap(published, &mut later);
             differs || renewed
         })
     }
 
     /// Whether the next proof is to be offered as soon as it is there.
     pub(crate) fn wants_proof(&self, now: Duration) -> bool {
-        self.shown.borrow().runs_out(now)
+        self.published.borrow().runs_out(now)
     }
 
     /// Has every stream look for a proposal.
     pub(super) fn wake(&self) {
-        self.shown.send_modify(|_| {});
+        self.published.send_modify(|_| {});
     }
 
     /// Has every stream ask for receipts of a version.
     pub(super) fn want(&self, version: Version) {
-        self.shown.send_if_modified(|shown| {
-            let more = version > shown.wanted;
-            shown.wanted = shown.wanted.max(version);
+        self.published.send_if_modified(|published| {
+            let more = version > published.wanted;
+            published.wanted = published.wanted.max(version);
             more
         });
     }
@@ -160,23 +162,23 @@ impl Channel {
     /// The message that takes a client from a version (`None`: from nothing) to what is shown.
     pub(super) fn message(
         &self,
-        shown: &Shown,
+        published: &PublishedView,
         from: Option<Version>,
         encoding: Encoding,
         reads: Reads,
     ) -> Option<Encoded> {
         let make = || {
             let environment = &self.scope.environment;
-            let message = shown.message(from, reads)?;
+            let message = published.message(from, reads)?;
             let write = |json: JsonEncoder<'_>| encode(encoding, environment, &message, json);
             let encoded = match from {
                 None => write(reads.json.encoder()),
                 Some(version) => {
                     let base = Base {
-                        view: &shown.view,
+                        view: &published.view,
                         environment,
                         version,
-                        has: &|key| shown.had(key, version),
+                        has: &|key| published.had(key, version),
                     };
                     reads.json.for_delta(&base, write)
                 }
@@ -188,7 +190,7 @@ impl Channel {
                 plain => plain,
             })
         };
-        self.slot((from, shown.view.version(), (encoding, reads)))
+        self.slot((from, published.view.version(), (encoding, reads)))
             .get_or_init(make)
             .clone()
     }
@@ -196,34 +198,40 @@ impl Channel {
     /// The same if it is encoded already.
     pub(crate) fn cached(
         &self,
-        shown: &Shown,
+        published: &PublishedView,
         from: Option<Version>,
         encoding: Encoding,
         reads: Reads,
     ) -> Option<Encoded> {
-        self.slot((from, shown.view.version(), (encoding, reads)))
+        self.slot((from, published.view.version(), (encoding, reads)))
             .get()?
             .clone()
     }
 
     /// The message that says what browsers may see of what is shown.
-    pub(super) fn visibility(&self, shown: &Shown, encoding: Encoding) -> Option<Encoded> {
+    pub(super) fn visibility(
+        &self,
+        published: &PublishedView,
+        encoding: Encoding,
+    ) -> Option<Encoded> {
         let mut last = self
             .visibility
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
         if let Some((of, encoded)) = last.get(&encoding)
-            && Arc::ptr_eq(of, &shown.visibility)
+            && Arc::ptr_eq(of, &published.visibility)
         {
             return Some(encoded.clone());
         }
         let encoded = match encoding {
             Encoding::Frames => {
-                Encoded::Frame(SharedFrame::visibility(&shown.visibility).ok()?.into())
+                Encoded::Frame(SharedFrame::visibility(&published.visibility).ok()?.into())
             }
-            Encoding::Events => Encoded::Event(SharedEvent::visibility(&shown.visibility).into()),
+            Encoding::Events => {
+                Encoded::Event(SharedEvent::visibility(&published.visibility).into())
+            }
         };
-        last.insert(encoding, (shown.visibility.clone(), encoded.clone()));
+        last.insert(encoding, (published.visibility.clone(), encoded.clone()));
         Some(encoded)
     }
 
@@ -342,11 +350,11 @@ mod tests {
         let channel = channel(&machine);
         let follower = channel.follow();
         let elsewhere = ObjectId::segment("other".parse().unwrap(), "s");
-        for (ms, shown) in [(1_000, 4), (1_200, 4), (1_250, 6)] {
+        for (ms, published) in [(1_000, 4), (1_200, 4), (1_250, 6)] {
             write(&mut machine, elsewhere.clone(), "{}");
             let now = Duration::from_millis(ms);
             channel.offer(&Arc::new(machine.clone()), Some(now), now);
-            assert_eq!(version(&channel), shown, "{ms}");
+            assert_eq!(version(&channel), published, "{ms}");
         }
         assert!(!follower.has_changed().unwrap());
         let fresh_at = channel.follow().borrow().fresh_at;
@@ -394,20 +402,20 @@ mod tests {
         let from = machine.version();
         write(&mut machine, ObjectId::segment(e(), "a"), "{}");
         let channel = channel(&machine);
-        let shown = channel.follow().borrow().clone();
-        let body = |from| match channel.message(&shown, from, Encoding::Frames, PLAIN) {
+        let published = channel.follow().borrow().clone();
+        let body = |from| match channel.message(&published, from, Encoding::Frames, PLAIN) {
             Some(Encoded::Frame(frame)) => frame.body().as_ptr(),
             _ => panic!("no frame"),
         };
         assert_eq!(body(Some(from)), body(Some(from)));
         assert_eq!(body(None), body(None));
         assert_ne!(body(None), body(Some(from)));
-        let events = channel.message(&shown, Some(from), Encoding::Events, PLAIN);
+        let events = channel.message(&published, Some(from), Encoding::Events, PLAIN);
         assert!(matches!(events, Some(Encoded::Event(_))));
-        let ahead = shown.view.version();
+        let ahead = published.view.version();
         assert!(
             channel
-                .message(&shown, Some(ahead), Encoding::Frames, PLAIN)
+                .message(&published, Some(ahead), Encoding::Frames, PLAIN)
                 .is_none()
         );
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::Intent;
 
-use super::shown::{Shown, Standing, heartbeat_of};
+use super::published::{PublishedView, Standing, heartbeat_of};
 
 /// When a heartbeat is due that nothing has to pass for.
 const AT_ONCE: Duration = Duration::ZERO;
@@ -63,45 +63,43 @@ impl Cursor {
         }
     }
 
-    /// The version the client has, if everything sent arrives.
-    pub(crate) fn version(&self) -> Option<Version> {
-        self.version
-    }
-
     /// Makes the next heartbeat due at once.
     pub(crate) fn hurry(&mut self) {
         self.next_heartbeat = AT_ONCE;
     }
 
     /// Decides what comes next and assumes that it is sent; `now` is a reading of any monotonic clock.
-    pub(crate) fn next(&mut self, shown: &Shown, now: Duration) -> Step {
-        if self.running_out.is_some_and(|sent| shown.fresh_at > sent) {
+    pub(crate) fn next(&mut self, published: &PublishedView, now: Duration) -> Step {
+        if self
+            .running_out
+            .is_some_and(|sent| published.fresh_at > sent)
+        {
             self.next_heartbeat = AT_ONCE;
         }
-        let step = self.step(shown, now);
+        let step = self.step(published, now);
         if !matches!(step, Step::Wait(_)) {
-            self.running_out = shown.runs_out(now).then_some(shown.fresh_at);
+            self.running_out = published.runs_out(now).then_some(published.fresh_at);
         }
         step
     }
 
-    fn step(&mut self, shown: &Shown, now: Duration) -> Step {
-        let standing = shown.standing(self.version);
+    fn step(&mut self, published: &PublishedView, now: Duration) -> Step {
+        let standing = published.standing(self.version);
         if standing == Standing::Gone {
             return Step::Reset("the environment or the application does not exist");
         }
         if standing == Standing::Ahead {
             return Step::Reset("this node is behind the client's version"); // I6
         }
-        let heartbeat = heartbeat_of(shown.bound());
-        if self.bound != Some(shown.bound()) {
+        let heartbeat = heartbeat_of(published.bound());
+        if self.bound != Some(published.bound()) {
             // Under the old one the client would call answers FRESH that no longer are. (I5)
             let due = now + heartbeat.mul_f64(1.0 - self.skipped);
-            let first = self.bound.replace(shown.bound()).is_none();
+            let first = self.bound.replace(published.bound()).is_none();
             let lacks_nothing = standing == Standing::Nothing;
             self.next_heartbeat = match first {
                 // It has all there is, and does not know it: it would be stale until the next heartbeat.
-                true if lacks_nothing && self.version < Some(shown.view.version()) => AT_ONCE,
+                true if lacks_nothing && self.version < Some(published.view.version()) => AT_ONCE,
                 true => due,
                 false => self.next_heartbeat.min(due),
             };
@@ -113,15 +111,15 @@ impl Cursor {
         }
         let step = match (standing, self.version) {
             (Standing::Changes, Some(have)) => Step::Delta(have),
-            (Standing::Nothing, Some(have)) if self.asks(shown.wanted, have) => {
-                return Step::Acknowledge(shown.wanted);
+            (Standing::Nothing, Some(have)) if self.asks(published.wanted, have) => {
+                return Step::Acknowledge(published.wanted);
             }
             (Standing::Nothing, _) if now >= self.next_heartbeat => Step::Heartbeat,
             (Standing::Nothing, _) => return Step::Wait(self.next_heartbeat),
             _ => Step::Snapshot,
         };
         // Whatever is sent carries the ages and brings the client to the version shown.
-        self.version = Some(shown.view.version());
+        self.version = Some(published.view.version());
         self.next_heartbeat = now
             + match step {
                 Step::Heartbeat if self.next_heartbeat > AT_ONCE => heartbeat,
@@ -152,7 +150,7 @@ pub(super) mod tests {
     use pennon_raft_store::{codec, command};
 
     use super::*;
-    use crate::streams::hub::shown::Scope;
+    use crate::streams::hub::published::Scope;
 
     /// The interval for the bound that the environment has here.
     const BEAT: Duration = Duration::from_secs(1);
@@ -207,8 +205,8 @@ pub(super) mod tests {
         }
     }
 
-    pub(in crate::streams::hub) fn shown(machine: &Machine) -> Shown {
-        Shown::new(whole(), Arc::new(machine.clone()), None)
+    pub(in crate::streams::hub) fn published(machine: &Machine) -> PublishedView {
+        PublishedView::new(whole(), Arc::new(machine.clone()), None)
     }
 
     fn cursor(since: Option<u64>) -> Cursor {
@@ -221,11 +219,11 @@ pub(super) mod tests {
         let mut cursor = cursor(None);
         let now = Duration::ZERO;
         assert_eq!(
-            cursor.next(&shown(&machine), now),
+            cursor.next(&published(&machine), now),
             Step::Hello(Intent::Full)
         );
-        assert_eq!(cursor.next(&shown(&machine), now), Step::Snapshot);
-        assert_eq!(cursor.next(&shown(&machine), now), Step::Wait(BEAT));
+        assert_eq!(cursor.next(&published(&machine), now), Step::Snapshot);
+        assert_eq!(cursor.next(&published(&machine), now), Step::Wait(BEAT));
         write(
             &mut machine,
             ObjectId::segment(e(), "s"),
@@ -234,10 +232,10 @@ pub(super) mod tests {
         write(&mut machine, ObjectId::segment(e(), "t"), "{}");
         // A slow reader: both changes in one delta, from exactly what it has. (I8)
         assert_eq!(
-            cursor.next(&shown(&machine), now),
+            cursor.next(&published(&machine), now),
             Step::Delta(Version::new(3).unwrap())
         );
-        assert_eq!(cursor.next(&shown(&machine), now), Step::Wait(BEAT));
+        assert_eq!(cursor.next(&published(&machine), now), Step::Wait(BEAT));
     }
 
     #[test]
@@ -245,7 +243,7 @@ pub(super) mod tests {
         let mut machine = machine();
         let mut cursor = cursor(Some(3));
         assert_eq!(
-            cursor.next(&shown(&machine), Duration::ZERO),
+            cursor.next(&published(&machine), Duration::ZERO),
             Step::Hello(Intent::None)
         );
         write(
@@ -254,15 +252,18 @@ pub(super) mod tests {
             "{}",
         );
         assert_eq!(
-            cursor.next(&shown(&machine), Duration::ZERO),
+            cursor.next(&published(&machine), Duration::ZERO),
             Step::Wait(BEAT)
         );
-        assert_eq!(cursor.next(&shown(&machine), BEAT), Step::Heartbeat);
-        assert_eq!(cursor.next(&shown(&machine), BEAT), Step::Wait(2 * BEAT));
+        assert_eq!(cursor.next(&published(&machine), BEAT), Step::Heartbeat);
+        assert_eq!(
+            cursor.next(&published(&machine), BEAT),
+            Step::Wait(2 * BEAT)
+        );
         // The heartbeat carried version 4: the next delta starts there.
         write(&mut machine, ObjectId::segment(e(), "t"), "{}");
         assert_eq!(
-            cursor.next(&shown(&machine), BEAT),
+            cursor.next(&published(&machine), BEAT),
             Step::Delta(Version::new(4).unwrap())
         );
     }
@@ -279,28 +280,31 @@ pub(super) mod tests {
             "{}",
         );
         let now = 9 * BEAT;
-        assert_eq!(cursor.next(&shown(&later), now), Step::Hello(Intent::None));
-        assert_eq!(cursor.next(&shown(&later), now), Step::Heartbeat);
+        assert_eq!(
+            cursor.next(&published(&later), now),
+            Step::Hello(Intent::None)
+        );
+        assert_eq!(cursor.next(&published(&later), now), Step::Heartbeat);
         let due = now + BEAT.mul_f64(0.75); // not together with all who came back with it
-        assert_eq!(cursor.next(&shown(&later), now), Step::Wait(due));
-        assert_eq!(cursor.next(&shown(&later), due), Step::Heartbeat);
-        assert_eq!(cursor.next(&shown(&later), due), Step::Wait(due + BEAT));
+        assert_eq!(cursor.next(&published(&later), now), Step::Wait(due));
+        assert_eq!(cursor.next(&published(&later), due), Step::Heartbeat);
+        assert_eq!(cursor.next(&published(&later), due), Step::Wait(due + BEAT));
         // Who has the version itself knows it by the hello.
         let mut cursor = Cursor::new(Version::new(3), 0.25);
         assert_eq!(
-            cursor.next(&shown(&machine), now),
+            cursor.next(&published(&machine), now),
             Step::Hello(Intent::None)
         );
-        assert_eq!(cursor.next(&shown(&machine), now), Step::Wait(due));
+        assert_eq!(cursor.next(&published(&machine), now), Step::Wait(due));
     }
 
     #[test]
     fn a_new_proof_is_told_at_once_only_where_the_last_one_runs_out() {
-        let mut shown = shown(&machine());
+        let mut published = published(&machine());
         let mut cursor = cursor(Some(3));
         let mut next = |proved: u32, now: u32| {
-            shown.fresh_at = Some(proved * BEAT);
-            cursor.next(&shown, now * BEAT)
+            published.fresh_at = Some(proved * BEAT);
+            cursor.next(&published, now * BEAT)
         };
         assert_eq!(next(1, 2), Step::Hello(Intent::None));
         assert_eq!(next(2, 2), Step::Wait(3 * BEAT));
@@ -317,20 +321,20 @@ pub(super) mod tests {
         let mut cursors = [0.0, 0.25].map(|skipped| Cursor::new(Version::new(3), skipped));
         let early = BEAT.mul_f64(0.75);
         for cursor in &mut cursors {
-            cursor.next(&shown(&machine), Duration::ZERO);
+            cursor.next(&published(&machine), Duration::ZERO);
         }
         write(&mut machine, ObjectId::segment(e(), "t"), "{}");
         let now = 9 * BEAT;
-        let shown = shown(&machine);
+        let published = published(&machine);
         let due = cursors.each_mut().map(|cursor| {
-            assert!(matches!(cursor.next(&shown, now), Step::Delta(_)));
-            cursor.next(&shown, now)
+            assert!(matches!(cursor.next(&published, now), Step::Delta(_)));
+            cursor.next(&published, now)
         });
         assert_eq!(due, [Step::Wait(now + BEAT), Step::Wait(now + early)]);
         let [_, other] = &mut cursors;
-        assert_eq!(other.next(&shown, now + early), Step::Heartbeat);
+        assert_eq!(other.next(&published, now + early), Step::Heartbeat);
         let next = Step::Wait(now + early + BEAT);
-        assert_eq!(other.next(&shown, now + early), next, "and stay apart");
+        assert_eq!(other.next(&published, now + early), next, "and stay apart");
     }
 
     #[test]
@@ -339,25 +343,25 @@ pub(super) mod tests {
         write(&mut machine, ObjectId::segment(e(), "t"), "{}");
         let mut behind = cursor(Some(3));
         assert_eq!(
-            behind.next(&shown(&machine), Duration::ZERO),
+            behind.next(&published(&machine), Duration::ZERO),
             Step::Hello(Intent::Changes)
         );
         assert_eq!(
-            behind.next(&shown(&machine), Duration::ZERO),
+            behind.next(&published(&machine), Duration::ZERO),
             Step::Delta(Version::new(3).unwrap())
         );
         let mut ancient = cursor(Some(0));
         assert_eq!(
-            ancient.next(&shown(&machine), Duration::ZERO),
+            ancient.next(&published(&machine), Duration::ZERO),
             Step::Hello(Intent::Full)
         );
         assert_eq!(
-            ancient.next(&shown(&machine), Duration::ZERO),
+            ancient.next(&published(&machine), Duration::ZERO),
             Step::Snapshot
         );
         let mut ahead = cursor(Some(9));
         assert!(matches!(
-            ahead.next(&shown(&machine), Duration::ZERO),
+            ahead.next(&published(&machine), Duration::ZERO),
             Step::Reset(_)
         )); // I6
     }
@@ -368,16 +372,16 @@ pub(super) mod tests {
         write(&mut machine, ObjectId::environment_object("e"), "{}");
         let mut cursor = cursor(None);
         assert_eq!(
-            cursor.next(&shown(&machine), Duration::ZERO),
+            cursor.next(&published(&machine), Duration::ZERO),
             Step::Hello(Intent::Full)
         );
         assert_eq!(
-            cursor.next(&shown(&machine), Duration::ZERO),
+            cursor.next(&published(&machine), Duration::ZERO),
             Step::Snapshot
         );
         let gone = Machine::new(ClusterId::new(1));
         assert!(matches!(
-            cursor.next(&shown(&gone), Duration::ZERO),
+            cursor.next(&published(&gone), Duration::ZERO),
             Step::Reset(_)
         ));
     }
@@ -388,12 +392,12 @@ pub(super) mod tests {
         let mut cursor = cursor(Some(3));
         let now = Duration::ZERO;
         let wanting = |machine: &Machine, version| {
-            let mut shown = shown(machine);
-            shown.wanted = Version::new(version).unwrap();
-            shown
+            let mut published = published(machine);
+            published.wanted = Version::new(version).unwrap();
+            published
         };
         assert_eq!(
-            cursor.next(&shown(&machine), now),
+            cursor.next(&published(&machine), now),
             Step::Hello(Intent::None)
         );
         assert_eq!(cursor.next(&wanting(&machine, 4), now), Step::Wait(BEAT));

@@ -8,7 +8,7 @@ use pennon_editing::live::{BYTES_MAX, Proposal};
 use pennon_evaluator::wire::{ProposalMessage, SharedEvent, SharedFrame};
 
 use super::channel::{Encoded, Encoding};
-use super::{Shown, Streaming};
+use super::{PublishedView, Streaming};
 use crate::protocol::clients::ClientKey;
 use crate::streams::json::JsonEncodings;
 
@@ -48,33 +48,33 @@ pub(super) struct EncodedProposals(Mutex<Vec<Arc<EncodedProposal>>>);
 
 impl Streaming {
     /// Queues at most one message, so that a change can come before the next. The client has what is shown.
-    pub(super) fn queue_proposal(&mut self, shown: &Shown, now: Duration) -> bool {
+    pub(super) fn queue_proposal(&mut self, published: &PublishedView, now: Duration) -> bool {
         let Some(mut participant) = self.participant.take() else {
             return false;
         };
-        let message = self.next_proposal(&mut participant, shown, now);
+        let message = self.next_proposal(&mut participant, published, now);
         self.participant = Some(participant);
         message
-            .inspect(|message| self.queue(shown, message))
+            .inspect(|message| self.queue(published, message))
             .is_some()
     }
 
     fn next_proposal(
         &self,
         participant: &mut Participant,
-        shown: &Shown,
+        published: &PublishedView,
         now: Duration,
     ) -> Option<Encoded> {
-        let leases = self.open.hub.leases.of(&shown.scope.environment);
+        let leases = self.open.hub.leases.of(&published.scope.environment);
         let renewal = |id: &str, lease_ms| {
             let mut message = ProposalMessage::default();
             message.id = id.into();
-            encode(self.subscription.encoding, shown, message, lease_ms)
+            encode(self.subscription.encoding, published, message, lease_ms)
         };
         let is_running = |id: &str| {
             leases
                 .iter()
-                .any(|one| one.proposal.id == id && one.proposal.fits(&shown.view))
+                .any(|one| one.proposal.id == id && one.proposal.fits(&published.view))
         };
         if let Some((id, _)) = participant
             .sent
@@ -95,8 +95,8 @@ impl Streaming {
             let proposal = &lease.proposal;
             if !participant.sent.contains_key(&proposal.id)
                 && let Some(seat) = lease.admit(&participant.service, &participant.client)
-                && proposal.fits(&shown.view)
-                && let Some(message) = self.encoded_proposal(shown, proposal)
+                && proposal.fits(&published.view)
+                && let Some(message) = self.encoded_proposal(published, proposal)
             {
                 participant.sent.insert(proposal.id.clone(), (now, seat));
                 return Some(message);
@@ -106,7 +106,11 @@ impl Streaming {
     }
 
     /// The first call has another task encode it and wake the streams, so that none of them waits for that.
-    fn encoded_proposal(&self, shown: &Shown, proposal: &Arc<Proposal>) -> Option<Encoded> {
+    fn encoded_proposal(
+        &self,
+        published: &PublishedView,
+        proposal: &Arc<Proposal>,
+    ) -> Option<Encoded> {
         let encoding = self.subscription.encoding;
         let weak = Arc::downgrade(proposal);
         let mut all = self
@@ -130,12 +134,12 @@ impl Streaming {
         all.retain(|one| one.proposal.strong_count() > 0);
         all.push(slot.clone());
         let channel = self.open.channel.clone();
-        let shown = shown.clone();
+        let published = published.clone();
         let proposal = proposal.clone();
         let work = move || {
-            let message = proposal.message(&shown.view, shown.scope.application.as_deref());
+            let message = proposal.message(&published.view, published.scope.application.as_deref());
             if !message.flags.is_empty()
-                && let Some(encoded) = encode(encoding, &shown, message, CLIENT_LEASE_MS)
+                && let Some(encoded) = encode(encoding, &published, message, CLIENT_LEASE_MS)
             {
                 slot.message.get_or_init(|| encoded);
                 channel.wake();
@@ -149,7 +153,7 @@ impl Streaming {
 
 fn encode(
     encoding: Encoding,
-    shown: &Shown,
+    published: &PublishedView,
     mut message: ProposalMessage,
     lease_ms: u64,
 ) -> Option<Encoded> {
@@ -163,7 +167,7 @@ fn encode(
             .ok()
             .map(|frame| Encoded::Frame(frame.into())),
         Encoding::Events => {
-            SharedEvent::proposal(&shown.scope.environment, &message, json.encoder())
+            SharedEvent::proposal(&published.scope.environment, &message, json.encoder())
                 .ok()
                 .map(|event| Encoded::Event(event.into()))
         }
@@ -171,7 +175,7 @@ fn encode(
     let encoded = encoded.filter(|encoded| encoded.len() <= MESSAGE_LEN_MAX);
     if encoded.is_none() {
         // The review shows their services as unknown.
-        tracing::warn!(proposal = message.id, scope = ?shown.scope, ?encoding, "a proposal is too large for some streams");
+        tracing::warn!(proposal = message.id, scope = ?published.scope, ?encoding, "a proposal is too large for some streams");
     }
     encoded
 }

@@ -1,16 +1,16 @@
-//! Receipts (D6): which evaluator has applied which version, as far as this node knows.
+//! Receipts (D6): which client has applied which version, as far as this node knows.
 //!
-//! An evaluator is a client that named itself on its stream. It acknowledges what it has applied; the
+//! A client that named itself on its stream acknowledges what it has applied; the
 //! newest acknowledgement is kept while it is connected, and for a while afterwards, so that one
 //! that was cut off is still known by name. Streams without a name are counted, nothing more.
 //!
 //! There are others who may act on what they had from this node and are known by no name: who left
 //! without one, who was forgotten, who was there before the node started, and who had a stream from a
 //! node that is no member any more. Of those the latest moment is kept at which any of them was given
-//! something: a doubt, until the staleness bound has gone by since.
+//! something. These *untracked* clients may be fresh until the staleness bound has passed since.
 //!
-//! What must hold: what is kept is bounded, whoever connects; an evaluator that never acknowledged
-//! is not taken for one that has; whoever is given less than was said of is counted or leaves a doubt
+//! What must hold: what is kept is bounded, whoever connects; a client that never acknowledged
+//! is not taken for one that has; whoever is given less than was said of is counted or untracked
 //! (I5); who waits is woken by the last receipt that it waits for, not by each of them.
 //!
 //! Left out: asking the other nodes and putting the answers together (`streams/delivery.rs`).
@@ -23,14 +23,14 @@ use pennon_evaluator::{EnvironmentKey, Version};
 use tokio::sync::Notify;
 
 use crate::protocol::clients::{ClientKey, ClientList, ClientReport, Report};
-use crate::protocol::messages::{Present, Roll};
+use crate::protocol::messages::{ClientLists, Present};
 use crate::roster::StreamSession;
 
-/// How long an evaluator is remembered after it left, at least as long as it could act on what it
+/// How long a client is remembered after it left, at least as long as it could act on what it
 /// had as if that were fresh.
 const REMEMBERED: Duration = Duration::from_secs(10 * 60);
 
-/// Evaluators that left and are remembered, per environment at most; the oldest go first.
+/// Clients that left and are remembered, per environment at most; the oldest go first.
 const GONE_MAX: usize = 10_000;
 
 /// The receipts of one node.
@@ -39,18 +39,18 @@ pub struct Receipts {
 }
 
 struct Inner {
-    environments: BTreeMap<EnvironmentKey, Evaluators>,
+    environments: BTreeMap<EnvironmentKey, EnvironmentClients>,
     /// Raised when somebody comes or goes.
     generation: u64,
     /// The members when they were looked at last.
     members: BTreeSet<u64>,
     /// When somebody of whom nothing is known was given something last, in any environment.
-    doubt: Option<Duration>,
+    untracked_served: Option<Duration>,
 }
 
 #[derive(Default)]
-struct Evaluators {
-    by_id: BTreeMap<ClientKey, Evaluator>,
+struct EnvironmentClients {
+    by_id: BTreeMap<ClientKey, ClientEntry>,
     /// Those without a stream, by when they were last heard of.
     gone: BTreeSet<(Duration, ClientKey)>,
     unnamed: usize,
@@ -60,7 +60,7 @@ struct Evaluators {
     /// When a client without a name last polled.
     unnamed_polled: Option<Duration>,
     /// When any other client that is not known by name was last served, unless it still has a stream.
-    doubt: Option<Duration>,
+    untracked_served: Option<Duration>,
     /// The newest version that was said of. Who comes is given no less.
     floor: Version,
     /// The staleness bounds that streams go by or went by.
@@ -69,7 +69,7 @@ struct Evaluators {
 }
 
 #[derive(Clone, Debug, Default)]
-struct Evaluator {
+struct ClientEntry {
     /// The number of each open stream, and what was acknowledged for it.
     streams: Vec<(u64, Version)>,
     /// The lowest of those; without streams, the last known.
@@ -101,7 +101,7 @@ struct Waiting {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Start(u64);
 
-/// The place of a stream among the evaluators; given up when it is dropped.
+/// The place of a stream among the clients; given up when it is dropped.
 pub(crate) struct Seat {
     number: u64,
     receipts: Arc<Receipts>,
@@ -116,14 +116,14 @@ pub(crate) struct Seat {
 
 impl Receipts {
     /// Starts empty. `start` differs from one start of a node to the next, so that those who know
-    /// the list of an earlier one notice ([`Roll::follows`]); `again` is when it started, if it is not
+    /// the list of an earlier one notice ([`ClientLists::follows`]); `again` is when it started, if it is not
     /// its first time.
     pub(crate) fn new(start: Start, again: Option<Duration>) -> Self {
         let inner = Inner {
             environments: BTreeMap::new(),
             generation: start.0,
             members: BTreeSet::new(),
-            doubt: again, // I5
+            untracked_served: again, // I5
         };
         Self {
             inner: Mutex::new(inner),
@@ -139,7 +139,7 @@ impl Receipts {
     pub(crate) fn members(&self, members: BTreeSet<u64>, settled: bool, now: Duration) {
         let mut inner = self.lock();
         if !inner.members.is_subset(&members) {
-            inner.doubt = Some(now);
+            inner.untracked_served = Some(now);
         }
         match settled {
             true => inner.members = members,
@@ -170,14 +170,14 @@ impl Receipts {
         match id {
             None => here.unnamed += 1,
             Some(id) => {
-                let evaluator = here.by_id.entry(id.clone()).or_default();
-                here.gone.remove(&(evaluator.seen, id.clone()));
+                let client = here.by_id.entry(id.clone()).or_default();
+                here.gone.remove(&(client.seen, id.clone()));
                 if !id.has_instance() {
-                    evaluator.acknowledged = Version::ZERO;
+                    client.acknowledged = Version::ZERO;
                 }
-                evaluator.streams.push((number, evaluator.acknowledged));
-                evaluator.is_detached = false;
-                evaluator.seen = now();
+                client.streams.push((number, client.acknowledged));
+                client.is_detached = false;
+                client.seen = now();
             }
         }
         let floor = here.floor;
@@ -195,7 +195,7 @@ impl Receipts {
         (seat, floor)
     }
 
-    /// Notes that an evaluator has applied a version.
+    /// Notes that a client has applied a version.
     pub fn acknowledge(
         &self,
         environment: &EnvironmentKey,
@@ -233,7 +233,7 @@ impl Receipts {
         }
     }
 
-    /// Notes a poll: what an evaluator asks to go on from, it has applied. What it is given now it may
+    /// Notes a poll: what a client asks to go on from, it has applied. What it is given now it may
     /// act on for as long as if it had had a stream until now. (I5) Returns the version below which it
     /// must not be served.
     pub fn polled(
@@ -278,7 +278,7 @@ impl Receipts {
         here.floor
     }
 
-    /// Waits until every evaluator that is connected has acknowledged a version. Cancelling is how
+    /// Waits until every client that is connected has acknowledged a version. Cancelling is how
     /// to give up.
     pub async fn delivered(&self, environment: &EnvironmentKey, version: Version) {
         loop {
@@ -311,39 +311,39 @@ impl Receipts {
         };
         let Some(here) = inner.environments.get(environment) else {
             return Report {
-                doubt_ms: inner.doubt.map(since),
-                stream_doubt_ms: inner.doubt.map(since),
+                untracked_ms: inner.untracked_served.map(since),
+                untracked_stream_ms: inner.untracked_served.map(since),
                 ..Report::default()
             };
         };
-        let known = here.by_id.iter().map(|(key, evaluator)| {
-            let connected = !evaluator.streams.is_empty();
+        let known = here.by_id.iter().map(|(key, client)| {
+            let connected = !client.streams.is_empty();
             ClientReport {
                 key: key.clone(),
-                version: evaluator.acknowledged,
+                version: client.acknowledged,
                 connected,
-                seen_ms: since(evaluator.seen),
-                unreadable: evaluator.unreadable,
-                has_ended: !connected && !evaluator.is_detached && !key.has_instance(),
+                seen_ms: since(client.seen),
+                unreadable: client.unreadable,
+                has_ended: !connected && !client.is_detached && !key.has_instance(),
             }
         });
-        let stream_doubt = inner.doubt.max(here.doubt);
+        let untracked_stream_served = inner.untracked_served.max(here.untracked_served);
         Report {
-            evaluators: known.collect(),
+            clients: known.collect(),
             unnamed: here.unnamed as u64,
             on_demand_ms: if here.on_demand_streams > 0 {
                 Some(0)
             } else {
                 here.on_demand_served.map(since)
             },
-            doubt_ms: stream_doubt.max(here.unnamed_polled).map(since),
-            stream_doubt_ms: stream_doubt.map(since),
+            untracked_ms: untracked_stream_served.max(here.unnamed_polled).map(since),
+            untracked_stream_ms: untracked_stream_served.map(since),
             bound_ms: here.bound_ms(now),
         }
     }
 
     /// Says who is connected; nothing when that is what it was in the generation `known`.
-    pub fn roll(&self, known: Option<u64>, now: Duration) -> Option<Roll> {
+    pub fn client_lists(&self, known: Option<u64>, now: Duration) -> Option<ClientLists> {
         let inner = self.lock();
         if known == Some(inner.generation) {
             return None;
@@ -351,12 +351,12 @@ impl Receipts {
         let here = inner.environments.iter().map(|(environment, here)| {
             let ids = here.by_id.iter().filter(|(_, one)| !one.streams.is_empty());
             let list = ClientList {
-                evaluators: ids.map(|(id, _)| id.clone()).collect(),
+                clients: ids.map(|(id, _)| id.clone()).collect(),
                 bound_ms: here.bound_ms(now),
             };
             (environment.clone(), Present::from(list))
         });
-        Some(Roll {
+        Some(ClientLists {
             generation: inner.generation,
             environments: here.collect(),
         })
@@ -372,7 +372,7 @@ impl Start {
     const CHANGES: u32 = 20;
 }
 
-impl Roll {
+impl ClientLists {
     /// Whether it is by the same start of the node as an earlier generation. Of more than a million changes
     /// between the two it is not known, and denied.
     pub(crate) fn follows(&self, earlier: u64) -> bool {
@@ -381,7 +381,7 @@ impl Roll {
     }
 }
 
-impl Evaluator {
+impl ClientEntry {
     fn lowest(&self) -> Option<Version> {
         self.streams.iter().map(|(_, version)| *version).min()
     }
@@ -394,7 +394,7 @@ impl Told {
     }
 }
 
-impl Evaluators {
+impl EnvironmentClients {
     /// Returns whether no client was using this bound until now.
     fn note_poll_bound(&mut self, bound: Duration, now: Duration) -> bool {
         self.told.retain(|bound, told| told.counts(*bound, now));
@@ -438,31 +438,29 @@ impl Evaluators {
     ) {
         let known = self.by_id.get_key_value(id);
         let id = known.map_or(id, |(id, _)| id).clone();
-        let evaluator = self.by_id.entry(id.clone()).or_default();
-        for (number, acknowledged) in &mut evaluator.streams {
+        let client = self.by_id.entry(id.clone()).or_default();
+        for (number, acknowledged) in &mut client.streams {
             if stream.is_none_or(|stream| stream == *number) {
                 *acknowledged = version.max(*acknowledged);
             }
         }
-        evaluator.is_detached = evaluator.streams.is_empty()
-            && (evaluator.is_detached || version >= evaluator.acknowledged);
-        let version = evaluator
-            .lowest()
-            .unwrap_or(evaluator.acknowledged.max(version));
-        evaluator.acknowledged = version;
-        match evaluator.streams.is_empty() {
+        client.is_detached =
+            client.streams.is_empty() && (client.is_detached || version >= client.acknowledged);
+        let version = client.lowest().unwrap_or(client.acknowledged.max(version));
+        client.acknowledged = version;
+        match client.streams.is_empty() {
             true => self.gone(&id, now),
-            false => evaluator.seen = now,
+            false => client.seen = now,
         }
         self.waiting.retain(|waiting| !waiting.hears(&id, version));
     }
 
-    /// Notes that an evaluator without a stream was heard of, and forgets who left long ago, and of
+    /// Notes that a client without a stream was heard of, and forgets who left long ago, and of
     /// too many the oldest.
     fn gone(&mut self, id: &ClientKey, now: Duration) {
-        if let Some(evaluator) = self.by_id.get_mut(id) {
-            self.gone.remove(&(evaluator.seen, id.clone()));
-            evaluator.seen = now;
+        if let Some(client) = self.by_id.get_mut(id) {
+            self.gone.remove(&(client.seen, id.clone()));
+            client.seen = now;
             self.gone.insert((now, id.clone()));
         }
         while let Some((seen, id)) = self.gone.first().cloned() {
@@ -472,7 +470,7 @@ impl Evaluators {
             }
             self.gone.pop_first();
             self.by_id.remove(&id);
-            self.doubt = self.doubt.max(Some(seen)); // I5
+            self.untracked_served = self.untracked_served.max(Some(seen)); // I5
         }
     }
 }
@@ -508,7 +506,7 @@ impl Seat {
         }
     }
 
-    /// What the evaluator calls itself.
+    /// What the client calls itself.
     pub(crate) fn client(&self) -> Option<ClientKey> {
         self.id.clone()
     }
@@ -548,17 +546,15 @@ impl Drop for Seat {
         }
         let Some(id) = &self.id else {
             here.unnamed = here.unnamed.saturating_sub(1);
-            here.doubt = Some((self.now)()); // I5
+            here.untracked_served = Some((self.now)()); // I5
             return;
         };
-        let Some(evaluator) = here.by_id.get_mut(id) else {
+        let Some(client) = here.by_id.get_mut(id) else {
             return;
         };
-        evaluator
-            .streams
-            .retain(|(number, _)| *number != self.number);
-        if let Some(version) = evaluator.lowest() {
-            evaluator.acknowledged = version;
+        client.streams.retain(|(number, _)| *number != self.number);
+        if let Some(version) = client.lowest() {
+            client.acknowledged = version;
             here.waiting.retain(|waiting| !waiting.hears(id, version));
         } else {
             here.gone(id, (self.now)());
@@ -589,14 +585,14 @@ mod tests {
     }
 
     fn named(receipts: &Receipts) -> Vec<(String, u64, bool)> {
-        let known = receipts.report(&e(), NOW).evaluators.into_iter();
+        let known = receipts.report(&e(), NOW).clients.into_iter();
         known
             .map(|one| (one.key.id().to_owned(), one.version.get(), one.connected))
             .collect()
     }
 
     #[test]
-    fn an_evaluator_is_known_from_its_stream_on_and_after_it_left() {
+    fn a_client_is_known_from_its_stream_on_and_after_it_left() {
         let receipts = Arc::new(Receipts::new(Start::default(), None));
         let (a, _unnamed) = (sit(&receipts, Some("a")), sit(&receipts, None));
         assert_eq!(named(&receipts), [("a".to_owned(), 0, true)]);
@@ -639,7 +635,7 @@ mod tests {
             connected: false,
             seen_ms,
         };
-        assert_eq!(of(later).evaluators, [known(0, 3_000)]);
+        assert_eq!(of(later).clients, [known(0, 3_000)]);
         receipts.polled(
             &e(),
             Some(&ClientKey::plain("p")),
@@ -647,38 +643,42 @@ mod tests {
             bound,
             later,
         );
-        assert_eq!(of(later).evaluators, [known(7, 0)]);
-        assert_eq!((of(later).doubt_ms, of(later).bound_ms), (None, 10_000));
+        assert_eq!(of(later).clients, [known(7, 0)]);
+        assert_eq!((of(later).untracked_ms, of(later).bound_ms), (None, 10_000));
         receipts.polled(&e(), None, Version::new(7), bound, later);
         let end = later + Duration::from_secs(11);
         let count = of(end);
-        assert_eq!(count.evaluators, [known(7, 11_000)]);
-        assert_eq!((count.doubt_ms, count.bound_ms), (Some(11_000), 0));
+        assert_eq!(count.clients, [known(7, 11_000)]);
+        assert_eq!((count.untracked_ms, count.bound_ms), (Some(11_000), 0));
     }
 
     #[test]
-    fn whoever_is_known_by_no_name_leaves_a_doubt() {
+    fn the_last_time_that_an_untracked_client_was_served_is_kept() {
         let s = Duration::from_secs;
-        let doubt_ms = |receipts: &Receipts| receipts.report(&e(), s(20)).doubt_ms;
+        let untracked_ms = |receipts: &Receipts| receipts.report(&e(), s(20)).untracked_ms;
         let first = Arc::new(Receipts::new(Start::default(), None));
         let (named, unnamed) = (sit(&first, Some("a")), sit(&first, None));
         drop(named);
-        assert_eq!(doubt_ms(&first), None, "who left is remembered");
+        assert_eq!(untracked_ms(&first), None, "who left is remembered");
         drop(unnamed);
-        assert_eq!(doubt_ms(&first), Some(19_000));
+        assert_eq!(untracked_ms(&first), Some(19_000));
         // Who had a stream before the node started, and from one that is no member any more.
         let again = Receipts::new(Start::default(), Some(s(5)));
-        assert_eq!(doubt_ms(&again), Some(15_000));
+        assert_eq!(untracked_ms(&again), Some(15_000));
         again.acknowledge(&e(), "a", v(7), s(6));
-        assert_eq!(doubt_ms(&again), Some(15_000), "in any environment");
+        assert_eq!(untracked_ms(&again), Some(15_000), "in any environment");
         again.members([1, 2].into(), true, s(7));
         again.members([1, 2, 3].into(), true, s(8));
-        assert_eq!(doubt_ms(&again), Some(15_000), "who came took nobody along");
+        assert_eq!(
+            untracked_ms(&again),
+            Some(15_000),
+            "who came took nobody along"
+        );
         again.members([1, 3].into(), false, s(9));
-        assert_eq!(doubt_ms(&again), Some(11_000));
+        assert_eq!(untracked_ms(&again), Some(11_000));
         again.members([1, 3].into(), true, s(10));
         again.members([1, 3].into(), true, s(11));
-        assert_eq!(doubt_ms(&again), Some(10_000), "until it was committed");
+        assert_eq!(untracked_ms(&again), Some(10_000), "until it was committed");
     }
 
     #[test]
@@ -695,20 +695,20 @@ mod tests {
 
     #[test]
     fn a_list_follows_one_of_the_same_start_only() {
-        let roll = |at: u64, changes: u64| Roll {
+        let client_lists = |at: u64, changes: u64| ClientLists {
             generation: Start::at(at).0 + changes,
             environments: Vec::new(),
         };
         assert!(
-            roll(5, 9).follows(roll(5, 9).generation)
-                && roll(5, 1 << 19).follows(roll(5, 0).generation)
+            client_lists(5, 9).follows(client_lists(5, 9).generation)
+                && client_lists(5, 1 << 19).follows(client_lists(5, 0).generation)
         );
         assert!(
-            !roll(6, 0).follows(roll(5, 0).generation)
-                && !roll(6, 9).follows(roll(4, 12).generation)
+            !client_lists(6, 0).follows(client_lists(5, 0).generation)
+                && !client_lists(6, 9).follows(client_lists(4, 12).generation)
         );
         assert!(
-            !roll(5, 9).follows(roll(5, 10).generation),
+            !client_lists(5, 9).follows(client_lists(5, 10).generation),
             "a clock was set back"
         );
     }
@@ -726,7 +726,7 @@ mod tests {
         receipts.acknowledge(&e(), "b", v(8), NOW);
         assert!(!is_done());
         let [_a, _b, c] = seats;
-        // Who left is no connected evaluator any more.
+        // Who left is no connected client any more.
         drop(c);
         assert!(is_done());
         assert!(receipts.delivered(&e(), v(8)).now_or_never().is_none());
@@ -761,24 +761,24 @@ mod tests {
         assert_eq!(named(&receipts).len(), 2, "and who is connected stays");
         drop(stays);
         // The last that went because there were too many.
-        let doubt = NOW + Duration::from_millis(GONE_MAX as u64 + 9);
-        let count = receipts.report(&e(), doubt + NOW);
-        assert_eq!(count.doubt_ms, Some(1_000));
+        let untracked_served = NOW + Duration::from_millis(GONE_MAX as u64 + 9);
+        let count = receipts.report(&e(), untracked_served + NOW);
+        assert_eq!(count.untracked_ms, Some(1_000));
     }
 
     #[test]
     fn a_list_is_given_only_when_somebody_came_or_went() {
         let receipts = Arc::new(Receipts::new(Start::default(), None));
         let a = sit(&receipts, Some("a"));
-        let Roll {
+        let ClientLists {
             generation,
             environments,
-        } = receipts.roll(None, NOW).unwrap();
-        assert_eq!(environments[0].1.evaluators, ["a"]);
+        } = receipts.client_lists(None, NOW).unwrap();
+        assert_eq!(environments[0].1.clients, ["a"]);
         receipts.acknowledge(&e(), "a", v(1), NOW);
-        assert_eq!(receipts.roll(Some(generation), NOW), None);
+        assert_eq!(receipts.client_lists(Some(generation), NOW), None);
         drop(a);
-        let left = receipts.roll(Some(generation), NOW).unwrap();
+        let left = receipts.client_lists(Some(generation), NOW).unwrap();
         assert_eq!(left.environments, [(e(), Present::default())]);
     }
 
@@ -787,7 +787,7 @@ mod tests {
         let receipts = Arc::new(Receipts::new(Start::default(), None));
         let s = Duration::from_secs;
         let bound_ms = |at| {
-            let all = receipts.roll(None, at).unwrap().environments;
+            let all = receipts.client_lists(None, at).unwrap().environments;
             assert_eq!(all[0].1.bound_ms, receipts.report(&e(), at).bound_ms);
             all[0].1.bound_ms
         };

@@ -1,4 +1,4 @@
-//! Receipts and status (D6): evaluators say what they have applied, writers wait for it, people ask
+//! Receipts and status (D6): clients say what they have applied, writers wait for it, people ask
 //! who has what.
 //!
 //! What must hold: waiting never undoes a write, and an answer that is not complete says so and
@@ -33,7 +33,7 @@ use crate::http::framework::route::WAIT_MAX;
 /// Laggards named in one answer at most.
 const NAMED_MAX: usize = 1_000;
 
-/// How long who looks waits for evaluators to say what they have. They tell of a change by themselves
+/// How long who looks waits for clients to say what they have. They tell of a change by themselves
 /// only within a heartbeat, so that they do not all do so at once.
 pub(super) const LOOK_TIME: Duration = Duration::from_millis(500);
 
@@ -47,7 +47,7 @@ pub(crate) enum Ack {
     Committed,
     /// Every node that answers has applied it.
     Applied,
-    /// Every evaluator that is connected has acknowledged it.
+    /// Every client that is connected has acknowledged it.
     Delivered,
     /// Every streaming client has it, has said goodbye or can no longer be `FRESH`.
     Settled,
@@ -138,7 +138,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     if clients::is_on_demand(&call) {
         return Ok(Answer::empty(StatusCode::NO_CONTENT));
     }
-    let client = stream::evaluator(&call, &client)?;
+    let client = stream::client_key(&call, &client)?;
     // Nobody has what this node, from which it would have it, does not have.
     let version = version.min(view.version());
     plane
@@ -299,7 +299,7 @@ pub(crate) async fn status(call: Call) -> Result<Answer, Problem> {
         staleness_bound_ms: Some(read.environment.staleness_bound().as_millis() as u64),
         here: build!(api::LocalClients {
             node: core.name().into(),
-            versions: by_version(&here.evaluators)
+            versions: by_version(&here.clients)
         })
     });
     Ok(Answer::json(read.decided, json::text(&body)))
@@ -361,10 +361,10 @@ pub(super) fn shown_change(change: &Change) -> api::LastChange {
     }
 }
 
-/// How many evaluators that are connected have which version, from newest.
-fn by_version(evaluators: &[ClientReport]) -> Vec<api::VersionCount> {
+/// How many clients that are connected have which version, from newest.
+fn by_version(clients: &[ClientReport]) -> Vec<api::VersionCount> {
     let mut counts: BTreeMap<Version, usize> = BTreeMap::new();
-    for known in evaluators.iter().filter(|known| known.connected) {
+    for known in clients.iter().filter(|known| known.connected) {
         *counts.entry(known.version).or_default() += 1;
     }
     let newest = counts.into_iter().rev().take(VERSIONS_MAX);
@@ -428,7 +428,7 @@ async fn shown(
         .saturating_sub(delivery.acknowledged + connected);
     let mut nodes = shown_nodes(&delivery.nodes);
     for (shown, node) in nodes.iter_mut().zip(&delivery.nodes) {
-        shown.doubt = Some(Duration::from_millis(node.doubt_ms));
+        shown.doubt = Some(Duration::from_millis(node.untracked_ms));
     }
     build!(api::Delivery {
         connected: Some(delivery.connected as u64),
@@ -502,8 +502,10 @@ mod tests {
 
     #[test]
     fn versions_are_counted_from_the_newest() {
-        let known = |version, connected| Known {
-            id: String::new(),
+        let known = |version, connected| ClientReport {
+            key: pennon_fleet::protocol::clients::ClientKey::plain(""),
+            has_ended: false,
+            unreadable: Version::ZERO,
             version: Version::new(version).unwrap(),
             connected,
             seen_ms: 0,

@@ -45,7 +45,7 @@ pub(crate) async fn newest(call: Call) -> Result<Answer, Problem> {
     let receipts = plane.hub.receipts();
     let mut read = read::environment(&call, Consistency::Bounded, have).await?; // I6
     let reports = Reports::agreed(&call)?;
-    // A tool that evaluates nothing leaves no doubt in receipts.
+    // A tool that evaluates nothing does not count in receipts.
     let client = client.filter(|_| reports != Reports::NoEvaluations);
     let is_on_demand = clients::is_on_demand(&call);
     if reports != Reports::NoEvaluations {

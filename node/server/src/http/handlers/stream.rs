@@ -110,7 +110,7 @@ pub(crate) async fn open(call: Call) -> Result<Answer, Problem> {
     streaming.propagation = Some(call.app.metrics().propagation.clone());
     streaming.unreported = unreported;
     if reads(&call, "proposals")? {
-        let process = evaluator(&call, call.param("client").unwrap_or_default())?;
+        let process = client_key(&call, call.param("client").unwrap_or_default())?;
         streaming.participant =
             Some(Participant::new(profile.service_name().into(), process).into());
     }
@@ -213,16 +213,16 @@ pub(super) fn refuses_cluster(call: &Call, version: Version) -> Result<bool, Pro
     Ok(is_foreign(call, call.plane()?) && call.version("since")? >= Some(version))
 }
 
-/// The key of the evaluator that the query names, unless it runs on demand. The route has checked the length of the id.
+/// The key of the client that the query names, unless it runs on demand. The route has checked the length of the id.
 pub(super) fn client(call: &Call) -> Result<Option<ClientKey>, Problem> {
     call.param("client")
         .filter(|_| !clients::is_on_demand(call))
-        .map(|id| evaluator(call, id))
+        .map(|id| client_key(call, id))
         .transpose()
 }
 
 /// The key that the caller's receipts are kept under.
-pub(super) fn evaluator(call: &Call, id: &str) -> Result<ClientKey, Problem> {
+pub(super) fn client_key(call: &Call, id: &str) -> Result<ClientKey, Problem> {
     match call.header(HEADER_CLIENT_INSTANCE)? {
         Some(instance) if !(1..=64).contains(&instance.len()) => Err(Problem::in_header(
             HEADER_CLIENT_INSTANCE,

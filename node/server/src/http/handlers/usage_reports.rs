@@ -88,7 +88,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let profile = clients::profile(&call, Reports::Counts);
     if let Some(proposals) = report.proposals.filter(|all| !all.is_empty()) {
         let counts: Vec<_> = serde_json::from_value(proposals.into()).map_err(invalid)?;
-        let client = stream::evaluator(&call, &report.client.unwrap_or_default())?;
+        let client = stream::client_key(&call, &report.client.unwrap_or_default())?;
         plane
             .hub
             .leases
@@ -101,7 +101,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     // Only a goodbye is refused for an invalid instance.
     let client = report
         .client
-        .map(|id| stream::evaluator(&call, &shortened_id(id)));
+        .map(|id| stream::client_key(&call, &shortened_id(id)));
     let process = client
         .iter()
         .flatten()

@@ -52,7 +52,7 @@ pub struct Reads {
 
 /// What is shown to the streams of a scope.
 #[derive(Clone, Debug)]
-pub(crate) struct Shown {
+pub(crate) struct PublishedView {
     pub(crate) scope: Arc<Scope>,
     pub(crate) view: View,
     /// A moment before which everything committed is in the view; `None` before the first proof.
@@ -107,7 +107,7 @@ pub(crate) enum Standing {
     Gone,
 }
 
-impl Shown {
+impl PublishedView {
     /// A snapshot, or the delta from a version.
     pub(crate) fn message(&self, from: Option<Version>, reads: Reads) -> Option<StreamMessage> {
         let Some(from) = from else {
@@ -343,7 +343,7 @@ impl Members {
 
     /// What it needs in a later view, in which something was touched. Versions in between that nobody
     /// looked at stay unknown: another node may have shown them.
-    fn later(&self, before: &Shown, view: &View) -> Option<Self> {
+    fn later(&self, before: &PublishedView, view: &View) -> Option<Self> {
         let mut later = Self::of(&before.scope, view)?;
         if later.now.keys == self.now.keys {
             later.now.keys = self.now.keys.clone();
@@ -430,15 +430,19 @@ mod tests {
 
     /// Goes on to what the machine holds, as a client with every version shown before: what it has
     /// then is what it would get as a whole.
-    fn follow(shown: &mut Shown, clients: &mut Vec<Snapshot>, machine: &Machine) -> bool {
-        let (later, differs) = shown.later(&view(machine), None);
-        *shown = later;
-        let whole = shown.snapshot().unwrap();
+    fn follow(
+        published: &mut PublishedView,
+        clients: &mut Vec<Snapshot>,
+        machine: &Machine,
+    ) -> bool {
+        let (later, differs) = published.later(&view(machine), None);
+        *published = later;
+        let whole = published.snapshot().unwrap();
         for client in clients.iter_mut() {
-            match shown.standing(Some(client.version())) {
+            match published.standing(Some(client.version())) {
                 Standing::Nothing => {}
                 Standing::Changes => {
-                    let delta = shown.delta(client.version()).unwrap();
+                    let delta = published.delta(client.version()).unwrap();
                     *client = client.apply(&delta).expect("a delta that fits");
                 }
                 other => panic!("{other:?} at {}", client.version()),
@@ -452,67 +456,76 @@ mod tests {
     #[test]
     fn an_application_sees_its_flags_with_what_they_use_and_nothing_else() {
         let mut machine = furnished();
-        let mut shown = Shown::new(scope(), view(&machine), None);
-        assert_eq!(keys(&shown.snapshot().unwrap()), ["flag/a"]);
-        let mut clients = vec![Snapshot::load(&shown.snapshot().unwrap()).unwrap()];
+        let mut published = PublishedView::new(scope(), view(&machine), None);
+        assert_eq!(keys(&published.snapshot().unwrap()), ["flag/a"]);
+        let mut clients = vec![Snapshot::load(&published.snapshot().unwrap()).unwrap()];
         // The segment did not change, but it is needed now.
         put_policy(&mut machine, "a", BY_SEGMENT);
-        assert!(follow(&mut shown, &mut clients, &machine));
-        assert_eq!(keys(&shown.snapshot().unwrap()), ["flag/a", "segment/s"]);
+        assert!(follow(&mut published, &mut clients, &machine));
+        assert_eq!(
+            keys(&published.snapshot().unwrap()),
+            ["flag/a", "segment/s"]
+        );
         write(
             &mut machine,
             ObjectId::segment(e(), "s"),
             r#"{"included":["u"]}"#,
         );
-        assert!(follow(&mut shown, &mut clients, &machine));
+        assert!(follow(&mut published, &mut clients, &machine));
         // Somebody else's flag, and then it is tagged; then not any more; then the shop wants it.
         put_policy(&mut machine, "b", BY_SEGMENT);
         assert!(
-            !follow(&mut shown, &mut clients, &machine),
+            !follow(&mut published, &mut clients, &machine),
             "none of its business"
         );
         put_flag(&mut machine, "b", "shop");
-        assert!(follow(&mut shown, &mut clients, &machine));
+        assert!(follow(&mut published, &mut clients, &machine));
         put_flag(&mut machine, "b", "other");
-        assert!(follow(&mut shown, &mut clients, &machine));
-        assert_eq!(keys(&shown.snapshot().unwrap()), ["flag/a", "segment/s"]);
+        assert!(follow(&mut published, &mut clients, &machine));
+        assert_eq!(
+            keys(&published.snapshot().unwrap()),
+            ["flag/a", "segment/s"]
+        );
         let shop = ObjectId::application("shop");
         write(&mut machine, shop.clone(), r#"{"tags":["other"]}"#);
-        assert!(follow(&mut shown, &mut clients, &machine));
-        assert_eq!(keys(&shown.snapshot().unwrap()), ["flag/b", "segment/s"]);
+        assert!(follow(&mut published, &mut clients, &machine));
+        assert_eq!(
+            keys(&published.snapshot().unwrap()),
+            ["flag/b", "segment/s"]
+        );
         put_policy(&mut machine, "b", "");
-        assert!(follow(&mut shown, &mut clients, &machine));
-        assert_eq!(keys(&shown.snapshot().unwrap()), ["flag/b"]);
+        assert!(follow(&mut published, &mut clients, &machine));
+        assert_eq!(keys(&published.snapshot().unwrap()), ["flag/b"]);
         let elsewhere = ObjectId::segment("other".parse().unwrap(), "s");
         write(&mut machine, elsewhere, "{}");
-        assert!(!follow(&mut shown, &mut clients, &machine));
+        assert!(!follow(&mut published, &mut clients, &machine));
     }
 
     #[test]
     fn a_version_that_nobody_looked_at_gets_everything() {
         let mut machine = furnished();
-        let shown = Shown::new(scope(), view(&machine), None);
+        let published = PublishedView::new(scope(), view(&machine), None);
         let first = machine.version();
         // Another node could have shown the version in between, with the flag in it.
         put_flag(&mut machine, "b", "shop");
         let between = machine.version();
         put_flag(&mut machine, "b", "other");
-        let (later, differs) = shown.later(&view(&machine), None);
+        let (later, differs) = published.later(&view(&machine), None);
         assert!(!differs);
         assert_eq!(later.standing(Some(first)), Standing::Nothing);
         assert_eq!(later.standing(Some(between)), Standing::Full);
         assert_eq!(later.standing(Some(machine.version())), Standing::Nothing);
-        assert_eq!(shown.standing(Some(between)), Standing::Ahead);
+        assert_eq!(published.standing(Some(between)), Standing::Ahead);
     }
 
     #[test]
     fn without_its_application_a_scope_is_gone() {
         let mut machine = machine();
-        let shown = Shown::new(scope(), view(&machine), None);
-        assert_eq!(shown.standing(None), Standing::Gone);
+        let published = PublishedView::new(scope(), view(&machine), None);
+        assert_eq!(published.standing(None), Standing::Gone);
         let shop = ObjectId::application("shop");
         write(&mut machine, shop, r#"{"tags":["shop"]}"#);
-        let (later, differs) = shown.later(&view(&machine), None);
+        let (later, differs) = published.later(&view(&machine), None);
         assert!(differs);
         assert_eq!(later.standing(None), Standing::Full);
         assert_eq!(keys(&later.snapshot().unwrap()), Vec::<String>::new());
@@ -521,7 +534,7 @@ mod tests {
     #[test]
     fn what_is_remembered_is_bounded() {
         let mut machine = furnished();
-        let mut shown = Shown::new(scope(), view(&machine), None);
+        let mut published = PublishedView::new(scope(), view(&machine), None);
         let first = machine.version();
         for n in 0..PAST_MAX + 10 {
             write(
@@ -529,15 +542,15 @@ mod tests {
                 ObjectId::segment(e(), "s"),
                 &format!(r#"{{"included":["{n}"]}}"#),
             );
-            shown = shown.later(&view(&machine), None).0;
+            published = published.later(&view(&machine), None).0;
         }
-        let members = shown.members.as_ref().unwrap();
+        let members = published.members.as_ref().unwrap();
         assert_eq!(members.past.len(), PAST_MAX);
         let same = members
             .past
             .iter()
             .all(|epoch| Arc::ptr_eq(&epoch.keys, &members.now.keys));
         assert!(same, "one set for all");
-        assert_eq!(shown.standing(Some(first)), Standing::Full);
+        assert_eq!(published.standing(Some(first)), Standing::Full);
     }
 }

@@ -13,20 +13,20 @@ use super::tally::keepers;
 use super::{Lost, Tracker};
 use crate::protocol::calls;
 use crate::protocol::clients::ClientList;
-use crate::protocol::messages::Roll;
+use crate::protocol::messages::ClientLists;
 
 /// How often members are asked who is connected to them.
-const ROLL_CALL: Duration = Duration::from_secs(1);
+const COPY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The longest wait for an answer to that.
-const ROLL_CALL_MAX: Duration = Duration::from_secs(1);
+const COPY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Of so many calls one is answered whether or not somebody came or went.
-const ROLL_CALLS_WHOLE: u64 = 60;
+const FULL_COPY_EVERY: u64 = 60;
 
 /// Who was connected to the other members when they last answered.
 #[derive(Default)]
-pub struct Rolls {
+pub struct PeerClientLists {
     by_node: Mutex<BTreeMap<u64, Kept>>,
 }
 
@@ -45,7 +45,7 @@ impl Kept {
     }
 }
 
-impl Rolls {
+impl PeerClientLists {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Kept>> {
         self.by_node.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -59,10 +59,10 @@ impl Rolls {
     pub(super) fn lost(&self, node: u64, environment: &EnvironmentKey, now: Duration) -> Lost {
         let kept = self.lock();
         let before = kept.get(&node).and_then(|kept| kept.before.as_ref());
-        before.map_or_else(Lost::default, |(roll, noticed)| {
+        before.map_or_else(Lost::default, |(client_lists, noticed)| {
             let passed = now.saturating_sub(*noticed).as_millis();
             Lost {
-                present: Kept::of(roll, environment),
+                present: Kept::of(client_lists, environment),
                 noticed_ms: u64::try_from(passed).unwrap_or(u64::MAX),
             }
         })
@@ -74,8 +74,8 @@ impl Rolls {
         let kept = self.lock();
         let all = kept.values().flat_map(|kept| {
             let newest = Kept::of(&kept.newest, environment).bound_ms;
-            let before = kept.before.iter().map(|(roll, noticed)| {
-                let bound = Kept::of(roll, environment).bound_ms;
+            let before = kept.before.iter().map(|(client_lists, noticed)| {
+                let bound = Kept::of(client_lists, environment).bound_ms;
                 let is_over = now.saturating_sub(*noticed) > Duration::from_millis(bound);
                 if is_over { 0 } else { bound }
             });
@@ -94,17 +94,18 @@ impl Rolls {
         self.lock().retain(|node, _| is_member(node));
     }
 
-    pub(super) fn keep(&self, node: u64, roll: Roll, now: Duration) {
+    pub(super) fn keep(&self, node: u64, client_lists: ClientLists, now: Duration) {
         let mut by_node = self.lock();
-        let before = by_node
-            .remove(&node)
-            .and_then(|kept| match roll.follows(kept.generation) {
-                true => kept.before,
-                false => Some((kept.newest, now)),
-            });
-        let lists = roll.environments.into_iter();
+        let before =
+            by_node
+                .remove(&node)
+                .and_then(|kept| match client_lists.follows(kept.generation) {
+                    true => kept.before,
+                    false => Some((kept.newest, now)),
+                });
+        let lists = client_lists.environments.into_iter();
         let kept = Kept {
-            generation: roll.generation,
+            generation: client_lists.generation,
             newest: lists.map(|(key, list)| (key, list.into())).collect(),
             before,
         };
@@ -113,32 +114,38 @@ impl Rolls {
 }
 
 /// Asks the members whose keeper this node is now and then who is connected to them, until the node stops.
-pub async fn call_rolls(tracker: Weak<Tracker>) {
+pub async fn copy_client_lists(tracker: Weak<Tracker>) {
     for round in 0_u64.. {
-        let due = Instant::now() + ROLL_CALL;
+        let due = Instant::now() + COPY_INTERVAL;
         {
             let Some(tracker) = tracker.upgrade() else {
                 return;
             };
             tracker.note_members();
             let status = tracker.replica.raft.status();
-            tracker.rolls.retain(&status.members);
+            tracker.peer_lists.retain(&status.members);
             let ids = status.members.iter().map(|member| member.id).collect();
             let keeps = |node| keepers(&ids, node).any(|id| id == tracker.replica.node);
             // The list of a dead member stays when the ring changes, because its new keeper cannot get it.
-            let others = status
-                .members
-                .iter()
-                .filter(|member| keeps(member.id) || tracker.rolls.generation(member.id).is_some());
+            let others = status.members.iter().filter(|member| {
+                keeps(member.id) || tracker.peer_lists.generation(member.id).is_some()
+            });
             let calls = others.map(|member| async {
                 // Also what only ends with time is heard of: by which bound somebody may go.
-                let known = tracker.rolls.generation(member.id);
-                let known = known.filter(|_| !round.is_multiple_of(ROLL_CALLS_WHOLE));
-                let deadline = Instant::now() + ROLL_CALL_MAX;
-                let roll = calls::roll(&tracker.peers, &member.member, known, deadline).await;
-                match roll {
-                    Some(_) if !keeps(member.id) => drop(tracker.rolls.lock().remove(&member.id)),
-                    Some(Some(roll)) => tracker.rolls.keep(member.id, roll, tracker.replica.now()),
+                let known = tracker.peer_lists.generation(member.id);
+                let known = known.filter(|_| !round.is_multiple_of(FULL_COPY_EVERY));
+                let deadline = Instant::now() + COPY_TIMEOUT;
+                let client_lists =
+                    calls::client_lists(&tracker.peers, &member.member, known, deadline).await;
+                match client_lists {
+                    Some(_) if !keeps(member.id) => {
+                        drop(tracker.peer_lists.lock().remove(&member.id))
+                    }
+                    Some(Some(client_lists)) => {
+                        tracker
+                            .peer_lists
+                            .keep(member.id, client_lists, tracker.replica.now())
+                    }
                     Some(None) | None => {}
                 }
             });

@@ -1,4 +1,4 @@
-//! Combines what the members know of each evaluator.
+//! Combines what the members know of each client.
 //!
 //! A key with an instance is one process, so its newest receipt counts wherever it arrived. A plain
 //! client id may have been reused, so a stream is credited only with receipts that can be its own.
@@ -10,7 +10,7 @@ use pennon_evaluator::Version;
 use super::Heard;
 use crate::protocol::clients::ClientKey;
 
-/// What the members together say of one evaluator.
+/// What the members together say of one client.
 pub(super) struct Known {
     pub(super) version: Version,
     pub(super) unreadable: Version,
@@ -32,7 +32,7 @@ struct Sighting<'a> {
     is_detached: bool,
 }
 
-pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
+pub(super) fn combine_reports(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
     let mut sightings: BTreeMap<&ClientKey, Vec<Sighting<'_>>> = BTreeMap::new();
     for member in heard {
         let sighting = |version, connected: bool, seen_ms| Sighting {
@@ -44,13 +44,13 @@ pub(super) fn evaluators(heard: &[Heard]) -> BTreeMap<ClientKey, Known> {
             seen_at: member.at.as_millis() as i128 - i128::from(seen_ms),
             is_detached: !connected,
         };
-        for said in member.said.iter().flat_map(|said| &said.count.evaluators) {
+        for said in member.said.iter().flat_map(|said| &said.count.clients) {
             let mut seen = sighting(said.version, said.connected, said.seen_ms);
             seen.unreadable = said.unreadable;
             seen.is_detached &= !said.has_ended;
             sightings.entry(&said.key).or_default().push(seen);
         }
-        for key in &member.lost.present.evaluators {
+        for key in &member.lost.present.clients {
             sightings.entry(key).or_default().push(sighting(
                 Version::ZERO,
                 false,
