@@ -99,7 +99,7 @@ async fn with_snapshots(to: &Path) -> Result<()> {
 
 /// What a later release leaves behind, when its cluster has gone one level further.
 async fn raised(to: &Path, in_snapshot: bool) -> Result<()> {
-    let raft = start(to, NEVER, Features::simulated(2, &[])).await?;
+    let raft = start(to, NEVER, Features::of_level(2)).await?;
     write(&raft, vec![put(ObjectId::flag("f"), FLAG)], None).await?;
     let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(2))?;
     raft.propose(raise).await?;

@@ -33,9 +33,8 @@ use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::{Features, TooOld};
 use crate::model::values::{Predecessor, Webhook};
 use crate::plan::{AskedWrite, Operation, RequestedWrite};
-use crate::storage::codec::BODY_LEN_MAX;
 use crate::storage::directory;
-use crate::storage::disk::{Disk, Open, Space, read_whole};
+use crate::storage::disk::{Disk, MemoryDisk, Open, Space, read_whole};
 use crate::storage::identity::Identity;
 use crate::storage::log::{Flushing, LogOptions, LogStore};
 use crate::storage::snapshot_file::{SnapshotError, SnapshotReader, SnapshotStore};
@@ -333,7 +332,7 @@ impl<'a> Remains<'a> {
         file.finish()?;
         let damage = recover_events(source, to, first)?;
         if let Source::Node(disk) = source {
-            copy_webhook_queues(disk.as_ref(), to.as_ref())?;
+            copy_directory(disk.as_ref(), to.as_ref(), Webhook::QUEUE_DIRECTORY)?;
         }
         let identity = Identity::new(
             Some(first.cluster.get()),
@@ -379,21 +378,38 @@ fn recover_events(
     Ok(damage)
 }
 
-fn copy_webhook_queues(from: &dyn Disk, to: &dyn Disk) -> io::Result<()> {
-    let directory = Webhook::QUEUE_DIRECTORY;
+/// Copies the files of one directory, if it exists.
+fn copy_directory(from: &dyn Disk, to: &dyn Disk, directory: &str) -> io::Result<()> {
     if !from.exists(directory)? {
         return Ok(());
     }
     to.create_dir_all(directory)?;
     for name in from.list(directory)? {
         let path = format!("{directory}/{name}");
-        let bytes = read_whole(&*from.open(&path, Open::Existing)?, BODY_LEN_MAX as u64)?;
+        let file = from.open(&path, Open::Existing)?;
+        let bytes = read_whole(&*file, file.len()?)?;
         let copy = to.open(&path, Open::CreateNew)?;
         copy.write_at(&bytes, 0)?;
         copy.sync_all()?;
     }
     to.sync_dir(directory)?;
     to.sync_dir("")
+}
+
+/// The highest feature level in the snapshot and the log of a stopped node. Changes nothing in its directory.
+///
+/// # Errors
+/// The directory cannot be read, or has no state.
+pub fn stored_level(disk: &dyn Disk, identity: &Identity) -> io::Result<u32> {
+    // Opening a log repairs and extends it, so this opens a copy.
+    let copy: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
+    for name in directory::WITH_DATA {
+        copy_directory(disk, copy.as_ref(), name)?;
+    }
+    identity.save(copy.as_ref()).map_err(io::Error::other)?;
+    let history = MemoryHistory::new(HistoryOptions::default());
+    let (machine, _, _) = survivor(&copy, &history)?;
+    Ok(machine.level())
 }
 
 /// The state of a stopped node: its newest snapshot and everything in its log after it. Also its members, and the last

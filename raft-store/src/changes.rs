@@ -216,7 +216,7 @@ impl Changes {
             .map_or(Ok(Spared::default()), |body| spared::decode(&body))
     }
 
-    /// `None` below feature level 14.
+    /// `None` until the cluster is raised to the floor.
     #[doc(hidden)]
     pub fn horizon(&self) -> io::Result<Option<Horizon>> {
         self.history

@@ -9,6 +9,7 @@
 //! - [`command`]: the shapes that go into the log. [`plan`]: the leader's decision about a change
 //!   set. [`machine`]: the pure state machine. [`codec`]: format tag, length, crc, body.
 //! - [`level`]: what a release may ask of a cluster that is being upgraded. [`tail`]: how records gain fields.
+//! - [`legacy`]: the readers of what older releases stored.
 //! - [`backup`]: the whole state as one file, and clusters made anew.
 //! - [`log`], [`vote`], [`identity`], [`snapshot_file`], [`history`], [`disk`]: what is on disk.
 //! - [`changes`]: the history, read back.
@@ -16,7 +17,7 @@
 //! - [`directory`]: what the parts of a data directory must be to each other.
 //! - [`raft`]: the one facade over openraft. No openraft type is visible outside this crate.
 //!
-//! Source layers, lowest first: `storage`; `model`; `exposures` and `machine`; `plan`, `history` and
+//! Source layers, lowest first: `storage` and `legacy`; `model`; `exposures` and `machine`; `plan`, `history` and
 //! `changes`; `consensus`; `backup`.
 
 pub mod backup;
@@ -24,7 +25,7 @@ pub mod changes;
 mod consensus;
 pub mod exposures;
 pub mod history;
-mod legacy;
+pub mod legacy;
 pub mod machine;
 mod model;
 pub mod plan;

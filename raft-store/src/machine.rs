@@ -35,11 +35,12 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::legacy::replay::{FIRST_LEVEL, ReplayRules};
 use crate::model::command::{
     Batch, Change, ClusterId, Command, CompiledChange, Item, Kind, ObjectId, ObjectKind, Origin,
     Outcome, Refusal, Verdict, Write, WriteResult,
 };
-use crate::model::level::{FIRST_LEVEL, Features};
+use crate::model::level::{self, Features};
 use crate::model::window::{Known, Window};
 use crate::storage::codec;
 use crate::storage::log::LogId;
@@ -177,9 +178,9 @@ pub struct Machine {
     tokens: OrdMap<Arc<str>, Option<Arc<Token>>>,
     large: large::LargeValues,
     releases: releases::Releases,
-    /// How often each environment was deleted, from feature level 8.
+    /// How often each environment was deleted.
     pub(crate) deletions: OrdMap<EnvironmentKey, u32>,
-    /// By flag key, from feature level 10.
+    /// By flag key.
     pub(crate) creations: OrdMap<Arc<str>, Creation>,
 }
 
@@ -261,7 +262,7 @@ impl Machine {
                 // D2: a batch is good only at the version it was decided at.
                 Ok(Command::Batch(batch)) if batch.base != before => Answer::TryAgain,
                 // I11: who cannot read it and who could answer the same, and change nothing.
-                Ok(Command::Batch(batch)) if self.is_beyond(&batch) => {
+                Ok(Command::Batch(batch)) if !self.is_enabled(&batch) => {
                     Answer::Unreadable(codec::Unreadable::Body)
                 }
                 Ok(Command::Batch(batch)) => {
@@ -281,20 +282,27 @@ impl Machine {
         }
     }
 
-    /// Whether something in a batch needs a higher level than the cluster has, or this release.
-    fn is_beyond(&self, batch: &Batch) -> bool {
-        let level = self.level.min(self.features.level());
-        let mut items = batch.items.iter();
-        items.any(|item| self.features.of_item(item) > level)
+    /// Whether the cluster's level allows everything in a batch.
+    fn is_enabled(&self, batch: &Batch) -> bool {
+        batch.items.iter().all(|item| match &item.verdict {
+            Verdict::Commit { writes, .. } => {
+                level::check(level::needed_by(writes), self.level).is_ok()
+            }
+            Verdict::Refuse(_) => true,
+        })
     }
 
-    /// The level never falls. It counts in the digest from the second on, so that states from
-    /// before there were levels have the digest that they had.
+    /// How entries are applied at the cluster's level.
+    pub(crate) fn rules(&self) -> ReplayRules {
+        ReplayRules::at(self.level)
+    }
+
+    /// The level never falls.
     fn raise(&mut self, level: u32) {
         if level <= self.level {
             return;
         }
-        if self.level > FIRST_LEVEL {
+        if self.rules().stores_level {
             self.digest.remove(level_hash(self.level));
         }
         self.digest.add(level_hash(level));
@@ -307,8 +315,8 @@ impl Machine {
         batch: Batch,
         changes: &mut Vec<Change>,
     ) -> Vec<Outcome> {
-        // From that level on the leader decides, so that it can correct a time that was far ahead.
-        self.time_ms = match self.level >= crate::level::GUARDS {
+        // The leader decides, so that it can correct a time that was far ahead.
+        self.time_ms = match self.rules().lets_time_fall {
             true => batch.time_ms,
             false => self.time_ms.max(batch.time_ms),
         };
@@ -473,7 +481,7 @@ impl Machine {
         let Some(gone) = self.environments.remove(environment) else {
             return;
         };
-        if self.level >= crate::level::GUARDS {
+        if self.rules().counts_deletions {
             let count = self.deletions.entry(environment.clone()).or_default();
             *count = count.saturating_add(1);
         }

@@ -53,8 +53,8 @@ use crate::machine::{Machine, Object, UNPACKED_LEN_MAX};
 use crate::model::command::{
     Batch, CompiledChange, Item, Kind, ObjectId, Outcome, Refusal, Verdict, Write, WriteResult,
 };
-use crate::model::kind::{is_format_1, parse_flag};
-use crate::model::level::{EXPLICIT_FALLBACKS, GENERATED_SCHEMAS, LARGE_VALUES, STATE_FORMAT_2};
+use crate::model::kind::parse_flag;
+use crate::model::level;
 use crate::model::values::PendingChange;
 use crate::model::window::Known;
 
@@ -174,12 +174,6 @@ impl Draft {
 
     /// Decides one change set.
     pub fn plan_request(&mut self, request: &Request) -> Planned {
-        if let Some(origin) = request.origin.downgraded(self.machine.level()) {
-            return self.plan_request(&Request {
-                origin,
-                ..request.clone()
-            }); // I11
-        }
         if request.writes.iter().any(|write| self.is_touched(write)) {
             return Planned::Later;
         }
@@ -211,9 +205,6 @@ impl Draft {
             .is_some_and(|onto| onto != self.machine.digest())
         {
             return self.refused(Refusal::Moved);
-        }
-        if let Err(refusal) = self.check_level(self.machine.features().required_by(request)) {
-            return self.refused(refusal);
         }
         let remember = request.origin.request.is_some();
         let before = cfg!(debug_assertions).then(|| self.machine.clone());
@@ -318,15 +309,6 @@ impl Draft {
             })
     }
 
-    /// Nothing is proposed that a member cannot read (I4).
-    fn check_level(&self, needs: u32) -> Result<(), Refusal> {
-        let level = self.machine.level();
-        match needs <= level {
-            true => Ok(()),
-            false => Err(Refusal::NotEnabled { needs, level }),
-        }
-    }
-
     fn refused(&self, refusal: Refusal) -> Planned {
         let version = self.decided_at();
         Planned::Answered(Outcome::Refused { version, refusal })
@@ -417,7 +399,7 @@ impl Draft {
         if request.onto.is_none() {
             phases::update(self, &mut decided)?;
         }
-        webhooks::update(self, &mut decided)?;
+        webhooks::update(self, &mut decided);
         interruptions::update(self, request, authority, &mut decided)?;
         kill_switches::update(self, request, authority, &mut decided)?;
         pauses::update(self, &mut decided)?;
@@ -441,17 +423,8 @@ impl Draft {
         tokens::check(&self.machine, &next, &decided)?;
         self.check_quotas(&next, &limits)?;
         decided.compiled = self.compile(&next, &decided, &limits)?;
-        // Older nodes recompile the source, even if the state has format 1.
-        let is_newer = |write: &Write| {
-            write.value.as_ref().is_some_and(|json| {
-                !is_format_1(write.object.stored_kind(), write.object.key(), json)
-            })
-        };
-        if next.level() < STATE_FORMAT_2 && decided.writes.iter().any(is_newer) {
-            self.check_level(STATE_FORMAT_2)?;
-        }
-        let features = self.machine.features();
-        self.check_level(features.of_writes(&decided.writes, &decided.compiled))?;
+        // Nothing is proposed that a member cannot read (I4).
+        level::check(level::needed_by(&decided.writes), next.level())?;
         next.put_compiled(self.version, &decided.compiled);
         self.check_references(&next, &decided, restores)?;
         if !restores {
@@ -484,8 +457,7 @@ impl Draft {
                 verdict,
             }],
         };
-        self.machine.level() >= LARGE_VALUES
-            && decided.bytes() <= UNPACKED_LEN_MAX
+        decided.bytes() <= UNPACKED_LEN_MAX
             && self
                 .machine
                 .encode_batch(batch)
@@ -610,14 +582,7 @@ impl Draft {
             if state.is_none() && before.is_none() {
                 continue;
             }
-            let state = match next.level() >= STATE_FORMAT_2 {
-                true => state,
-                false => state.map(Extended::without_clock),
-            };
-            let state = match next.level() >= EXPLICIT_FALLBACKS {
-                true => state.map(Extended::with_explicit_fallbacks),
-                false => state,
-            };
+            let state = state.map(Extended::with_explicit_fallbacks);
             let uses = state
                 .as_ref()
                 .map_or_else(Vec::new, |state| state.base.uses());
@@ -666,10 +631,7 @@ impl Draft {
                 if !restores {
                     bounds::check_nesting(&config).map_err(invalid)?;
                     let stored = self.machine.object(object).map(|found| &*found.value);
-                    let dialect = value_schemas::check(value, stored).map_err(invalid)?;
-                    if dialect == value_schemas::Dialect::Generated {
-                        self.check_level(GENERATED_SCHEMAS)?;
-                    }
+                    value_schemas::check(value, stored).map_err(invalid)?;
                 }
                 match self.salt_of(object).filter(|was| *was != config.salt) {
                     Some(was) if !restores => Err(invalid(vec![salt_fault(&was)])),

@@ -308,14 +308,14 @@ async fn the_directory_of_a_later_release_is_left_to_it() {
     for name in ["level-2-log", "level-2-snapshot"] {
         let fixture = Fixture::open(name);
         for start in 0..2 {
-            let why = fixture.stops(Features::simulated(1, &[])).await;
+            let why = fixture.stops(Features::of_level(1)).await;
             let why = why.unwrap_or_else(|| panic!("{name}, start {start}: it goes on"));
             assert!(
                 why.contains("feature level 2") && why.contains("the other members run"),
                 "{name}, start {start}: {why}"
             );
         }
-        let (_, _, parts) = fixture.parts(Features::simulated(2, &[]));
+        let (_, _, parts) = fixture.parts(Features::of_level(2));
         let raft = Raft::start(parts).await.unwrap();
         leads(&raft).await;
         assert_eq!(

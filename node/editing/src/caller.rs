@@ -55,16 +55,18 @@ impl Caller {
         }
     }
 
-    /// What a write of theirs relies on, for the leader, who knows sooner. `None` when that is nothing, or the
-    /// cluster cannot have tokens yet.
-    pub fn relies_on(&self, view: &Machine) -> Option<RequestedWrite> {
+    /// What a write of theirs relies on, for the leader, who knows sooner. `None` when that is nothing.
+    pub fn relies_on(&self) -> Option<RequestedWrite> {
         let (id, expected) = match self {
             Self::Anybody => (Arc::from(""), Expected::Absent),
             Self::Operator => return None,
             Self::Holder(token) => (token.id.shared(), Expected::Present),
         };
-        let known = view.features().level_of(Kind::Token) <= view.level();
-        known.then(|| RequestedWrite::new(ObjectId::token(id), Operation::Rely, expected))
+        Some(RequestedWrite::new(
+            ObjectId::token(id),
+            Operation::Rely,
+            expected,
+        ))
     }
 
     /// Whether they may see an object with this value. A pending change in several environments needs each of them.

@@ -12,7 +12,6 @@ use pennon_evaluator::document::{Flag, is_enabled};
 use pennon_evaluator::wire::ProposalMessage;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, TokenRole};
 use pennon_raft_store::command::{CompiledChange, Kind, ObjectId};
-use pennon_raft_store::level::LIVE_REVIEWS;
 use pennon_raft_store::machine::Machine;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -105,8 +104,6 @@ impl Proposal {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unavailable {
-    #[error("every node must be upgraded first")]
-    NotUpgraded,
     #[error("the environment has turned live reviews off")]
     TurnedOff,
     #[error("it needs the editor or approver role here, for everything that the change writes")]
@@ -555,9 +552,6 @@ impl PlannedChange<'_> {
 
     /// Counts can answer a question about one subject, so asking needs the rights of serving the change. (I12)
     fn check(&self, proposal: &Proposal) -> Result<(), Unavailable> {
-        if self.before.level() < LIVE_REVIEWS {
-            return Err(Unavailable::NotUpgraded);
-        }
         if !self.has_role(proposal, TokenRole::Editor) {
             return Err(Unavailable::NoRole);
         }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind};
 use pennon_raft_store::command::{CompiledChange, Expected, Kind, ObjectId, Origin, Verdict};
-use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{Metric, StoredValue};
@@ -189,7 +188,7 @@ pub(crate) fn with_values(
         Origin::new("review", None),
     );
     // Nothing is stored, so no approval is needed.
-    request.overrides_approval = view.level() >= RELEASES;
+    request.overrides_approval = true;
     let mut draft = Draft::on(view).unbounded().at(now_ms);
     let Planned::Batched(item, _) = draft.plan_request(&request) else {
         return None;

@@ -250,7 +250,7 @@ pub struct Additional {
     #[arg(long, env = "PENNON_MAX_CONNECTIONS", value_name = "N")]
     pub max_connections: Option<std::num::NonZeroUsize>,
 
-    /// Hold the cluster at this feature level, so that an upgrade can be taken back. Use the variable, which release 0.5.0 ignores
+    /// Hold the cluster at this feature level, so that an upgrade can be taken back
     #[arg(long, env = "PENNON_MAX_FEATURE_LEVEL", value_name = "LEVEL")]
     pub max_feature_level: Option<u32>,
 

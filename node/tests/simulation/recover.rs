@@ -231,7 +231,7 @@ async fn the_backup_of_a_later_release_asks_for_its_cli() {
     cluster.disks.push(MemoryDisk::new());
     cluster.nodes.push(None);
     let options = NodeOptions {
-        features: Features::simulated(FEATURE_LEVEL + 1, &[]),
+        features: Features::of_level(FEATURE_LEVEL + 1),
         ..NodeOptions::single("n0")
     };
     cluster.start_with(0, options).await;

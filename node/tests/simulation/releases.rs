@@ -1,14 +1,13 @@
-//! A cluster whose nodes are upgraded one after the other. The older release is simulated: it knows no
-//! applications, and reads no entry with one.
+//! A cluster whose nodes are upgraded one after the other: from this release to a simulated next one, and from one that does
+//! not support the floor.
 
-use pennon_raft_store::command::ObjectKind;
-use pennon_raft_store::level::{Features, Part};
+use pennon_raft_store::level::{FLOOR, Features};
 
 use super::*;
 
-const BROUGHT: &[(Part, u32)] = &[(Part::Object(ObjectKind::Application), 2)];
-const OLDER: Features = Features::simulated(1, BROUGHT);
-const NEWER: Features = Features::simulated(2, BROUGHT);
+const UNSUPPORTED: Features = Features::of_level(FLOOR - 1);
+const OLDER: Features = Features::of_level(FLOOR);
+const NEWER: Features = Features::of_level(FLOOR + 1);
 
 const VOTERS: usize = 3;
 /// A learner.
@@ -65,20 +64,16 @@ async fn agree(cluster: &Cluster, version: Version) {
     assert_eq!(digests.len(), 1, "{digests:?}"); // I4
 }
 
-/// Through every node: what all know is written, what is new is refused.
-async fn only_what_all_know(cluster: &Cluster, flag: &str) {
+/// Every node takes writes, and the cluster stays at the floor.
+async fn writes_at_the_floor(cluster: &Cluster, flag: &str) {
     let mut version = Version::ZERO;
     for at in 0..cluster.nodes.len() {
         let core = cluster.core(at).await;
-        let outcome = core.write(application("shop"), WITHIN).await.unwrap();
-        let Outcome::Refused { refusal, .. } = &outcome else {
-            panic!("through n{at}: {outcome:?}")
-        };
-        assert_eq!(*refusal, Refusal::NotEnabled { needs: 2, level: 1 });
         let known = put(ObjectId::flag(format!("{flag}-{at}")), FLAG, Expected::Any);
         version = version_of(&core.write(request(vec![known]), WITHIN).await.unwrap());
     }
     agree(cluster, version).await;
+    assert_eq!(cluster.core(0).await.view().level(), FLOOR);
 }
 
 /// Waits until the leader has raised the level.
@@ -87,7 +82,7 @@ async fn raised(cluster: &Cluster) {
     for at in 0..cluster.nodes.len() {
         let core = cluster.core(at).await;
         let mut changed = core.views();
-        let raised = changed.wait_for(|view| view.level() == 2);
+        let raised = changed.wait_for(|view| view.level() == FLOOR + 1);
         let raised = tokio::time::timeout(WITHIN, raised).await;
         views.push(raised.expect("it is raised").unwrap().digest());
     }
@@ -104,16 +99,16 @@ async fn lead(cluster: &Cluster, at: usize) {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "slow"]
-async fn what_is_new_waits_for_the_last_member() {
+async fn the_next_level_waits_for_the_last_member() {
     let mut cluster = older_cluster().await;
-    only_what_all_know(&cluster, "before").await;
+    writes_at_the_floor(&cluster, "before").await;
     for at in 0..VOTERS {
         restart(&mut cluster, at, NEWER).await;
         cluster.leader().await;
-        only_what_all_know(&cluster, &format!("with-{at}")).await;
+        writes_at_the_floor(&cluster, &format!("with-{at}")).await;
         // A newer leader, and older followers as long as there are some.
         lead(&cluster, at).await;
-        only_what_all_know(&cluster, &format!("led-by-{at}")).await;
+        writes_at_the_floor(&cluster, &format!("led-by-{at}")).await;
     }
     let core = cluster.core(0).await;
     let shown = core.cluster_view(WITHIN).await;
@@ -123,12 +118,15 @@ async fn what_is_new_waits_for_the_last_member() {
         .filter_map(|member| member.said.as_ref());
     let mut known: Vec<u32> = said.map(|said| said.feature_level).collect();
     known.sort_unstable();
-    assert_eq!((shown.level, known), (1, vec![1, 2, 2, 2]));
+    assert_eq!(
+        (shown.level, known),
+        (FLOOR, vec![FLOOR, FLOOR + 1, FLOOR + 1, FLOOR + 1])
+    );
 
     // The last one has no vote, and is away: nobody knows which release it comes back with.
     cluster.nodes[EDGE].take().unwrap().shutdown().await;
     let mut views = core.views();
-    let raised_without = views.wait_for(|view| view.level() > 1);
+    let raised_without = views.wait_for(|view| view.level() > FLOOR);
     let long = Duration::from_secs(10);
     assert!(tokio::time::timeout(long, raised_without).await.is_err());
     start(&mut cluster, EDGE, NEWER).await;
@@ -164,7 +162,8 @@ async fn an_older_release_does_not_come_back_and_does_not_join() {
         start(&mut cluster, at, OLDER).await;
         let why = stops(&mut cluster, at).await;
         assert!(
-            why.contains("feature level 2") && why.contains("the other members run"),
+            why.contains(&format!("feature level {}", FLOOR + 1))
+                && why.contains("the other members run"),
             "{why}"
         );
     }
@@ -210,5 +209,57 @@ async fn a_member_that_was_downgraded_stops_where_the_level_is_raised() {
         .write(application("shop"), WITHIN)
         .await;
     version_of(&outcome.unwrap());
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_leader_raises_a_new_cluster_to_the_floor_despite_a_hold() {
+    let mut cluster = Cluster::on(Vec::new(), RaftOptions::default()).await;
+    for at in 0..VOTERS {
+        start(&mut cluster, at, OLDER.with_level_max(FLOOR - 1)).await;
+    }
+    cluster.leader().await;
+    writes_at_the_floor(&cluster, "held").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_exits_beside_a_member_that_does_not_support_the_floor() {
+    let mut cluster = Cluster::on(Vec::new(), RaftOptions::default()).await;
+    start(&mut cluster, 0, UNSUPPORTED).await;
+    // It finds nobody, and waits for the others.
+    pause(5).await;
+    start(&mut cluster, 1, OLDER).await;
+    let why = stops(&mut cluster, 1).await;
+    assert!(why.starts_with("n0 runs a release before 0.7.0"), "{why}");
+    cluster.stop().await;
+}
+
+/// The member was away during the upgrade. After an outage it starts first, so nobody tells it of the raise.
+#[tokio::test(start_paused = true)]
+async fn a_member_that_missed_the_floor_does_not_keep_the_others_from_starting() {
+    let mut cluster = Cluster::on(Vec::new(), RaftOptions::default()).await;
+    for at in 0..VOTERS {
+        start(&mut cluster, at, OLDER).await;
+    }
+    // The third node gets the cluster's id, and stops before it has a log entry.
+    cluster.core(2).await;
+    cluster.nodes[2].take().unwrap().shutdown().await;
+    let before_the_raise = cluster.disks[2].copy();
+    start(&mut cluster, 2, OLDER).await;
+    cluster.leader().await;
+    writes_at_the_floor(&cluster, "before").await;
+    for at in 0..VOTERS {
+        cluster.nodes[at].take().unwrap().shutdown().await;
+    }
+    cluster.disks[2] = before_the_raise;
+    start(&mut cluster, 2, UNSUPPORTED).await;
+    assert!(cluster.core(2).await.view().level() < FLOOR);
+    start(&mut cluster, 0, OLDER).await;
+    start(&mut cluster, 1, OLDER).await;
+    let core = cluster.core(0).await;
+    version_of(&core.write(application("shop"), WITHIN).await.unwrap());
+    let why = stops(&mut cluster, 2).await;
+    assert!(why.contains("the other members run"), "{why}");
     cluster.stop().await;
 }

@@ -10,7 +10,7 @@ use crate::consensus::state_machine::apply_to;
 use crate::consensus::types::{Payload, RaftEntry, raft_log_id};
 use crate::machine::COMMAND_FORMAT;
 use crate::model::command::{Batch, ClusterId, Command, Expected, Kind, ObjectId, Origin, Outcome};
-use crate::model::level::KILL_SWITCHES;
+use crate::model::level::FLOOR;
 use crate::model::values::Predecessor;
 use crate::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use crate::storage::codec;
@@ -30,6 +30,11 @@ pub struct Amendments {
 
 impl Remains<'_> {
     pub(super) fn amend(&mut self, amendments: &Amendments, unix_ms: u64) -> io::Result<()> {
+        // The new cluster has one member, and that runs this release.
+        if self.machine.level() < FLOOR {
+            let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(FLOOR));
+            self.apply(raise.map_err(io::Error::other)?)?;
+        }
         let disable = |policy: &ObjectId| {
             RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any)
         };
@@ -54,12 +59,6 @@ impl Remains<'_> {
         }
         if writes.is_empty() {
             return Ok(());
-        }
-        if self.machine.level() < KILL_SWITCHES {
-            self.apply(
-                codec::encode(COMMAND_FORMAT, &Command::Raise(KILL_SWITCHES))
-                    .map_err(io::Error::other)?,
-            )?;
         }
         let origin = amendments
             .origin

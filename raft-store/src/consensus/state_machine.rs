@@ -29,7 +29,7 @@ use crate::machine::{
     Applied, Entry, Machine, MachineHead, SnapshotRecord, View, is_costly, is_large,
 };
 use crate::model::command::{Change, ClusterId};
-use crate::model::level::{Features, LARGE_VALUES, SPARED_HISTORY, TooOld};
+use crate::model::level::{Features, TooOld};
 use crate::model::line::Line;
 use crate::storage::codec;
 use crate::storage::directory::{check_reach, newest_snapshot, not_loaded};
@@ -442,7 +442,10 @@ pub(crate) fn apply_to(
 ) -> io::Result<(Response, Duration)> {
     let id = log_id(&entry.log_id);
     let level = machine.level();
-    let large = (machine.level() >= LARGE_VALUES).then(|| machine.large_values().clone());
+    let rules = machine.rules();
+    let large = rules
+        .patches_history
+        .then(|| machine.large_values().clone());
     let Applied {
         version,
         answer,
@@ -460,8 +463,9 @@ pub(crate) fn apply_to(
             history_record(change, omits_value, replaced.map(|value| &**value))
         });
         let mut records = Vec::from_iter(records);
-        if level < machine.level() && machine.level() >= SPARED_HISTORY {
-            records.extend(spared::at_raise(machine, history, level < SPARED_HISTORY)?);
+        if level < machine.level() && machine.rules().spares_trimmed_values {
+            let is_first = !rules.spares_trimmed_values;
+            records.extend(spared::at_raise(machine, history, is_first)?);
         }
         history.record(id.index, records);
     }
@@ -563,7 +567,7 @@ pub(crate) fn write_records_with<W: io::Write>(
     }
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
         let body = match line.version {
-            spared::VERSION => (machine.level() >= SPARED_HISTORY).then_some(line.body),
+            spared::VERSION => machine.rules().spares_trimmed_values.then_some(line.body),
             _ => convert(line.body)?,
         };
         let Some(body) = body else {
@@ -683,9 +687,9 @@ fn record_bytes(record: &SnapshotRecord) -> io::Result<Vec<u8>> {
 /// A record of a snapshot. [`SnapshotRecord`] is released, and cannot gain variants.
 enum Record {
     Released(SnapshotRecord),
-    /// How often an environment was deleted; from feature level 8.
+    /// How often an environment was deleted.
     Deletions(pennon_evaluator::EnvironmentKey, u32),
-    /// Who created a flag; from feature level 10.
+    /// Who created a flag.
     Creation(Arc<str>, crate::machine::Creation),
 }
 

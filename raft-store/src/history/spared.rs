@@ -1,4 +1,4 @@
-//! What stays of trimmed lines, from feature level 14: the value before an object's oldest retained change, and the
+//! What stays of trimmed lines: the value before an object's oldest retained change, and the
 //! base of `apply`.
 //!
 //! Each object has at most one such record, at the version 0, which no change has. So snapshots and backups carry it like
@@ -79,8 +79,6 @@ fn encode(value: &impl Serialize) -> io::Result<Bytes> {
 }
 
 /// The records of an entry that raises the level: the values whose lines are gone, and the first time the horizon.
-///
-/// Every later raise looks again, because release 0.6.0 kept only the values that had expired by their age.
 pub(crate) fn at_raise(
     machine: &Machine,
     history: &dyn History,

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{COMMAND_FORMAT, Machine};
 use crate::model::command::{Batch, Command, Verdict};
-use crate::model::level::LARGE_VALUES;
 use crate::storage::codec::{self, Unreadable};
 
 const PACKED_FORMAT: u8 = 2;
@@ -62,21 +61,19 @@ impl Machine {
     /// The batch is too long to encode.
     pub fn encode_batch(&self, mut batch: Batch) -> Result<Bytes, Unreadable> {
         let mut parts = Vec::new();
-        if self.has_level(LARGE_VALUES) {
-            self.replace_values(&mut batch, |old, new| {
-                parts.push(Packed::of(old, new)?);
-                Some(Vec::new())
-            });
-        }
+        self.replace_values(&mut batch, |old, new| {
+            parts.push(Packed::of(old, new)?);
+            Some(Vec::new())
+        });
         match parts.is_empty() {
             true => codec::encode(COMMAND_FORMAT, &Command::Batch(batch)),
             false => codec::encode(PACKED_FORMAT, &(batch, parts)),
         }
     }
 
-    /// Decodes an entry for this machine. Below the feature level, format 2 is as unreadable as in older releases (I11).
+    /// Decodes an entry for this machine.
     pub(super) fn decode_command(&self, bytes: &[u8]) -> Result<Command, Unreadable> {
-        if bytes.first() != Some(&PACKED_FORMAT) || !self.has_level(LARGE_VALUES) {
+        if bytes.first() != Some(&PACKED_FORMAT) {
             return codec::decode(COMMAND_FORMAT, bytes);
         }
         let (mut batch, parts): (Batch, Vec<Packed>) = codec::decode(PACKED_FORMAT, bytes)?;
@@ -97,10 +94,6 @@ impl Machine {
             true => Ok(Command::Batch(batch)),
             false => Err(Unreadable::Body),
         }
-    }
-
-    fn has_level(&self, level: u32) -> bool {
-        self.level.min(self.features.level()) >= level
     }
 
     /// Offers each value and state with its predecessor here. False if a value's replacement is not UTF-8.

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 use super::Machine;
 use crate::model::command::{Kind, ObjectId, Origin, Write};
-use crate::model::level::PROJECTS;
 
 /// Who added a flag to the cluster, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +32,7 @@ impl Machine {
         }
     }
 
-    /// The creation of a flag. It is unknown for one that was created below feature level 10.
+    /// The creation of a flag. It is unknown if the release that created the flag did not record it.
     pub fn creation(&self, flag: &str) -> Option<&Creation> {
         self.creations.get(flag)
     }
@@ -42,7 +41,7 @@ impl Machine {
     pub(super) fn note_creation(&mut self, write: &Write, origin: &Origin, is_new: bool) {
         if write.value.is_none() {
             self.creations.remove(write.object.key());
-        } else if is_new && self.level >= PROJECTS {
+        } else if is_new && self.rules().notes_creations {
             let creation = Creation {
                 at_ms: self.time_ms,
                 by: origin.actor.clone(),

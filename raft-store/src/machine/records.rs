@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{Compiled, Machine, MachineHead, Object, object_hash};
 use crate::model::command::{ClusterId, CompiledChange, Kind, ObjectId};
-use crate::model::level::FIRST_LEVEL;
 use crate::storage::log::LogId;
 
 /// One record of a snapshot, in the order it must be loaded: environments come before what lives
@@ -45,7 +44,10 @@ impl Machine {
 
     /// Everything else, in loading order.
     pub fn records(&self) -> impl Iterator<Item = SnapshotRecord> {
-        let level = (self.level > FIRST_LEVEL).then_some(SnapshotRecord::Level(self.level));
+        let level = self
+            .rules()
+            .stores_level
+            .then_some(SnapshotRecord::Level(self.level));
         let objects = self
             .objects
             .iter()

@@ -143,7 +143,7 @@ impl Machine {
         self.releases.gated.contains(environment)
     }
 
-    /// The record of a disabled policy. It is `None` for one that a file turned off, or before feature level 12.
+    /// The record of a disabled policy. It is `None` for one that was turned off without a record, as a file does.
     pub fn kill_switch(&self, policy: &ObjectId) -> Option<KillSwitch> {
         policy.environment()?;
         let found = self.object(&policy.sibling(Kind::KillSwitch))?;
@@ -261,7 +261,7 @@ impl Machine {
     pub fn approver_environments(&self, change: &PendingChange) -> Vec<String> {
         let mut gated = change.environments.clone();
         gated.retain(|name| self.requires_approval(name));
-        match gated.is_empty() || self.level < crate::level::GATED_APPROVERS {
+        match gated.is_empty() {
             true => change.environments.clone(),
             false => gated,
         }

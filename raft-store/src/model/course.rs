@@ -10,6 +10,7 @@ use pennon_evaluator::ranges::{Ranges, gcd, rebalanced};
 use pennon_evaluator::{Experiment, Fault, HOST, Layer, Op, SUBJECT_KEY, WEIGHT_SUM_MAX};
 
 use super::values::{Ramp, require};
+use crate::legacy::pending::Generation;
 
 /// Percentages are exact to two decimals.
 const PARTS: u32 = pennon_evaluator::LAYER_SLOTS;
@@ -20,13 +21,8 @@ pub(crate) struct Course<'a> {
     /// Of its rule and its experiment.
     pub(crate) name: String,
     pub(crate) before: Option<Policy>,
-    /// See [`PendingChange::grows_in_place`](super::values::PendingChange::grows_in_place).
-    pub(crate) grows_in_place: bool,
+    pub(crate) generation: Generation,
     pub(crate) has_own_salt: bool,
-    /// See [`PendingChange::keeps_attribute`](super::values::PendingChange::keeps_attribute).
-    pub(crate) keeps_attribute: bool,
-    /// See [`PendingChange::names_last_step`](super::values::PendingChange::names_last_step).
-    pub(crate) names_last_step: bool,
     /// The hosts that get the variant during the canary step.
     pub(crate) hosts: &'a [String],
     /// With it, half of their subjects do.
@@ -38,7 +34,7 @@ pub(crate) fn prepare(
     ramp: &mut Ramp,
     flag: &Flag,
     policy: Option<&Policy>,
-    keeps_attribute: bool,
+    generation: Generation,
 ) -> Result<(), Fault> {
     ramp.from_percent = None;
     if ramp.canary.is_some() && !ramp.is_canary_step(0) {
@@ -62,11 +58,11 @@ pub(crate) fn prepare(
     let served = match (enabled, place) {
         (Some(policy), Some(at)) => {
             ramp.rule = Some(policy.rules[at].name(at));
-            return continue_split(ramp, flag, policy, place, keeps_attribute);
+            return continue_split(ramp, flag, policy, place, generation);
         }
         (Some(policy), None) => match policy.default.variant() {
             Some(variant) => variant,
-            None => return continue_split(ramp, flag, policy, None, keeps_attribute),
+            None => return continue_split(ramp, flag, policy, None, generation),
         },
         (None, _) => &flag.off_variant,
     };
@@ -140,12 +136,12 @@ fn continue_split(
     flag: &Flag,
     policy: &Policy,
     place: Option<usize>,
-    keeps_attribute: bool,
+    generation: Generation,
 ) -> Result<(), Fault> {
     let rule = place.map(|at| &policy.rules[at]);
     let serve = rule.map_or(&policy.default, |rule| &rule.serve);
     // Such a split, as a finished rollout leaves it, only remembers its attribute. Other buckets move nobody.
-    let is_undivided = keeps_attribute && serve.percentages().len() == 1;
+    let is_undivided = generation.keeps_attribute() && serve.percentages().len() == 1;
     require(
         ramp.canary.is_none() || is_undivided && rule.is_none(),
         "/canary",
@@ -248,7 +244,7 @@ fn total(ranges: &Ranges<'_>) -> u64 {
     ranges.iter().map(|(_, length)| length).sum()
 }
 
-/// For guarded rollouts from before feature level 14. Up to 50%, a control group of the same size runs beside the variant.
+/// For guarded rollouts of [`Generation::Layered`]. Up to 50%, a control group of the same size runs beside the variant.
 /// The split then stays the same while the audience grows, so these steps are one phase.
 fn grow_in_layer(split: &mut Rollout, ramp: &Ramp, mut layer: Layer, parts: u32) {
     let weight = parts.max(PARTS / 2);
@@ -326,7 +322,7 @@ impl Course<'_> {
         let attribute = self.ramp.bucket_by.as_deref();
         let needs_others =
             self.has_own_salt || attribute.is_some_and(|by| by != continued.bucketing.attribute());
-        !(self.keeps_attribute && self.ramp.from_percent == Some(0.0) && needs_others)
+        !(self.generation.keeps_attribute() && self.ramp.from_percent == Some(0.0) && needs_others)
     }
 
     /// The buckets of another split in the policy, so that subjects who pass between the two keep the variant (E2).
@@ -378,7 +374,7 @@ impl Course<'_> {
     fn split(&self, step: usize) -> Rollout {
         let (ramp, parts) = (self.ramp, parts(self.ramp.steps[step]));
         let earlier = match self.continued() {
-            None if self.grows_in_place && !self.has_own_salt => self.inherited(),
+            None if self.generation.grows_in_place() && !self.has_own_salt => self.inherited(),
             continued => continued
                 .filter(|split| self.takes_buckets_of(split))
                 .cloned(),
@@ -401,7 +397,7 @@ impl Course<'_> {
                 start: 0,
                 end: PARTS,
             };
-            layer = layer.or((is_new && !self.grows_in_place).then_some(own));
+            layer = layer.or((is_new && !self.generation.grows_in_place()).then_some(own));
         }
         match layer {
             Some(layer) => grow_in_layer(&mut split, ramp, layer, parts),
@@ -415,7 +411,7 @@ impl Course<'_> {
     fn finished(&self, step: usize) -> Serve {
         let variant = &self.ramp.variant;
         let reached = self.split(step);
-        if !self.keeps_attribute || reached.bucketing.attribute() == SUBJECT_KEY {
+        if !self.generation.keeps_attribute() || reached.bucketing.attribute() == SUBJECT_KEY {
             return Serve::Variant(variant.clone());
         }
         // With no other variant and no fallback, a subject without the attribute gets this one too.
@@ -442,7 +438,7 @@ impl Course<'_> {
             };
             rule.serve = self.finished(step);
             // Editors know a managed rule by its name. An edit would end the rollout while its guards still watch.
-            if self.names_last_step {
+            if self.generation.names_last_step() {
                 rule.id = Some(self.name.clone());
             }
             return (Some(rule), None);

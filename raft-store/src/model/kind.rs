@@ -12,9 +12,7 @@ use pennon_evaluator::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::level::{
-    APPLIED_FILES, AUTOPILOT, CANARIES, EXPERIMENTS, KILL_SWITCHES, PAUSES, RELEASES, WATERMARKS,
-};
+use super::level::FLOOR;
 use super::values::{
     AlertRecord, AppliedFile, AutopilotConfig, Erasure, EventRetention, ExperimentConfig,
     KillSwitch, MemberRecord, Metric, PauseRecord, PendingChange, Predecessor, StoredValue,
@@ -26,7 +24,7 @@ pub(crate) struct KindSpec {
     name: &'static str,
     /// Whether objects belong to an environment.
     scoped: bool,
-    /// The feature level that introduced the kind. A new kind takes a level above all released ones.
+    /// The feature level from which it can be written: the floor, or the next level for a new kind.
     pub(crate) level: u32,
     pub(crate) check_key: fn(&str) -> Result<(), String>,
     pub(crate) check_value: fn(key: &str, json: &str) -> Result<(), Vec<Fault>>,
@@ -61,7 +59,7 @@ object_kinds! {
     Environment => KindSpec {
         name: "environment",
         scoped: false,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<EnvironmentKey>,
         check_value: |key, json| Environment::parse(&parse_key(key)?, json).map(drop),
     },
@@ -69,7 +67,7 @@ object_kinds! {
     Flag => KindSpec {
         name: "flag",
         scoped: false,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |key, json| parse_flag(key, json).map(drop),
     },
@@ -77,7 +75,7 @@ object_kinds! {
     Segment => KindSpec {
         name: "segment",
         scoped: true,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<SegmentKey>,
         check_value: |_, json| Extended::<SegmentPolicy>::parse(json).map(drop),
     },
@@ -85,7 +83,7 @@ object_kinds! {
     Policy => KindSpec {
         name: "policy",
         scoped: true,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| Extended::<TargetingPolicy>::parse(json).map(drop),
     },
@@ -93,7 +91,7 @@ object_kinds! {
     Setting => KindSpec {
         name: "setting",
         scoped: false,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<Setting>,
         check_value: |key, json| parse_key::<Setting>(key)?.check(json),
     },
@@ -101,7 +99,7 @@ object_kinds! {
     Application => KindSpec {
         name: "application",
         scoped: false,
-        level: 1,
+        level: FLOOR,
         check_key: check_key::<ApplicationKey>,
         check_value: |key, json| Application::parse(&parse_key(key)?, json).map(drop),
     },
@@ -109,7 +107,7 @@ object_kinds! {
     Token => KindSpec {
         name: "token",
         scoped: false,
-        level: 2,
+        level: FLOOR,
         check_key: check_key::<TokenId>,
         check_value: |key, json| Token::parse(&parse_key(key)?, json).map(drop),
     },
@@ -117,7 +115,7 @@ object_kinds! {
     Metric => KindSpec {
         name: "metric",
         scoped: false,
-        level: EXPERIMENTS,
+        level: FLOOR,
         check_key: check_key::<ExperimentKey>,
         check_value: |_, json| Metric::parse(json).map(drop),
     },
@@ -125,7 +123,7 @@ object_kinds! {
     Experiment => KindSpec {
         name: "experiment",
         scoped: true,
-        level: EXPERIMENTS,
+        level: FLOOR,
         check_key: check_key::<ExperimentKey>,
         check_value: |_, json| ExperimentConfig::parse(json).map(drop),
     },
@@ -133,7 +131,7 @@ object_kinds! {
     Retention => KindSpec {
         name: "retention",
         scoped: false,
-        level: EXPERIMENTS,
+        level: FLOOR,
         check_key: check_key::<EnvironmentKey>,
         check_value: |_, json| EventRetention::parse(json).map(drop),
     },
@@ -141,7 +139,7 @@ object_kinds! {
     Autopilot => KindSpec {
         name: "autopilot",
         scoped: false,
-        level: AUTOPILOT,
+        level: FLOOR,
         check_key: |key| [AutopilotConfig::KEY, MemberRecord::KEY].contains(&key).then_some(()).ok_or(format!("the only key is {:?}", AutopilotConfig::KEY)),
         check_value: |key, json| match key {
             MemberRecord::KEY => MemberRecord::parse(json).map(drop),
@@ -152,7 +150,7 @@ object_kinds! {
     Pending => KindSpec {
         name: "pending",
         scoped: false,
-        level: RELEASES,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| PendingChange::parse(json).map(drop),
     },
@@ -160,7 +158,7 @@ object_kinds! {
     Webhook => KindSpec {
         name: "webhook",
         scoped: false,
-        level: RELEASES,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| Webhook::parse(json).map(drop),
     },
@@ -168,7 +166,7 @@ object_kinds! {
     KillSwitch => KindSpec {
         name: "kill-switch",
         scoped: true,
-        level: KILL_SWITCHES,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| KillSwitch::parse(json).map(drop),
     },
@@ -176,7 +174,7 @@ object_kinds! {
     Predecessor => KindSpec {
         name: "predecessor",
         scoped: false,
-        level: KILL_SWITCHES,
+        level: FLOOR,
         check_key: check_cluster_id,
         check_value: |_, json| Predecessor::parse(json).map(drop),
     },
@@ -184,7 +182,7 @@ object_kinds! {
     Alert => KindSpec {
         name: "alert",
         scoped: true,
-        level: CANARIES,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| AlertRecord::parse(json).map(drop),
     },
@@ -192,7 +190,7 @@ object_kinds! {
     Pause => KindSpec {
         name: "pause",
         scoped: true,
-        level: PAUSES,
+        level: FLOOR,
         check_key: check_key::<FlagKey>,
         check_value: |_, json| PauseRecord::parse(json).map(drop),
     },
@@ -200,7 +198,7 @@ object_kinds! {
     Erasure => KindSpec {
         name: "erasure",
         scoped: false,
-        level: PAUSES,
+        level: FLOOR,
         check_key: Erasure::check_key,
         check_value: |_, json| Erasure::parse(json).map(drop),
     },
@@ -209,7 +207,7 @@ object_kinds! {
     Watermark => KindSpec {
         name: "watermark",
         scoped: true,
-        level: WATERMARKS,
+        level: FLOOR,
         check_key: check_event_name,
         check_value: |_, json| Watermark::parse(json).map(drop),
     },
@@ -218,7 +216,7 @@ object_kinds! {
     AppliedFile => KindSpec {
         name: "applied-file",
         scoped: false,
-        level: APPLIED_FILES,
+        level: FLOOR,
         check_key: AppliedFile::check_key,
         check_value: |_, json| AppliedFile::parse(json).map(drop),
     },
@@ -280,18 +278,6 @@ fn check_cluster_id(key: &str) -> Result<(), String> {
 
 fn parse_key<K: FromStr<Err: Display>>(key: &str) -> Result<K, Vec<Fault>> {
     K::from_str(key).map_err(|error| vec![Fault::new("", error.to_string())])
-}
-
-/// Whether a release without state format 2 can parse a valid value.
-pub(crate) fn is_format_1(kind: Kind, key: &str, json: &str) -> bool {
-    match kind {
-        Kind::Flag => parse_key(key)
-            .and_then(|key| FlagConfig::parse(&key, json))
-            .is_ok(),
-        Kind::Policy => TargetingPolicy::parse(json).is_ok(),
-        Kind::Segment => SegmentPolicy::parse(json).is_ok(),
-        _ => true,
-    }
 }
 
 pub(crate) fn parse_flag(key: &str, json: &str) -> Result<FlagConfig, Vec<Fault>> {

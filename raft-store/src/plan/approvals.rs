@@ -5,8 +5,7 @@ use serde_json::Value;
 
 use super::{Decided, Refused, Rejection};
 use crate::machine::Machine;
-use crate::model::command::{Kind, ObjectId, Refusal, Write};
-use crate::model::level::{KILL_SWITCHES, RELEASES};
+use crate::model::command::{Kind, ObjectId};
 
 /// Where a change set may pass the gate.
 #[derive(Clone, Copy)]
@@ -20,7 +19,6 @@ pub(super) fn check(
     decided: &Decided,
     approved: Approved<'_>,
 ) -> Result<(), Refused> {
-    check_settings(before, decided)?;
     let (true, Approved::In(approved)) = (before.has_approvals(), approved) else {
         return Ok(());
     };
@@ -40,28 +38,6 @@ pub(super) fn check(
             let about = ObjectId::environment_object(environment.as_str());
             let why = format!("{environment} requires approval to change the {object}");
             return Err(Rejection::ApprovalRequired(about, why).into());
-        }
-    }
-    Ok(())
-}
-
-/// Even as null, a newer field would make the environment unreadable to an older node.
-fn check_settings(before: &Machine, decided: &Decided) -> Result<(), Refusal> {
-    let level = before.level();
-    let is_environment = |write: &&Write| write.object.stored_kind() == Kind::Environment;
-    for write in decided.writes.iter().filter(is_environment) {
-        let settings = parsed(write.value.as_deref());
-        for (field, needs) in [
-            ("always_confirm", crate::model::level::ALWAYS_CONFIRM),
-            ("hold_disables", KILL_SWITCHES),
-            ("protect_read_flags", crate::model::level::USAGE_COUNTS),
-            ("live_review", crate::model::level::LIVE_REVIEWS),
-            ("preview", crate::model::level::PREVIEWS),
-            ("require_approval", RELEASES),
-        ] {
-            if level < needs && settings.get(field).is_some() {
-                return Err(Refusal::NotEnabled { needs, level });
-            }
         }
     }
     Ok(())

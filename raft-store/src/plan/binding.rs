@@ -13,7 +13,6 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::forecast::{Expecting, Forecast, is_bound_by_approval, turn};
 use crate::machine::Machine;
 use crate::model::command::{Kind, ObjectId};
-use crate::model::level::KILL_SWITCHES;
 use crate::model::values::{PendingChange, PendingEffect, PendingOp, PendingWrite};
 
 /// A longer document is bound by its digest.
@@ -111,8 +110,7 @@ impl<'a> Binding<'a> {
         after: &Value,
         expecting: Option<Expecting>,
     ) -> Option<BTreeMap<String, Value>> {
-        // An older leader would not keep it up to date.
-        if self.machine.level() < KILL_SWITCHES || !self.write(policy)?.enables() {
+        if !self.write(policy)?.enables() {
             return None;
         }
         let after = Policy::from_json(after).ok()?;

@@ -193,15 +193,13 @@ impl<'a> Forecast<'a> {
                 rule_shares::check_rollout(self.machine, self.object, &ramp, policy).ok()?;
             }
             let flag = flag_of(self.machine, self.object).ok()?;
-            course::prepare(&mut ramp, &flag, policy.as_ref(), change.keeps_attribute).ok()?;
+            course::prepare(&mut ramp, &flag, policy.as_ref(), course.generation).ok()?;
             let now = Course {
                 ramp: &ramp,
                 name: course.name.clone(),
                 before: policy.clone(),
-                grows_in_place: change.grows_in_place,
+                generation: course.generation,
                 has_own_salt: change.has_own_salt,
-                keeps_attribute: change.keeps_attribute,
-                names_last_step: change.names_last_step,
                 hosts: &[],
                 canary_experiment: None,
             };
@@ -219,7 +217,7 @@ impl<'a> Forecast<'a> {
         // Guards watch the last step for one more interval.
         let finishes =
             change.step + usize::from(!course.ramp.is_guarded()) >= course.ramp.steps.len();
-        if finishes && change.grows_in_place {
+        if finishes && course.generation.grows_in_place() {
             course.keep(&mut policy);
         }
         Some(policy.to_json_like(current))

@@ -11,7 +11,7 @@ use super::approvals::parsed;
 use super::{Authority, Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
-use crate::model::level::{KILL_SWITCHES, Planted, RESTORED_KILL_SWITCHES};
+use crate::model::level::Planted;
 use crate::model::request::{Operation, Rejection, Request};
 use crate::model::values::{KillSwitch, PendingChange, PendingState, StoredValue};
 
@@ -158,7 +158,6 @@ pub(super) fn update(
         }
     }
     let disabled = match own {
-        _ if machine.level() < KILL_SWITCHES => Vec::new(),
         None => {
             let changes = request.changes();
             let disables = changes.filter(|write| write.operation == Operation::Enable(false));
@@ -232,7 +231,6 @@ fn accept_restored(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> 
                 faults: vec![Fault::new("", message)],
             });
         };
-        draft.check_level(RESTORED_KILL_SWITCHES)?;
         decided.writes[at].value = Some(json!(record).to_string().into());
     }
     Ok(())

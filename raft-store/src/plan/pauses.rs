@@ -14,7 +14,6 @@ use super::reach::Reach;
 use super::{Decided, Draft};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
-use crate::model::level::PAUSES;
 use crate::model::values::{ExperimentConfig, StoredValue};
 
 pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
@@ -32,9 +31,6 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
             write: decided.at(&write.object),
             faults,
         });
-    }
-    if machine.level() < PAUSES {
-        return Ok(());
     }
     let after = |object: &ObjectId| decided.value_after(machine, object);
     let mut reach = Reach::new(&after);

@@ -13,7 +13,6 @@ use serde_json::json;
 use super::{Decided, Draft};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
-use crate::model::level::{ANALYSIS, PLANNED_TESTS};
 use crate::model::values::{
     ExperimentConfig, ExperimentDesign, ExperimentPhase, LATE_SECONDS, PHASES_MAX, StoredValue,
     require, shares,
@@ -48,8 +47,7 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
         let flag = ObjectId::flag(given.flag.as_str());
         let serves_the_same = serves_the_same(&config, stored(&flag), after(&flag));
         advance(&mut config, &was, &now, serves_the_same, draft);
-        if draft.machine.level() >= ANALYSIS
-            && let Some(previous) = previous.as_ref().filter(|one| one.is_running())
+        if let Some(previous) = previous.as_ref().filter(|one| one.is_running())
             && config.is_stopped()
         {
             config.stopped_version = Some(draft.version.get());
@@ -205,10 +203,7 @@ fn advance(
     serves_the_same: bool,
     draft: &Draft,
 ) {
-    let design = match draft.machine.level() >= ANALYSIS {
-        true => ExperimentDesign::of(now),
-        false => ExperimentDesign::default(),
-    };
+    let design = ExperimentDesign::of(now);
     let excludes_history = std::mem::take(&mut config.excludes_history);
     if config.is_running()
         && serves_the_same
@@ -301,10 +296,9 @@ fn check(
             ),
         ));
     };
-    let has_ended = draft.machine.level() >= PLANNED_TESTS
-        && config
-            .fixed_end_ms(phase)
-            .is_some_and(|end_ms| end_ms <= draft.time_ms);
+    let has_ended = config
+        .fixed_end_ms(phase)
+        .is_some_and(|end_ms| end_ms <= draft.time_ms);
     require(
         !config.is_running() || phase.sums.is_none() || has_ended,
         "/phases",

@@ -9,7 +9,6 @@ use pennon_evaluator::{Fault, Token, TokenId, TokenKind, Version};
 use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
-use crate::model::level::{PROJECTS, RELAYS, RELEASES, SERVICES, TOKEN_GUARDS};
 
 /// Tokens in one cluster at most.
 pub(super) const COUNT_MAX: usize = 10_000;
@@ -115,25 +114,6 @@ fn check_one(
     write: &Write,
     now: &Token,
 ) -> Result<(), Refused> {
-    // Even as null, the fields would make the token unreadable to an older node.
-    let fields: serde_json::Value =
-        serde_json::from_str(write.value.as_deref().unwrap_or_default()).unwrap_or_default();
-    let has = |names: &[&str]| names.iter().any(|name| fields.get(name).is_some());
-    let needs = match has(&["person", "roles"]) {
-        _ if has(&["service"]) => SERVICES,
-        _ if has(&["relay"]) => RELAYS,
-        _ if has(&["limited_roles"]) => PROJECTS,
-        true => RELEASES,
-        false if has(&["name", "expires_at", "application", "rate_limit"]) => TOKEN_GUARDS,
-        false => 0,
-    };
-    if next.level() < needs {
-        return Err(Refusal::NotEnabled {
-            needs,
-            level: next.level(),
-        }
-        .into());
-    }
     if before.object(&write.object).is_some() {
         let was = before.token(write.object.key());
         return match was.is_some_and(|was| was.is_same(now) || now.is_signed_out(was)) {

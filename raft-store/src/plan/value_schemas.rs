@@ -29,26 +29,19 @@ const MESSAGE_LEN_MAX: usize = 300;
 /// The keyword of [`WholeNumber`].
 const WHOLE: &str = "x-pennon-whole";
 
-#[derive(Debug, PartialEq)]
-pub(super) enum Dialect {
-    Standard,
-    /// The schema had to be [translated](generated::translate).
-    Generated,
-}
-
 /// A variant that is null serves the caller's default, and is not checked. Nor is a definition that has the schema and
 /// the values of the `stored` one, so that what an earlier release accepted can still be edited and archived.
-pub(super) fn check(definition: &str, stored: Option<&str>) -> Result<Dialect, Vec<Fault>> {
+pub(super) fn check(definition: &str, stored: Option<&str>) -> Result<(), Vec<Fault>> {
     if !definition.contains("schema") && !definition.contains("\\u") {
-        return Ok(Dialect::Standard);
+        return Ok(());
     }
     let flag = Flag::parse(definition)?;
     let Some(schema) = &flag.schema else {
-        return Ok(Dialect::Standard);
+        return Ok(());
     };
     let is_same = |old: Flag| old.schema == flag.schema && old.variants == flag.variants;
     if stored.is_some_and(|text| Flag::parse(text).is_ok_and(is_same)) {
-        return Ok(Dialect::Standard);
+        return Ok(());
     }
     let invalid = |message: String| vec![Fault::new("/schema", message)];
     let len = schema.to_string().len();
@@ -87,7 +80,7 @@ pub(super) fn check(definition: &str, stored: Option<&str>) -> Result<Dialect, V
         faults.extend(errors.map(|error| located(&variant, "violates the schema", &error)));
     }
     match faults.is_empty() {
-        true => Ok(translation.dialect),
+        true => Ok(()),
         false => Err(faults),
     }
 }
@@ -326,11 +319,6 @@ mod tests {
                 json!("1"),
             ),
         ] {
-            assert_eq!(
-                generated::translate(&schema).dialect,
-                Dialect::Generated,
-                "{schema}"
-            );
             assert_eq!(faults(schema.clone(), valid), "", "{schema}");
             assert!(
                 faults(schema.clone(), invalid).contains("violates"),

@@ -1,13 +1,12 @@
-//! A webhook keeps the version that created it, so that editing it loses no undelivered event. It uses only what every member
-//! can read.
+//! A webhook keeps the version that created it, so that editing it loses no undelivered event.
 
 use serde_json::json;
 
 use super::{Decided, Draft};
-use crate::model::command::{Kind, Refusal};
+use crate::model::command::Kind;
 use crate::model::values::{StoredValue, Webhook};
 
-pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal> {
+pub(super) fn update(draft: &Draft, decided: &mut Decided) {
     for write in decided
         .writes
         .iter_mut()
@@ -18,11 +17,9 @@ pub(super) fn update(draft: &Draft, decided: &mut Decided) -> Result<(), Refusal
             .object(&write.object)
             .and_then(|found| Webhook::parse(&found.value).ok());
         if let Some(Ok(mut webhook)) = write.value.as_deref().map(Webhook::parse) {
-            draft.check_level(webhook.feature_level())?;
             webhook.since_version =
                 stored.map_or(draft.version.get(), |stored| stored.since_version);
             write.value = Some(json!(webhook).to_string().into());
         }
     }
-    Ok(())
 }

@@ -22,7 +22,7 @@ use crate::storage::snapshot_file::{SnapshotError, SnapshotReader, SnapshotStore
 const IDENTITY: &str = "identity";
 const MANIFEST: &str = "log/MANIFEST";
 /// What holds data of a node, once there is any.
-const WITH_DATA: [&str; 3] = ["log", "hard", "snapshots"];
+pub(crate) const WITH_DATA: [&str; 3] = ["log", "hard", "snapshots"];
 
 /// Reads whose directory this is; an empty one becomes that of the node `name`, with the id `fresh`.
 ///

@@ -1,8 +1,7 @@
 //! Tagged fields after a positional record, so that it can grow without a new format.
 //!
 //! A tail is text: for each field U+001F, its tag, `=` and its value in JSON, which has no control characters. A reader
-//! skips the tags that it does not know, and setting a field keeps the bytes of all others. Tails are written from
-//! [feature level 11](crate::level::TAILS).
+//! skips the tags that it does not know, and setting a field keeps the bytes of all others.
 //!
 //! An encoded record has its tail [after its body](super::codec::encode_with_tail). `Origin` and `Event` are released
 //! structs that cannot gain a field, so theirs follows the text of `reason` and of `id`.

@@ -1,8 +1,6 @@
-//! Experiments with breakdowns: their feature level, and patches of their states.
+//! Experiments with breakdowns: patches of their states.
 
 use pennon_evaluator::{StateKey, StateKind};
-use pennon_raft_store::command::{Command, Refusal};
-use pennon_raft_store::level::{ANALYSIS, GUARDS};
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, e, flag, policy, put, segment, tagged};
@@ -21,9 +19,8 @@ fn experiment(breakdowns: Option<&str>, algorithm: &str) -> Value {
 }
 
 /// Flag `f` is a prerequisite of `g`, and segment `s` has everyone.
-fn cluster(level: u32) -> Cluster {
+fn cluster() -> Cluster {
     let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(level));
     let dependent = r#"{"enabled":true,"prerequisites":[{"flag":"f","variants":["on"]}],"default":{"variant":"on"}}"#;
     cluster.written(vec![
         put(segment("s"), r#"{"rules":[{"when":[]}]}"#),
@@ -34,21 +31,8 @@ fn cluster(level: u32) -> Cluster {
 }
 
 #[test]
-fn breakdowns_need_their_feature_level() {
-    let write = put(
-        policy("f"),
-        &experiment(Some("os"), "murmur3-v1").to_string(),
-    );
-    let expected = Refusal::NotEnabled {
-        needs: ANALYSIS,
-        level: GUARDS,
-    };
-    assert_eq!(cluster(GUARDS).refused(vec![write]), expected);
-}
-
-#[test]
 fn patches_lead_to_and_from_a_state_with_breakdowns() {
-    let mut cluster = cluster(ANALYSIS);
+    let mut cluster = cluster();
     let key = StateKey::new(StateKind::Flag, "f").unwrap();
     let subjects = Vec::from_iter((0..5_000).map(|n| format!("user-{n}")));
     let has_patch = [None, None, Some("os"), None, None].map(|breakdowns| {

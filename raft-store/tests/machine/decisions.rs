@@ -330,7 +330,7 @@ fn what_is_still_used_cannot_go_away() {
     assert_eq!(cluster.machine.all_objects().count(), 0);
     assert_eq!(
         cluster.machine.digest(),
-        Machine::new(ClusterId::new(7)).digest()
+        crate::support::empty_machine().digest()
     );
 }
 

@@ -402,7 +402,7 @@ fn what_is_accepted_is_what_a_slow_reading_finds_nothing_wrong_with() {
     let (written, clashes) = (std::cell::Cell::new(0), std::cell::Cell::new(0));
     let outcome = runner.run(&(batches, any::<u8>()), |(batches, dice)| {
         let mut cluster = start();
-        let mut other = Machine::new(ClusterId::new(7));
+        let mut other = crate::support::empty_machine();
         let (mut applied, mut n) = (0, 0);
         for steps in &batches {
             let (accepted, refused) = batch(&mut cluster, steps, &mut n);

@@ -208,7 +208,7 @@ fn mad(random: &mut Random, machine: &Machine) -> Command {
 
 fn planned(random: &mut Random, machine: &Machine) -> Command {
     if random.one_in(50) {
-        return Command::Raise(2); // With tokens from there on.
+        return Command::Raise(pennon_raft_store::level::FEATURE_LEVEL);
     }
     let mut draft = Draft::on(machine);
     let mut items = Vec::new();
@@ -322,7 +322,7 @@ struct Seen {
 
 fn life(seed: u64, commands: u64, seen: &mut Seen) {
     let mut random = Random(seed);
-    let mut one = Machine::new(ClusterId::new(7));
+    let mut one = crate::support::empty_machine();
     let mut two = one.clone();
     for index in 1..=commands {
         let id = LogId { term: 1, index };

@@ -3,7 +3,7 @@
 use pennon_evaluator::{MemberAction, MemberEdit, StateKey, StateKind, Version};
 use pennon_raft_store::codec::Unreadable;
 use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
-use pennon_raft_store::level::LARGE_VALUES;
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Answer, Machine};
 use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned, compile_extended};
 use proptest::prelude::*;
@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 
 use crate::support::{Cluster, e, policy, put, reload, request, segment};
 
-fn cluster(level: u32, value: &str) -> Cluster {
+fn cluster(value: &str) -> Cluster {
     let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(level));
+    cluster.apply(Command::Raise(FEATURE_LEVEL));
     cluster.written(vec![put(segment("s"), value)]);
     cluster
 }
@@ -74,7 +74,7 @@ fn an_edit_of_a_large_segment_is_a_small_entry_with_the_same_effect() {
         members(MemberAction::Exclude, &["user-9"]),
         whole,
     ] {
-        let [mut packed, mut plain] = [(); 2].map(|()| cluster(LARGE_VALUES, &large()));
+        let [mut packed, mut plain] = [(); 2].map(|()| cluster(&large()));
         let entry = entry(&packed, write.clone());
         assert!(entry.len() < 1_000, "{} bytes", entry.len());
         packed.machine = reload(&packed.machine);
@@ -89,36 +89,8 @@ fn an_edit_of_a_large_segment_is_a_small_entry_with_the_same_effect() {
 }
 
 #[test]
-fn below_the_feature_level_nothing_is_packed_and_member_edits_are_refused() {
-    let mut older = cluster(LARGE_VALUES - 1, &large());
-    assert_eq!(
-        entry(
-            &older,
-            put(segment("s"), &large().replace("user-7\"", "x\""))
-        )[0],
-        1
-    );
-    let add = members(MemberAction::Add, &["new"]);
-    let packed = entry(&cluster(LARGE_VALUES, &large()), add.clone());
-    assert_eq!(
-        older.apply_bytes(packed),
-        Answer::Unreadable(Unreadable::Format { found: 2, known: 1 })
-    );
-    assert!(matches!(
-        older.refused(vec![add]),
-        Refusal::NotEnabled {
-            needs: LARGE_VALUES,
-            ..
-        }
-    ));
-}
-
-#[test]
 fn a_packed_entry_keeps_its_bytes() {
-    let entry = entry(
-        &cluster(LARGE_VALUES, &large()),
-        members(MemberAction::Add, &["new"]),
-    );
+    let entry = entry(&cluster(&large()), members(MemberAction::Add, &["new"]));
     let hex: String = entry.iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(
         hex,
@@ -128,7 +100,7 @@ fn a_packed_entry_keeps_its_bytes() {
 
 #[test]
 fn a_client_at_any_version_since_a_replacement_gets_a_patch() {
-    let mut cluster = cluster(LARGE_VALUES, &large());
+    let mut cluster = cluster(&large());
     let mut held = vec![(cluster.machine.version(), state(&cluster))];
     for n in 0..9 {
         let action = [
@@ -169,7 +141,7 @@ fn a_client_at_any_version_since_a_replacement_gets_a_patch() {
 
 #[test]
 fn invalid_member_edits_change_nothing() {
-    let mut cluster = cluster(LARGE_VALUES, r#"{"included":["a","b"]}"#);
+    let mut cluster = cluster(r#"{"included":["a","b"]}"#);
     cluster.written(vec![put(
         crate::support::setting("limits"),
         r#"{"subjects":2}"#,
@@ -204,7 +176,7 @@ proptest! {
         ]),
         edits in prop::collection::vec((0..3_usize, prop::collection::vec(r#"[ab"\\é\],]{1,2}"#, 1..5)), 1..8),
     ) {
-        let (mut cluster, mut expected) = (cluster(LARGE_VALUES, first), serde_json::from_str::<Value>(first).unwrap());
+        let (mut cluster, mut expected) = (cluster(first), serde_json::from_str::<Value>(first).unwrap());
         for (action, ids) in edits {
             let ids = Vec::from_iter(ids.iter().map(String::as_str));
             cluster.written(vec![members([MemberAction::Add, MemberAction::Exclude, MemberAction::Remove][action], &ids)]);
@@ -230,7 +202,7 @@ proptest! {
 
 #[test]
 fn a_relay_has_a_patch_for_the_versions_that_it_has_seen_and_no_others() {
-    let mut cluster = cluster(LARGE_VALUES, &large());
+    let mut cluster = cluster(&large());
     let mut relay = Machine::new(ClusterId::new(0));
     let mut held = Vec::new();
     for (n, is_seen) in [true, true, false, false, true, false, true, true]

@@ -30,4 +30,3 @@ mod settings;
 mod support;
 mod tokens;
 mod vectors;
-mod webhooks;

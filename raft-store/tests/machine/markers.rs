@@ -1,18 +1,11 @@
 //! Text from users is never read as a marker of the released encoding, forwarded or not.
 
-use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::level::RELEASES;
+use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
 use pennon_raft_store::plan::{
     ChangeRequest, Draft, Operation, Planned, Rejection, Request, RequestedWrite,
 };
 
 use crate::support::{Cluster, env, policy, put, request, segment};
-
-fn cluster() -> Cluster {
-    let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(RELEASES));
-    cluster
-}
 
 /// The rejections of a change set made on the leader, and of the same one forwarded to it.
 fn rejections(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Rejection; 2] {
@@ -30,7 +23,7 @@ fn rejections(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Rejection; 2] 
 
 #[test]
 fn a_value_that_starts_with_a_marker_is_invalid() {
-    let cluster = cluster();
+    let cluster = Cluster::with_flag();
     for (object, text) in [
         (segment("s"), "\0{\"action\":\"add\",\"ids\":[\"u\"]}"),
         (ObjectId::pending("7"), "\u{1}\"Pause\""),
@@ -46,7 +39,7 @@ fn a_value_that_starts_with_a_marker_is_invalid() {
 
 #[test]
 fn a_precondition_on_a_key_named_override_overrides_nothing() {
-    let mut cluster = cluster();
+    let mut cluster = Cluster::with_flag();
     cluster.written(vec![put(env("e"), r#"{"require_approval":true}"#)]);
     for expected in [Expected::Any, Expected::Absent] {
         let writes = vec![

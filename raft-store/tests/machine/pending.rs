@@ -7,8 +7,10 @@ mod rollouts;
 mod schedules;
 
 use pennon_evaluator::{MemberAction, MemberEdit};
-use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::level::{FEATURE_LEVEL, RELEASES};
+use pennon_raft_store::command::{
+    Batch, Command, Expected, Item, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
+};
+use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned};
 use pennon_raft_store::values::{
     Author, Evidence, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
@@ -30,12 +32,8 @@ const STAFF_ONLY: &str = r#"{"enabled":false,"default":{"variant":"off"},
 const DAY_MS: u64 = 86_400_000;
 
 fn cluster(environment: &str) -> Cluster {
-    cluster_at(FEATURE_LEVEL, environment)
-}
-
-fn cluster_at(level: u32, environment: &str) -> Cluster {
     let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(level));
+    cluster.apply(Command::Raise(FEATURE_LEVEL));
     cluster.written(vec![
         put(policy("f"), OFF),
         put(segment("s"), "{}"),
@@ -43,6 +41,35 @@ fn cluster_at(level: u32, environment: &str) -> Cluster {
         put(env("e"), environment),
     ]);
     cluster
+}
+
+/// Stores a new rollout as it was before there were later generations.
+fn store_as_layered(cluster: &mut Cluster, key: &str) {
+    let mut change = cluster.change(key);
+    for field in [
+        "grows_in_place",
+        "has_own_salt",
+        "keeps_attribute",
+        "names_last_step",
+    ] {
+        change.as_object_mut().unwrap().shift_remove(field);
+    }
+    let write = Write {
+        object: ObjectId::pending(key),
+        value: Some(change.to_string().into()),
+        expected: Expected::Any,
+    };
+    let verdict = Verdict::Commit {
+        writes: vec![write],
+        compiled: Vec::new(),
+        unchanged: Vec::new(),
+    };
+    let origin = Origin::new("t", None);
+    cluster.apply(Command::Batch(Batch {
+        base: cluster.machine.version(),
+        time_ms: cluster.machine.time_ms(),
+        items: vec![Item { origin, verdict }],
+    }));
 }
 
 fn author(id: &str) -> Author {
@@ -251,18 +278,6 @@ fn a_flag_cannot_be_swapped_under_its_first_pending_policy() {
 }
 
 #[test]
-fn the_requirement_waits_for_the_feature_level() {
-    let mut cluster = Cluster::with_flag();
-    assert!(matches!(
-        cluster.refused(vec![put(env("e"), GATED)]),
-        Refusal::NotEnabled {
-            needs: RELEASES,
-            ..
-        }
-    ));
-}
-
-#[test]
 fn a_change_is_applied_once_and_only_after_another_persons_approval() {
     let mut cluster = cluster(GATED);
     let key = cluster.propose(put(policy("f"), ON));
@@ -388,7 +403,7 @@ fn revoking_any_sign_in_of_the_author_suspends() {
 
 #[test]
 fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and_rolls_back() {
-    let mut cluster = cluster_at(13, "{}");
+    let mut cluster = cluster("{}");
     let guarded = json!({"steps": [1, 25, 50, 100], "every_seconds": 60, "metric": "errors"});
     assert!(matches!(
         cluster.refused(ramp(guarded.clone())),
@@ -400,7 +415,7 @@ fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and
     )]);
     let key = cluster.created(ramp(guarded.clone()));
     assert!(cluster.refused(ramp(guarded)).as_blocked().is_some());
-    cluster.apply(Command::Raise(FEATURE_LEVEL));
+    store_as_layered(&mut cluster, &key);
     for slots in [200, 5_000, 10_000] {
         cluster.step(&key);
         let mut edited = cluster.policy_now();

@@ -1,7 +1,6 @@
-//! Projects in the planner: their feature level, and rights against the state that a write is applied to.
+//! Projects in the planner: rights against the state that a write is applied to.
 
-use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::level::{ANALYSIS, PROJECTS};
+use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
 use pennon_raft_store::plan::{Ask, AskedWrite, Rejection};
 use serde_json::{Value, json};
 
@@ -33,16 +32,15 @@ fn limited(roles: Value) -> AskedWrite {
     token(EDITOR, value)
 }
 
-fn cluster_at(level: u32) -> Cluster {
+fn with_admin() -> Cluster {
     let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(level));
     cluster.written(vec![token("theadmin", json!({"kind": "admin"}))]);
     cluster
 }
 
 /// The flag is in the project of the token [`EDITOR`].
 fn cluster() -> Cluster {
-    let mut cluster = cluster_at(PROJECTS);
+    let mut cluster = with_admin();
     cluster.written(vec![limited(json!({"e": ["editor:checkout"]}))]);
     cluster.written(vec![move_to("checkout")]);
     cluster
@@ -59,25 +57,6 @@ fn as_editor(write: AskedWrite) -> Vec<AskedWrite> {
 
 fn is_forbidden(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Refused { refusal, .. } if matches!(Rejection::from(refusal), Rejection::Forbidden(..)))
-}
-
-#[test]
-fn every_new_field_needs_the_feature_level_even_as_null() {
-    let expected = Refusal::NotEnabled {
-        needs: PROJECTS,
-        level: ANALYSIS,
-    };
-    for write in [
-        put(flag("f"), &definition(json!({"project": null}))),
-        put(flag("f"), &definition(json!({"owner": "Ada"}))),
-        put(flag("f"), &definition(json!({"remove_by": "2027-03-31"}))),
-        put(segment("s"), r#"{"project":null}"#),
-        put(segment("s"), r#"{"proj\u0065ct":"a"}"#),
-        limited(json!({"e": ["on-call"]})),
-        limited(Value::Null),
-    ] {
-        assert_eq!(cluster_at(ANALYSIS).refused(vec![write]), expected);
-    }
 }
 
 #[test]
@@ -102,7 +81,7 @@ fn invalid_values_are_located() {
 fn clients_get_the_same_states_with_and_without_the_fields() {
     let all = json!({"project": "a", "owner": "Ada", "remove_by": "2027-03-31"});
     let [with, without] = [(all, r#"{"project":"a"}"#), (json!({}), "{}")].map(|(fields, text)| {
-        let mut cluster = cluster_at(PROJECTS);
+        let mut cluster = with_admin();
         cluster.written(vec![
             put(flag("f"), &definition(fields)),
             put(segment("s"), text),
@@ -137,7 +116,7 @@ fn a_refusal_is_not_remembered_under_its_request_id() {
 
 #[test]
 fn an_empty_list_of_limited_roles_gives_no_right() {
-    let mut cluster = cluster_at(PROJECTS);
+    let mut cluster = with_admin();
     cluster.written(vec![limited(json!({}))]);
     assert!(is_forbidden(&cluster.one(as_editor(switch("f", false)))));
 }

@@ -96,7 +96,7 @@ proptest! {
         for k in 0..4 {
             cluster.written(vec![put(flag(&format!("f{k}")), FLAG), put(segment(&format!("s{k}")), "{}")]);
         }
-        let mut other = Machine::new(ClusterId::new(7));
+        let mut other = crate::support::empty_machine();
         let mut applied = 0;
         let mut client: Option<ConfigSnapshot> = None;
         let mut n = 1;

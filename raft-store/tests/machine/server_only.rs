@@ -1,7 +1,4 @@
-//! Server-only flags: their feature level, and what is derived from them.
-
-use pennon_raft_store::command::{Command, Refusal};
-use pennon_raft_store::level::{GUARDS, SERVER_ONLY};
+//! Server-only flags, and what is derived from them.
 
 use crate::support::{Cluster, delete, e, flag, put, reload};
 
@@ -11,27 +8,9 @@ fn definition(server_only: &str) -> String {
     )
 }
 
-fn cluster(level: u32) -> Cluster {
-    let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(level));
-    cluster
-}
-
-#[test]
-fn the_field_needs_its_feature_level_whatever_its_value() {
-    for value in ["true", "false", "null"] {
-        let expected = Refusal::NotEnabled {
-            needs: SERVER_ONLY,
-            level: GUARDS,
-        };
-        let write = put(flag("f"), &definition(value));
-        assert_eq!(cluster(GUARDS).refused(vec![write]), expected);
-    }
-}
-
 #[test]
 fn visibility_follows_writes_and_survives_a_snapshot() {
-    let mut cluster = cluster(SERVER_ONLY);
+    let mut cluster = Cluster::with_flag();
     for (write, expected) in [
         (put(flag("g"), &definition("true")), true),
         (put(flag("g"), &definition("false")), false),
@@ -48,7 +27,7 @@ fn visibility_follows_writes_and_survives_a_snapshot() {
 #[test]
 fn server_clients_get_the_same_states_either_way() {
     let [hidden, visible] = ["true", "false"].map(|value| {
-        let mut cluster = cluster(SERVER_ONLY);
+        let mut cluster = Cluster::with_flag();
         cluster.written(vec![put(flag("f"), &definition(value))]);
         cluster.machine.config_snapshot(&e()).unwrap()
     });

@@ -6,6 +6,7 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     Batch, ClusterId, Command, Expected, ObjectId, Origin, Outcome, Refusal, RequestId,
 };
+use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, SnapshotRecord};
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
@@ -13,6 +14,13 @@ use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
 pub(crate) const FLAG: &str =
     r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
 pub(crate) const POLICY: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
+
+/// An empty machine at the floor, without the entry that raised it.
+pub(crate) fn empty_machine() -> Machine {
+    let mut machine = Machine::new(ClusterId::new(7));
+    machine.load(SnapshotRecord::Level(FLOOR));
+    machine
+}
 
 /// A leader and its log in the small.
 pub(crate) struct Cluster {
@@ -23,7 +31,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     pub(crate) fn new() -> Self {
         Self {
-            machine: Machine::new(ClusterId::new(7)),
+            machine: empty_machine(),
             log: Vec::new(),
         }
     }

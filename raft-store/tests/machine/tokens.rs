@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use pennon_evaluator::SecretHash;
 use pennon_raft_store::backup::differences;
-use pennon_raft_store::command::{Command, Expected, ObjectId, Outcome, Refusal};
+use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
 use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
 
 use crate::support::*;
@@ -31,16 +31,9 @@ fn server() -> String {
     value("server", r#""e""#, "s")
 }
 
-/// A cluster with the environment `e`, at the level of tokens.
-fn raised() -> Cluster {
-    let mut cluster = Cluster::with_flag();
-    cluster.apply(Command::Raise(2));
-    cluster
-}
-
 /// With an admin's token and a server's.
 fn closed() -> Cluster {
-    let mut cluster = raised();
+    let mut cluster = Cluster::with_flag();
     cluster.written(vec![put(token(ADMIN), &admin())]);
     cluster.written(vec![put(token(OTHER), &server())]);
     cluster
@@ -56,18 +49,8 @@ fn relying(id: &str, expected: Expected, writes: Vec<AskedWrite>) -> ChangeReque
 }
 
 #[test]
-fn tokens_wait_until_every_member_knows_them() {
-    let mut cluster = Cluster::with_flag();
-    let write = || vec![put(token(ADMIN), &admin())];
-    let refusal = Refusal::NotEnabled { needs: 2, level: 1 };
-    assert_eq!(cluster.refused(write()), refusal);
-    cluster.apply(Command::Raise(2));
-    cluster.written(write());
-}
-
-#[test]
 fn the_first_is_an_admins_and_so_is_the_last_but_one() {
-    let mut cluster = raised();
+    let mut cluster = Cluster::with_flag();
     let Refusal::Invalid { faults, .. } = cluster.refused(vec![put(token(OTHER), &server())])
     else {
         panic!("the cluster is closed and nobody can open it")
@@ -170,7 +153,7 @@ fn a_write_that_relies_on_a_token_comes_before_its_end_or_never() {
 
 #[test]
 fn nobody_writes_without_a_token_once_there_is_one() {
-    let mut cluster = raised();
+    let mut cluster = Cluster::with_flag();
     let write = |key: &str| relying("", Expected::Absent, vec![put(flag(key), FLAG)]);
     let first = request(vec![put(token(ADMIN), &admin())]);
     let outcomes = cluster.batch(&[write("open"), first, write("closed")]);

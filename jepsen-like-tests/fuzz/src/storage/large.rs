@@ -6,7 +6,7 @@ use pennon_evaluator::{MemberAction, MemberEdit, Patch};
 use pennon_raft_store::changes::{Line, Spared};
 use pennon_raft_store::codec::{self, HEADER_LEN};
 use pennon_raft_store::command::{Batch, Command, CompiledChange, Expected, ObjectId, Verdict};
-use pennon_raft_store::level::LARGE_VALUES;
+use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::machine::{
     Answer, Applied, COMMAND_FORMAT, Entry, Excerpt, ExcerptBase, Machine,
 };
@@ -53,7 +53,7 @@ fn id(number: usize) -> String {
 fn machine() -> &'static Machine {
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
         let mut machine = commands::machine().clone();
-        let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(LARGE_VALUES));
+        let raise = codec::encode(COMMAND_FORMAT, &Command::Raise(FLOOR));
         applied(&mut machine, &raise.unwrap());
         let ids = (0..Patch::VALUE_LEN_MIN / 190).map(id).collect();
         let entry = machine.encode_batch(members(&machine, MemberAction::Add, ids));

@@ -142,8 +142,7 @@ impl DisableCommand {
         let environment = &self.scope.env;
         let disable = ops::DisableFlag::new(environment, flag).hold(self.hold.then_some(true));
         let answer = send(asking, disable, &self.why).await?;
-        let reported = report(asking, environment, flag, &self.state(asking), &answer);
-        check_held(&answer.warnings).and(reported)
+        report(asking, environment, flag, &self.state(asking), &answer)
     }
 
     async fn disable_all(&self, asking: &Asking) -> Result<(), Failure> {
@@ -176,7 +175,6 @@ impl DisableCommand {
         } else {
             terminal.value(&written.json())?;
         }
-        check_held(&written.warnings)?;
         delivery::report(asking, written.into_inner().delivery)
     }
 }
@@ -195,20 +193,6 @@ fn unconfirmed(failure: Failure) -> Failure {
         Exit::OutcomeUnknown => failure.hint("It is safe to repeat a disable."),
         _ => failure,
     }
-}
-
-fn check_held(warnings: &[Warning]) -> Result<(), Failure> {
-    match warnings.iter().any(|one| one.is(Code::NotHeld)) {
-        true => Err(not_held()),
-        false => Ok(()),
-    }
-}
-
-fn not_held() -> Failure {
-    Failure::new(
-        Exit::CheckFailed,
-        "disabled, but not held; repeat the command once all nodes are upgraded",
-    )
 }
 
 fn report(

@@ -1,12 +1,11 @@
 //! Puts changes of the members into the audit log, which knows only writes of objects.
 
 use pennon_raft_store::command::{Expected, Origin};
-use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{MemberChange, Raft};
 use pennon_raft_store::values::MemberRecord;
 
-/// The write that records a change that was just made. `None` below feature level 8, where a leader may refuse it.
+/// The write that records a change that was just made. `None` for a transfer of the leadership.
 pub fn request(
     raft: &Raft,
     (id, name): (u64, &str),
@@ -14,7 +13,6 @@ pub fn request(
     origin: Origin,
 ) -> Option<Request> {
     let verb = match change {
-        _ if raft.view().level() < GUARDS => return None,
         MemberChange::AddLearner(_) => "added",
         MemberChange::Promote => "promoted",
         MemberChange::Demote => "demoted",

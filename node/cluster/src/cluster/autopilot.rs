@@ -47,7 +47,7 @@ pub async fn run(
             return;
         };
         let (status, view) = (here.raft.status(), here.raft.view());
-        if status.role != Role::Leader || view.level() < view.features().level_of(Kind::Autopilot) {
+        if status.role != Role::Leader {
             // What was seen before may have been this node's own partition.
             planner = Planner::default();
             continue;

@@ -92,7 +92,7 @@ impl Failover {
 
     /// Tells another voter whether this one wants the leader of a term replaced.
     pub async fn judge(&self, term: LeaderTerm) -> Judgement {
-        // Voters notice the same fault a moment apart, and one of release 0.6.0 asks before the silence is over.
+        // Voters notice the same fault a moment apart.
         if self.follows(term) {
             let mut suspicions = self.suspicion.subscribe();
             let suspects = suspicions.wait_for(|now| now.cause(term).is_some());
@@ -231,7 +231,7 @@ impl Failover {
         let mut judgements = Vec::from_iter(join_all(answers).await.into_iter().flatten());
         judgements.push((status.node, self.judgement(term)));
         let first_id = match cause {
-            // As in release 0.6.0, whose voters agree only to this cause.
+            // All voters must compute the same order, so this cannot change within an upgrade.
             Cause::Exited => 0,
             // Otherwise two faulty nodes with the lowest ids could take turns forever.
             Cause::Unanswered(_) | Cause::Stalled(_) => term.leader,

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_evaluator::Version;
-use pennon_raft_store::level::GUARDS;
 use pennon_raft_store::raft::{MemberStatus, Role, Vote};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -114,9 +113,7 @@ impl Shortfall {
         if said.version < version && said.staleness_ms.is_none_or(|ms| ms > STALE_MAX_MS) {
             return Some(Self::Behind(version.get() - said.version.get()));
         }
-        // An older release cannot say.
-        let events = Self::of_events(vitals.map(|vitals| vitals.events))
-            .filter(|_| said.feature_level >= GUARDS);
+        let events = Self::of_events(vitals.map(|vitals| vitals.events));
         match said.staleness_ms {
             Some(ms) if ms > STALE_MAX_MS => Some(Self::Stale(Some(ms / 1_000))),
             Some(_) => events,

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use pennon_editing::limits::is_everywhere;
+use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::raft::{
     Change, Member, MemberChange, MemberStatus, ProposeError, Raft, Role, Status, Turn, Vote,
 };
@@ -528,7 +529,7 @@ impl Membership {
                 member.name, member.peer
             )));
         };
-        let level = self.raft.view().level();
+        let level = self.raft.view().level().max(FLOOR);
         match hello.feature_level >= level {
             true => Ok(()),
             false => Err(MembershipError::Refused(format!(

@@ -6,6 +6,7 @@ pub mod autopilot;
 pub mod bootstrap;
 pub mod clocks;
 pub mod failover;
+pub mod floor;
 pub mod health;
 pub mod membership;
 pub mod status;

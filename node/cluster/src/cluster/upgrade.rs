@@ -1,4 +1,4 @@
-//! The feature level of the cluster follows the releases of its members.
+//! Above the [floor](super::floor), the feature level of the cluster follows the releases of its members.
 //!
 //! What must hold: the level is raised only after every member, with a vote or without, has said that
 //! its release knows the new one; by a committed entry, so that it is the same everywhere. A member
@@ -13,6 +13,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::Command;
+use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::machine::COMMAND_FORMAT;
 use pennon_raft_store::raft::Role;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -36,7 +37,7 @@ pub async fn watch(membership: Weak<Membership>) {
             return;
         };
         let view = here.raft.view();
-        if view.level() >= view.features().allowed_level() {
+        if view.level().max(FLOOR) >= view.features().allowed_level() {
             return;
         }
         drop(view);
@@ -45,17 +46,19 @@ pub async fn watch(membership: Weak<Membership>) {
         if leads.await.is_err() {
             return;
         }
-        raise(&here).await;
+        if let Some(level) = known_to_all(&here, Instant::now() + ANSWER_MAX).await
+            && here.raft.view().level() >= FLOOR
+        {
+            raise(&here, level).await;
+        }
         drop(here);
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
 }
 
-async fn raise(membership: &Membership) {
-    let Some(level) = known_to_all(membership, Instant::now() + ANSWER_MAX).await else {
-        return;
-    };
+/// Proposes a higher level once. A failure is logged, and the caller tries again.
+pub(super) async fn raise(membership: &Membership, level: u32) {
     let before = membership.raft.view().level();
     if level <= before {
         return;

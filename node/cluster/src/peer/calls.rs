@@ -1,7 +1,7 @@
 //! One type per call between nodes, with its path and its response.
 //!
 //! A request is the cluster's id and then the call, in bincode, so the order of fields is part of the wire format.
-//! Any request or response may end with a [`Tail`], which is sent only from feature level 11.
+//! Any request or response may end with a [`Tail`].
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -181,14 +181,14 @@ impl PeerClient {
         call(&self.http, &to, (), HelloCall {}, deadline).await.ok()
     }
 
-    /// A member's vitals; `None` without an answer, as from release 0.2.0.
+    /// A member's vitals; `None` without an answer.
     #[doc(hidden)]
     pub async fn vitals(&self, member: &MemberStatus, deadline: Instant) -> Option<Vitals> {
         let call = VitalsCall { node: member.id };
         self.ask(&member.member, call, deadline).await.ok()?
     }
 
-    /// What makes no progress on a member; `None` without an answer, as from release 0.3.0.
+    /// What makes no progress on a member; `None` without an answer.
     pub(crate) async fn stalls(&self, member: &MemberStatus, deadline: Instant) -> Option<Stalls> {
         self.ask(&member.member, StallsCall {}, deadline).await.ok()
     }
@@ -427,7 +427,7 @@ impl Greeter {
         let body = ClusterExistsCall {
             address: own.into(),
         };
-        // It is repeated, and an older node does not know it.
+        // The caller repeats it, so a failure does not matter.
         let _ = call(&self.http, address, (), body, Instant::now() + within).await;
     }
 

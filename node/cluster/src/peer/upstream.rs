@@ -151,7 +151,7 @@ impl Upstream {
         let error = pennon_client::Error::of_response(status, &headers, &body);
         Err(refused(match status {
             StatusCode::NOT_FOUND if error.proxy_message().is_none() => {
-                "the URL is not that of a node of release 0.4.0 or later".into()
+                "the URL is not that of a Pennon node".into()
             }
             _ => error.to_string(),
         }))

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::Kind;
+use pennon_raft_store::legacy::replay::matches_stored_state;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
 use pennon_raft_store::plan::compile_extended;
 use pennon_raft_store::raft::{Blocking, Raft};
@@ -159,13 +160,8 @@ fn compare(
         (Ok(Some(_)), None) => return Some("was never compiled".into()),
         (Ok(Some(state)), Some(served)) => (state, served),
     };
-    let (uses, bytes) = (state.base.uses(), served.encoded.bytes());
-    let state = match served.encoded.format() {
-        1 => state.without_clock(),
-        _ => state,
-    };
-    // A state has explicit fallbacks only if it was written at feature level 3 or later.
-    if state.encode() != bytes && state.with_explicit_fallbacks().encode() != bytes {
+    let uses = state.base.uses();
+    if !matches_stored_state(state, &served.encoded) {
         return Some("compiles to different bytes on this node".into());
     }
     (*uses != *served.uses).then(|| {

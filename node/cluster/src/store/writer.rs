@@ -5,7 +5,8 @@
 //! proved by a ReadIndex round instead. No answer leaves before the state it was decided against
 //! is known to be committed (I1, I9). While disk space is short, what would change something is refused
 //! before it is proposed, but for kill switches and deletions as long as the log has room; what was decided before, and
-//! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied.
+//! refusals, are still answered. A new leader's Writer begins only when an entry of its own term is applied,
+//! and the cluster is at the floor.
 //!
 //! A kill switch goes ahead of queued writes, in a small batch, and has places of its own in the queue. It also
 //! interrupts the planning of a large change set, and stays queued when its caller gives up.
@@ -23,6 +24,7 @@ use bytes::Bytes;
 use pennon_evaluator::document;
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{Batch, Expected, Item, Kind, ObjectId, Outcome};
+use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
 use pennon_raft_store::plan::{ChangeRequest, Draft, Operation, Planned, Request, RequestedWrite};
@@ -222,13 +224,9 @@ pub async fn write_through_leader(
     writer: &Writer,
     raft: &Raft,
     peers: &PeerClient,
-    mut request: Request,
+    request: Request,
     deadline: Instant,
 ) -> Result<Outcome, WriteError> {
-    // The leader may run an older release.
-    if let Some(origin) = request.origin.downgraded(raft.view().level()) {
-        request.origin = origin;
-    }
     let request = Arc::new(request);
     let repeatable = request.origin.request.is_some();
     let mut handed_over = false;
@@ -346,8 +344,8 @@ impl Task {
         }
     }
 
-    /// The state to decide against, once an entry of this leader's own term is applied; `None`
-    /// when this node does not lead.
+    /// The state to decide against, once an entry of this leader's own term is applied and the cluster is at the
+    /// floor; `None` when this node does not lead.
     async fn leading(&self) -> Option<View> {
         let mut statuses = self.raft.statuses();
         let mut views = self.raft.views();
@@ -362,7 +360,7 @@ impl Task {
             let view = views.borrow_and_update().clone();
             // Nothing may be on its way either: it would raise the version under the batch.
             let settled = |id: LogId| id.term == term && last.is_none_or(|last| last <= id.index);
-            if view.applied().is_some_and(settled) {
+            if view.applied().is_some_and(settled) && view.level() >= FLOOR {
                 return Some(view);
             }
             tokio::select! {
@@ -424,6 +422,7 @@ impl Task {
     }
 
     async fn batch(&mut self, view: View) {
+        debug_assert!(view.level() >= FLOOR, "nothing is planned below the floor");
         let shortage = self.space.shortage();
         let mut draft = Draft::on(&view).at(self.clock.unix_ms());
         let mut items: Vec<Item> = Vec::new();
@@ -558,7 +557,7 @@ fn stamp(view: &View, now_ms: u64) -> u64 {
     const AHEAD_MAX_MS: u64 = 3_600_000;
     /// 2026-01-01. An earlier time is that of a clock that was never set.
     const PLAUSIBLE_MIN_MS: u64 = 1_767_225_600_000;
-    let may_fall = view.level() >= pennon_raft_store::level::GUARDS && now_ms >= PLAUSIBLE_MIN_MS;
+    let may_fall = now_ms >= PLAUSIBLE_MIN_MS;
     if may_fall && view.time_ms() > now_ms + AHEAD_MAX_MS {
         tracing::warn!("earlier changes are dated in the future; new ones get the present time");
         return now_ms;

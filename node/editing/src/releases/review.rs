@@ -7,7 +7,6 @@ use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, MemberAction, MemberEdit};
 use pennon_raft_store::command::{Expected, Kind, ObjectId};
-use pennon_raft_store::level::ROLLOUTS_IN_PLACE;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{
     Clash, Lifted, Operation, RequestedWrite, clashes, expected_effects,
@@ -23,7 +22,6 @@ use crate::caller::Caller;
 use crate::present::diff::{self, Outline};
 use crate::present::title;
 use crate::present::words::labelled;
-use crate::version::UNTIL_UPGRADED;
 use crate::warnings::{ChangeSet, Naming, Outcome};
 use crate::{hidden, served, stored};
 
@@ -278,14 +276,6 @@ impl Review<'_> {
         if let Some(flag) = stored::document::<Flag>(self.view, &policy.sibling(Kind::Flag)) {
             let flag = flag.under(stored::document(self.view, &policy).as_ref());
             found.extend(served::off_variant_raised(&flag, &ramp.variant));
-        }
-        let has_split = Policy::from_json(&self.change.writes[0].before)
-            .is_ok_and(|before| before.rollouts().next().is_some());
-        if has_split && ramp.from_percent.is_none() && self.view.level() < ROLLOUTS_IN_PLACE {
-            found.push(Code::Note.warning(format!(
-                "a rollout does not start from the subjects of the flag's other percentages \
-                 {UNTIL_UPGRADED}"
-            )));
         }
         found
     }

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use pennon_cluster::peer::calls::LostKillSwitchesCall;
 use pennon_raft_store::command::{Expected, Kind, Origin, Outcome};
-use pennon_raft_store::level::LOST_KILL_SWITCHES;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{Predecessor, StoredValue};
 
@@ -15,9 +14,6 @@ const WRITE_MAX: Duration = Duration::from_secs(2);
 /// `None` if they were not stored. The caller then tries again.
 pub(super) async fn store(core: &Core, report: LostKillSwitchesCall) -> Option<()> {
     let view = core.view();
-    if view.level() < LOST_KILL_SWITCHES {
-        return None;
-    }
     let mut predecessors = view.objects_of(Kind::Predecessor, None, None);
     let (id, stored) = predecessors.find(|(id, _)| id.key() == report.cluster.to_string())?;
     let mut predecessor = Predecessor::parse(&stored.value).ok()?;

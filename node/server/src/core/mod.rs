@@ -27,7 +27,7 @@ use pennon_fleet::streams::delivery::{Delivery, NodePart, Tracker};
 use pennon_fleet::streams::hub::Hub;
 use pennon_fleet::usage::Usage;
 use pennon_raft_store::changes::Changes;
-use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome, Refusal};
+use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome};
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{ChangeRequest, Request};
@@ -183,23 +183,6 @@ impl Core {
     /// See [`WriteError`]; only some of them mean that nothing happened.
     pub async fn submit(&self, request: Request, within: Duration) -> Result<Outcome, WriteError> {
         let deadline = Instant::now() + within;
-        // An older leader could not even read it.
-        let needs = self.view().features().required_by(&request);
-        if needs > self.view().level() {
-            let confirmed = self.confirmed(within).await;
-            confirmed.map_err(|_| WriteError::NoQuorum)?; // I1
-            // A new cluster raises its level just after its first election.
-            let mut views = self.views();
-            let raised =
-                views.wait_for(|view| view.level() > pennon_raft_store::level::FIRST_LEVEL);
-            drop(tokio::time::timeout(within / 4, raised).await);
-            let view = self.view();
-            let (version, level) = (view.version(), view.level());
-            if needs > level {
-                let refusal = Refusal::NotEnabled { needs, level };
-                return Ok(Outcome::Refused { version, refusal });
-            }
-        }
         write_through_leader(&self.writer, &self.raft, &self.peers, request, deadline).await
     }
 

@@ -16,7 +16,6 @@ use std::time::Duration;
 use pennon_editing::stored::document;
 use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::level::CANARY_COVERAGE;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::unreached;
 use pennon_raft_store::values::{
@@ -81,14 +80,7 @@ async fn judge_now(
         fleet: &fleet,
         rivals: &rivals::find(view, change, fleet.now_ms),
     };
-    Some(match situation.judge() {
-        CanaryVerdict::Act(CanaryAction::Cover {
-            hosts, failures, ..
-        }) if view.level() < CANARY_COVERAGE => {
-            CanaryVerdict::Act(CanaryAction::Serve { hosts, failures })
-        }
-        verdict => verdict,
-    })
+    Some(situation.judge())
 }
 
 fn host_count(ramp: &Ramp) -> Option<usize> {

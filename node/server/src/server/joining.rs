@@ -189,6 +189,10 @@ impl Shared {
                 continue;
             }
             self.check_level(&hello)?;
+            // The members may have been unreachable when this node started, and it must not become their learner.
+            if self.raft.get().is_none() {
+                self.check_releases().await?;
+            }
             self.remember(cluster, true).await?;
             // It must listen to the leader before the leader speaks to it.
             self.start_raft(cluster).await?;

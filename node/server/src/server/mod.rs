@@ -1,7 +1,7 @@
 //! One node from start to stop: directory, formation, Raft, Writer, listeners, drain.
 //!
 //! Order at start: lock and identify the directory; listen (so that a port in use is found before
-//! anything is written); form or rejoin the cluster; open the log, the snapshots and the history;
+//! anything is written); check the releases of the members; form or rejoin the cluster; open the log, the snapshots and the history;
 //! start Raft, the proofs of freshness and the Writer; serve. The API answers from the first
 //! moment on, and says what it waits for. Order at stop: another voter leads; readiness goes red, streams say goodbye,
 //! requests finish within the grace, then Raft, then the log. A node whose Raft ends by itself
@@ -60,6 +60,7 @@ mod divergence;
 mod fencing;
 mod joining;
 mod markers;
+mod old_members;
 mod options;
 mod scrape;
 pub(crate) mod store;
@@ -392,6 +393,9 @@ impl Shared {
         if let Err(why) = self.check_not_replaced().await {
             return why;
         }
+        if let Err(why) = self.check_releases().await {
+            return why;
+        }
         if let Some(cluster) = self.identity().cluster
             && let Err(why) = self.start_raft(ClusterId::new(cluster)).await
         {
@@ -400,6 +404,7 @@ impl Shared {
         tokio::select! {
             biased;
             successor = self.meet_successor() => self.stop_replaced(successor).await,
+            Err(old) = self.reach_floor() => self.stop_beside(old).await,
             why = self.take_part(random) => why,
         }
     }

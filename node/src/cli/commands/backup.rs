@@ -35,7 +35,7 @@ use pennon_evaluator::Code;
 use pennon_raft_store::backup::{Backup, MAGIC};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::disk::RealDisk;
-use pennon_raft_store::level::{APPLIED_FILES, KILL_SWITCHES, PROJECTS};
+use pennon_raft_store::legacy::backups::{REDUCED_WARNING, may_be_reduced};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
 use pennon_server::clock::{Clock, SystemClock};
@@ -195,7 +195,7 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
             "digest": machine.digest(),
             "objects": Value::Object(counts.into_iter().collect()),
             "history": history,
-            "older_form": has_older_form(machine),
+            "older_form": may_be_reduced(machine.level()),
             "changed_at_ms": machine.time_ms(),
         }));
     }
@@ -215,18 +215,9 @@ fn say(terminal: &Terminal, file: &Path, backup: &Backup, what: &str) -> Result<
     terminal.line(format!("its newest change is {}", age_of(machine)))
 }
 
-/// Whether it is what the CLI of 0.3.0 gets, also from a later cluster. The file does not say which release that ran.
-fn has_older_form(backup: &Machine) -> bool {
-    backup.level() == PROJECTS
-}
-
 pub(super) fn note_older_form(terminal: &Terminal, backup: &Machine) {
-    if has_older_form(backup) {
-        terminal.note(
-            "warning: this backup has the form of release 0.3.0. If its cluster ran a later \
-             release, it lacks kill switch records, holds, pauses and erasures; \
-             take backups with that release's CLI",
-        );
+    if may_be_reduced(backup.level()) {
+        terminal.note(format!("warning: {REDUCED_WARNING}"));
     }
 }
 
@@ -265,7 +256,7 @@ fn note_other_cluster(terminal: &Terminal, backup: &Machine) {
 pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(), Failure> {
     let backup = open(&command.file)?;
     let machine = backup.machine();
-    let has_records = machine.count_of(Kind::AppliedFile) > 0 && can_record(&asking).await?;
+    let has_records = machine.count_of(Kind::AppliedFile) > 0;
     // The cluster's own tokens stay as they are. (I12)
     let wanted = machine.all_objects().filter(|(id, _)| {
         !id.stored_kind().is_operational() || has_records && id.stored_kind() == Kind::AppliedFile
@@ -321,8 +312,7 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
         let done = send(&asking, restore.onto(preview.onto.as_str()), &command.why).await?;
         done.into_inner()
     } else {
-        let takes_base = asking.admin.cluster().await?.feature_level >= KILL_SWITCHES;
-        let base = takes_base.then(|| preview.base.unwrap_or(preview.version));
+        let base = Some(preview.base.unwrap_or(preview.version));
         let last = sets
             .post(&asking, &command.why.with_base(base), true)
             .await?
@@ -346,21 +336,11 @@ pub(crate) async fn restore(command: RestoreCommand, asking: Asking) -> Result<(
     delivery::report(&asking, restored.delivery)
 }
 
-/// The version of a backup, if it is one of this cluster's and every node can record it.
+/// The version of a backup, if it is one of this cluster's.
 async fn own_version(asking: &Asking, backup: &Machine) -> Result<Option<Version>, Failure> {
     let cluster = asking.admin.cluster().await?;
     let is_own = cluster.cluster_id == backup.cluster().to_string();
-    Ok((is_own && cluster.feature_level >= APPLIED_FILES).then(|| backup.version()))
-}
-
-async fn can_record(asking: &Asking) -> Result<bool, Failure> {
-    let can_record = asking.admin.cluster().await?.feature_level >= APPLIED_FILES;
-    if !can_record {
-        asking
-            .terminal
-            .note("warning: this feature level cannot restore the records of applied files");
-    }
-    Ok(can_record)
+    Ok(is_own.then(|| backup.version()))
 }
 
 /// A restore that finds every object equal writes only the records of applied files.
@@ -434,18 +414,11 @@ async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Fail
     if cluster.cluster_id == old || !predecessor(backup).is_ahead_of(cluster.version.get()) {
         return Ok(false);
     }
-    let can_skip = cluster.feature_level >= KILL_SWITCHES;
-    asking.terminal.note(match can_skip {
-        true => format!(
-            "the backup is of cluster {old}; \
-             the restore raises the version so that its clients accept this cluster"
-        ),
-        false => format!(
-            "warning: clients of cluster {old} reject this cluster's versions; \
-             upgrade all nodes and restore again"
-        ),
-    });
-    Ok(can_skip)
+    asking.terminal.note(format!(
+        "the backup is of cluster {old}; \
+         the restore raises the version so that its clients accept this cluster"
+    ));
+    Ok(true)
 }
 
 fn predecessor(backup: &Machine) -> Predecessor {

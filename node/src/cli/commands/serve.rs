@@ -16,6 +16,7 @@ use clap::Args;
 use pennon_cli::failure::{Exit, Failure, RENEWAL};
 use pennon_cli::signals::Signals;
 use pennon_raft_store::disk::RealDisk;
+use pennon_raft_store::level::{FLOOR, FLOOR_RELEASE};
 use pennon_raft_store::raft::RaftOptions;
 use pennon_server::auth::AdminTokens;
 use pennon_server::broken::{Broken, VARIABLE};
@@ -215,9 +216,6 @@ fn read_sinks(file: Option<PathBuf>) -> Result<Vec<Sink>, Failure> {
         .map_err(|why| Failure::usage(format!("--sinks-file {}: {why}", file.display())))
 }
 
-/// No earlier release can take over the data of this one.
-const HELD_LEVEL_MIN: u32 = 13;
-
 /// Turns the settings that `serve` and `dev` share into what a node starts with, and reads the files that they name.
 pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat), Failure> {
     // No `..` here: a new setting must fail to compile until it has an effect.
@@ -239,9 +237,10 @@ pub(crate) fn configure(additional: Additional) -> Result<(Extensions, LogFormat
         max_feature_level,
         log_format,
     } = additional;
-    if max_feature_level.is_some_and(|level| level < HELD_LEVEL_MIN) {
+    if max_feature_level.is_some_and(|level| level < FLOOR) {
         return Err(Failure::usage(format!(
-            "--max-feature-level must be at least {HELD_LEVEL_MIN}, that of release 0.5.0"
+            "--max-feature-level must be at least {FLOOR}. Set it to {FLOOR} to keep the way back to {FLOOR_RELEASE}, \
+             or unset it; either ends the way back to earlier releases"
         )));
     }
     // First, because the senders below take their proxy and CAs from it.

@@ -54,7 +54,7 @@ impl Course<'_> {
         let control = Serve::Variant(self.ramp.control.clone());
         let named = self.position(policy).map(|at| policy.rules[at].clone());
         let has_lost_default = named.is_some() && policy.default != control;
-        // Without `names_last_step`, a rule has its old name again at 100%.
+        // In an earlier generation, a rule has its old name again at 100%.
         let rule = named.or_else(|| self.owned(self.ramp.steps.len() - 1).0);
         self.return_rule(policy, rule.as_ref());
         if !self.owns_default() || has_lost_default {
@@ -72,8 +72,10 @@ impl Course<'_> {
             return;
         }
         let is_relied_on = cause.is_wanted_on || serves_more(policy, before, &self.ramp.control);
-        // The record of an earlier release does not say whether anyone chose this default.
-        if !self.grows_in_place && before.is_untargeted(flag) && (is_relied_on || cause.after_harm)
+        // The record of a layered rollout does not say whether anyone chose this default.
+        if !self.generation.grows_in_place()
+            && before.is_untargeted(flag)
+            && (is_relied_on || cause.after_harm)
         {
             policy.default = control;
         }

@@ -36,7 +36,7 @@ pub struct Canary {
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_ms: Option<u64>,
-    /// The services that have a canary. It is empty if the canary was skipped, and absent below feature level 14.
+    /// The services that have a canary. It is empty if the canary was skipped, and absent if the cluster did not record them.
     #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<Vec<String>>,

@@ -69,7 +69,7 @@ pub struct ExperimentConfig {
     /// Whether the first phase leaves out the exposures of an earlier experiment with this key. Read only at creation.
     #[serde(default, skip_serializing_if = "is_default")]
     pub excludes_history: bool,
-    /// The version at which it was stopped. Maintained by the cluster from feature level 9 on.
+    /// The version at which it was stopped. Maintained by the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_version: Option<u64>,
     /// The variant that was shipped.
@@ -110,7 +110,7 @@ pub struct ExperimentPhase {
     pub variants: Vec<String>,
     /// Their relative weights.
     pub weights: Vec<u64>,
-    /// Recorded from feature level 9 on.
+    /// Empty if the cluster did not record it.
     #[serde(default, skip_serializing_if = "is_default")]
     pub design: ExperimentDesign,
     /// The sums, once the experiment is stopped or its test has ended.

@@ -13,6 +13,7 @@ use super::{
     Canary, CanaryAction, Metric, PendingOp, PendingWrite, Ramp, StoredValue, parse_with_pointers,
     require,
 };
+use crate::legacy::pending::{Generation, is_override_by_timeline};
 use crate::model::command::{Expected, Kind, ObjectId};
 use crate::model::course::Course;
 use crate::model::course::ending::TakenBack;
@@ -52,7 +53,7 @@ pub struct PendingChange {
     /// The steps, if it is a rollout.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Ramp>,
-    /// Whether its rollout has no layer of its own, and ends as a plain split. The cluster sets it from feature level 14.
+    /// Whether its rollout has no layer of its own, and ends as a plain split. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub grows_in_place: bool,
@@ -61,12 +62,11 @@ pub struct PendingChange {
     #[doc(hidden)]
     pub has_own_salt: bool,
     /// Whether its rollout keeps the attribute that it splits by at 100%, and takes nothing else from a split at 0%. The
-    /// cluster sets it from feature level 15.
+    /// cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub keeps_attribute: bool,
-    /// Whether a rule that its rollout has borrowed stays managed at 100%, until the rollout ends. The cluster sets it from
-    /// feature level 15.
+    /// Whether a rule that its rollout has borrowed stays managed at 100%, until the rollout ends. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub names_last_step: bool,
@@ -397,6 +397,18 @@ impl PendingChange {
         self.started_rollout()?.step_name(self.step - 1)
     }
 
+    /// Which steps its rollout writes.
+    pub fn generation(&self) -> Generation {
+        Generation::stored(self.grows_in_place, self.keeps_attribute)
+    }
+
+    /// Stores [`Generation::Current`]. A leader of the previous release reads each of these fields.
+    pub(crate) fn set_current_generation(&mut self) {
+        self.grows_in_place = true;
+        self.keeps_attribute = true;
+        self.names_last_step = true;
+    }
+
     pub(crate) fn course(&self) -> Option<Course<'_>> {
         let serving = self.canary.as_ref().filter(|canary| canary.is_serving);
         Some(Course {
@@ -406,10 +418,8 @@ impl PendingChange {
                 .map(|_| self.experiment_name(true)),
             ramp: self.rollout.as_ref()?,
             name: self.rule_name(),
-            grows_in_place: self.grows_in_place,
+            generation: self.generation(),
             has_own_salt: self.has_own_salt,
-            keeps_attribute: self.keeps_attribute,
-            names_last_step: self.names_last_step,
             before: Policy::from_json(&self.writes.first()?.before).ok(),
         })
     }
@@ -466,12 +476,11 @@ impl PendingChange {
 
     /// Whether its approval is an admin's override.
     pub fn is_overridden(&self) -> bool {
-        let version = |event| self.latest(event).map(|event| event.version);
-        // Release 0.2.0 recorded this only in the timeline.
-        let by_timeline = self.approved_by.is_some() && version("overridden") > version("approved");
-        self.approver
-            .as_ref()
-            .map_or(by_timeline, |approver| approver.is_override)
+        if let Some(approver) = &self.approver {
+            return approver.is_override;
+        }
+        let latest = |event: &str| self.latest(event).map(|event| event.version);
+        self.approved_by.is_some() && is_override_by_timeline(latest)
     }
 
     /// The latest event with this name.

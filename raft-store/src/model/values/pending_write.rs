@@ -35,7 +35,7 @@ pub struct PendingWrite {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shown: Option<PendingEffect>,
     /// Whether it changes only the targeted subjects of a policy, so that its approval binds that edit and not the whole
-    /// policy. The cluster sets it from feature level 15.
+    /// policy. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[doc(hidden)]
     pub only_targets: bool,

@@ -8,7 +8,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{RolloutGuard, StoredValue, require};
-use crate::model::level::{CANARIES, CANARY_COVERAGE, CANARY_GUARDS, GUARDS, RELEASES};
 
 const STEPS_MAX: usize = 20;
 const GUARDS_MAX: usize = 10;
@@ -192,29 +191,6 @@ impl Ramp {
     /// Whether it has a guard or a canary.
     pub fn is_guarded(&self) -> bool {
         self.canary.is_some() || self.all_guards().next().is_some()
-    }
-
-    /// The feature level at which all nodes can read it.
-    pub fn level(&self) -> u32 {
-        if self.canary_each {
-            return CANARY_COVERAGE;
-        }
-        if self.canary.is_some() {
-            let names_canaries = self.all_guards().any(|guard| guard.names_canaries());
-            return if names_canaries {
-                CANARY_GUARDS
-            } else {
-                CANARIES
-            };
-        }
-        let is_released = self.guards.is_empty()
-            && self.short_guards().count() < self.steps.len().min(2)
-            && self.failures.is_none()
-            && self.hold_max_seconds.is_none()
-            && self.bucket_by.is_none()
-            && self.rule.is_none()
-            && self.from_percent.is_none();
-        if is_released { RELEASES } else { GUARDS }
     }
 
     /// Whether a rollout wrote this rule, or the rule that it was copied from.

@@ -39,18 +39,6 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// The feature level from which every member can read it.
-    pub fn feature_level(&self) -> u32 {
-        if self.teams {
-            return crate::model::level::TEAMS_WEBHOOKS;
-        }
-        let is_newer = |group: &String| !Self::GROUPS.contains(&group.as_str());
-        match self.previous_secret.is_some() || self.events.iter().any(is_newer) {
-            true => crate::model::level::ANALYSIS,
-            false => crate::model::level::RELEASES,
-        }
-    }
-
     /// The groups of events that a webhook receives by default.
     pub const GROUPS: [&str; 4] = ["change", "approval", "rollout", "pending"];
     /// Every group of events.

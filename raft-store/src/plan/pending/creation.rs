@@ -7,11 +7,9 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::{Decision, Transition, invalid, members, salts};
+use crate::legacy::pending::Generation;
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
-use crate::model::level::{
-    GUARDS, KEPT_ATTRIBUTES, NAMED_LAST_STEPS, ROLLOUTS_IN_PLACE, TARGET_APPROVALS,
-};
 use crate::model::request::Rejection;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
@@ -38,8 +36,7 @@ impl Transition<'_> {
             } else if write.is_bound() && !has_base && !is_first {
                 write.before = parsed(machine.object(object).map(|found| &*found.value));
             }
-            write.only_targets =
-                machine.level() >= TARGET_APPROVALS && write.changes_only_targets();
+            write.only_targets = write.changes_only_targets();
             if machine.pending_on(object).count() >= PER_OBJECT_MAX {
                 return Err(Refusal::Quota {
                     what: "open pending changes of one object".into(),
@@ -52,14 +49,11 @@ impl Transition<'_> {
             let before = &mut self.change.writes[0].before;
             *before = rule_shares::starting_policy(machine, &objects[0], ramp, before);
             self.change.definitions = prepare_rollout(self.draft, ramp, &objects[0], before)?;
-            self.change.grows_in_place = machine.level() >= ROLLOUTS_IN_PLACE;
-            self.change.keeps_attribute = machine.level() >= KEPT_ATTRIBUTES;
-            self.change.names_last_step = machine.level() >= NAMED_LAST_STEPS;
             // With inherited buckets, whatever an earlier attempt did to its subjects would count against this one.
             let is_comparison = !ramp.metrics().is_empty();
-            self.change.has_own_salt = self.change.grows_in_place
-                && (is_comparison
-                    || salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true));
+            self.change.set_current_generation();
+            self.change.has_own_salt = is_comparison
+                || salts::would_be_skewed(machine, &objects[0], &self.change) == Some(true);
         }
         self.prepare_shortcut(&objects[0])?;
         let named = |object: &ObjectId| match object.stored_kind() {
@@ -137,15 +131,8 @@ fn prepare_rollout(
     if let Some(before) = &before {
         rule_shares::check_rollout(machine, policy, ramp, before).map_err(invalid)?;
     }
-    let keeps_attribute = machine.level() >= KEPT_ATTRIBUTES;
-    course::prepare(
-        ramp,
-        &flag_of(machine, policy)?,
-        before.as_ref(),
-        keeps_attribute,
-    )
-    .map_err(invalid)?;
-    draft.check_level(ramp.level())?;
+    let flag = flag_of(machine, policy)?;
+    course::prepare(ramp, &flag, before.as_ref(), Generation::Current).map_err(invalid)?;
     let definition = |key: &str| {
         let object = ObjectId::metric(key);
         let metric = machine
@@ -155,7 +142,7 @@ fn prepare_rollout(
     };
     let mut definitions = BTreeMap::new();
     for guard in ramp.all_guards() {
-        let Some(key) = guard.metric.filter(|_| machine.level() >= GUARDS) else {
+        let Some(key) = guard.metric else {
             continue;
         };
         let metric = definition(&key)?;

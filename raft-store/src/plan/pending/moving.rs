@@ -3,14 +3,12 @@
 use super::{Decision, Transition, differing};
 use crate::machine::Machine;
 use crate::model::command::ObjectId;
-use crate::model::level::MOVED_SCHEDULES;
 use crate::model::values::{Author, PendingState};
 use crate::plan::expected_effects;
 use crate::plan::forecast::Forecast;
 
 impl Transition<'_> {
     pub(super) fn move_to(mut self, author: Author, at_ms: u64) -> Decision {
-        self.draft.check_level(MOVED_SCHEDULES)?;
         if self.change.step > 0 {
             return Err(self.blocked("has started, so it cannot be moved; pause it instead".into()));
         }

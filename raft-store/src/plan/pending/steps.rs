@@ -4,8 +4,9 @@ use pennon_evaluator::document::{Document, Policy};
 use serde_json::{Value, json};
 
 use super::{Decision, Transition, differing, put};
+use crate::legacy::pending::has_unknown_suspension;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
-use crate::model::level::{CANARY_GUARDS, GUARDS, Planted};
+use crate::model::level::Planted;
 use crate::model::request::{Rejection, RequestedWrite};
 use crate::model::values::{
     AppliedFile, PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite,
@@ -261,15 +262,11 @@ impl Transition<'_> {
             let is_canary_step = self.change.is_at_canary();
             let canary = self.change.canary.get_or_insert_default();
             canary.begin_step(is_canary_step, self.draft.time_ms);
-            canary.is_split = is_canary_step
-                && !ramp.metrics().is_empty()
-                && self.draft.machine.level() >= CANARY_GUARDS;
+            canary.is_split = is_canary_step && !ramp.metrics().is_empty();
         }
         let (step, ramp) = (self.change.step, self.change.rollout.as_ref());
         let percent = self.change.step_name().unwrap_or_default();
-        // An older leader would take a step beyond the last.
-        let watches =
-            ramp.is_some_and(|ramp| ramp.is_guarded()) && self.draft.machine.level() >= GUARDS;
+        let watches = ramp.is_some_and(|ramp| ramp.is_guarded());
         if step < ramp.map_or(1, |ramp| ramp.steps.len()) || watches && !was_watched {
             self.proceed();
             self.record("step", percent);
@@ -297,8 +294,10 @@ impl Transition<'_> {
         else {
             return self.save();
         };
-        // Release 0.2.0 did not record why it suspended a rollout.
-        let is_unknown = was == PendingState::Suspended && change.writes[0].shown.is_none();
+        let is_unknown = has_unknown_suspension(
+            was == PendingState::Suspended,
+            change.writes[0].shown.is_some(),
+        );
         let (mut next, step) = (current.clone(), change.step - 1);
         match was.is_open() && course.is_in(&current, step) {
             true => change.return_split(&mut next, &flag, is_unknown),

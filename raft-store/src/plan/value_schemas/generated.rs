@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use jsonschema::Draft;
 use serde_json::{Map, Value, json};
 
-use super::{Dialect, is_listed, visit};
+use super::{is_listed, visit};
 
 /// Their keywords that check nothing.
 const ANNOTATIONS: &str = "contentEncoding contentMediaType discriminator enumNames example externalDocs id markdownDescription xml";
 
 pub(super) struct Translation {
     pub(super) schema: Value,
-    pub(super) dialect: Dialect,
     unchecked: BTreeSet<String>,
 }
 
@@ -25,9 +24,7 @@ pub(super) fn translate(written: &Value) -> Translation {
     let draft = Draft::default().detect(written);
     let mut schema = written.clone();
     let mut unchecked = BTreeSet::new();
-    let mut has_encoded_reference = false;
     visit(&mut schema, &mut |part| {
-        has_encoded_reference |= text(part, "$ref").is_some_and(|to| to.contains('%'));
         part.retain(|name, _| draft.is_known_keyword(name) || !is_listed(ANNOTATIONS, name));
         remove_unchecked(draft, part, &mut unchecked);
         if draft != Draft::Draft4 {
@@ -38,15 +35,7 @@ pub(super) fn translate(written: &Value) -> Translation {
             allow_null(part);
         }
     });
-    let dialect = match has_encoded_reference || schema != *written {
-        true => Dialect::Generated,
-        false => Dialect::Standard,
-    };
-    Translation {
-        schema,
-        dialect,
-        unchecked,
-    }
+    Translation { schema, unchecked }
 }
 
 fn text<'a>(part: &'a Map<String, Value>, keyword: &str) -> Option<&'a str> {

@@ -1,22 +1,10 @@
 //! The records of disables (I14), and what a pending enable binds besides its policy (I13).
 
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::level::KILL_SWITCHES;
 
 use super::*;
 
 const HOLDS: &str = r#"{"hold_disables":true}"#;
-
-#[test]
-fn a_disable_works_during_an_upgrade_and_makes_a_record_after_it() {
-    for level in [KILL_SWITCHES - 1, KILL_SWITCHES] {
-        let mut cluster = cluster_at(level, "{}");
-        cluster.written(vec![switch("f", false)]);
-        assert_eq!(cluster.policy_now()["enabled"], false);
-        let record = reload(&cluster.machine).kill_switch(&policy("f"));
-        assert_eq!(record.is_some(), level == KILL_SWITCHES);
-    }
-}
 
 #[test]
 fn a_record_is_written_only_by_disables_and_enables() {
@@ -79,27 +67,4 @@ fn the_failures_of_a_guard_are_replicated() {
         reload(&cluster.machine).pending(&key).unwrap().failures,
         [0, 2]
     );
-}
-
-#[test]
-fn what_a_leader_of_level_12_could_not_handle_waits_for_level_13() {
-    let record = r#"{"by":"ann","at_ms":1,"version":1}"#;
-    let flag =
-        r#"{"type":"number","variants":{"a":1},"off_variant":"a","schema":{"format":"int32"}}"#;
-    for level in [12, 13] {
-        let mut cluster = cluster_at(level, "{}");
-        cluster.set(DISABLED);
-        let key = cluster.schedule(1, switch("f", true));
-        for write in [
-            PendingAction::Move(author("ann"), 2 * DAY_MS).on(&key, Expected::Any),
-            put(policy("f").sibling(Kind::KillSwitch), record),
-            put(ObjectId::flag("typed"), flag),
-        ] {
-            if level == 12 {
-                cluster.refused(vec![write]);
-            } else {
-                cluster.written(vec![write]);
-            }
-        }
-    }
 }

@@ -64,24 +64,6 @@ fn the_last_step_of_a_guarded_rollout_is_watched_and_can_be_taken_back() {
 }
 
 #[test]
-fn a_mixed_cluster_stores_only_what_the_older_release_can_continue() {
-    let mut cluster = cluster_at(RELEASES, "{}");
-    let mut newer = guarded(&[5, 100]);
-    newer["hold_max_seconds"] = 60.into();
-    let browser = r#"{"kind":"conversion","browser_events":false}"#;
-    for writes in [ramp(newer), vec![put(ObjectId::metric("m"), browser)]] {
-        let refusal = cluster.refused(writes);
-        assert!(matches!(refusal, Refusal::NotEnabled { .. }), "{refusal:?}");
-    }
-    let key = cluster.start(guarded(&[5, 100]));
-    let stored = json!({"steps": [5.0, 100.0], "every_seconds": 60, "variant": "on", "metric": "ok", "control": "off"});
-    assert_eq!(cluster.change(&key)["rollout"], stored);
-    let reversed = r#"{"kind":"conversion","direction":"decrease"}"#;
-    cluster.refused(vec![put(ObjectId::metric("ok"), reversed)]);
-    assert_eq!(cluster.step(&key), Applied);
-}
-
-#[test]
 fn nobody_disarms_a_guard() {
     let mut cluster = cluster("{}");
     let key = cluster.start(guarded(&[10, 100]));
@@ -150,18 +132,23 @@ fn an_abort_restores_the_earlier_default() {
 
 #[test]
 fn enabling_a_flag_after_its_rollback_serves_only_a_default_that_is_known_to_be_chosen() {
-    for (level, has_policy, served) in [
-        (13, true, 0),
-        (13, false, 0),
-        (14, true, 1_000),
-        (14, false, 0),
+    for (is_layered, has_policy, served) in [
+        (true, true, 0),
+        (true, false, 0),
+        (false, true, 1_000),
+        (false, false, 0),
     ] {
-        let mut cluster = cluster_at(level, "{}");
+        let mut cluster = cluster("{}");
         cluster.set(DISABLED);
         if !has_policy {
             cluster.written(vec![delete(policy("f"))]);
         }
-        let key = cluster.start(guarded(&[10, 100]));
+        cluster.written(vec![put(ObjectId::metric("ok"), METRIC)]);
+        let key = cluster.created(ramp(guarded(&[10, 100])));
+        if is_layered {
+            store_as_layered(&mut cluster, &key);
+        }
+        cluster.step(&key);
         cluster.act(&key, roll_back());
         cluster.written(vec![switch("f", true)]);
         assert_eq!(cluster.served().len(), served);

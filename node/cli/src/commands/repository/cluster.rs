@@ -13,7 +13,7 @@ use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::{EXPERIMENTS, Features, KILL_SWITCHES};
+use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::values::{KillSwitch, Ramp};
 
 use super::files::{Files, exported_kinds, object_of};
@@ -117,7 +117,6 @@ impl Cluster {
         kind: Kind,
         environment: Option<&EnvironmentKey>,
     ) -> Result<(), Failure> {
-        let is_recent = Features::THIS.level_of(kind) >= EXPERIMENTS;
         let visit = |one: Object| {
             let Some(object) = object_of(kind, environment, &one.key) else {
                 return;
@@ -130,11 +129,7 @@ impl Cluster {
             self.objects.insert(object, Held { version, value });
         };
         let within = environment.map(EnvironmentKey::as_str);
-        match asking.each(kind, within, visit).await {
-            // A node that does not know the kind has no such objects.
-            Err(failure) if is_recent && failure.exit() == Exit::NotFound => Ok(()),
-            read => read,
-        }
+        asking.each(kind, within, visit).await
     }
 }
 

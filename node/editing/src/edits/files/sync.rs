@@ -350,7 +350,7 @@ impl Planner<'_> {
         let caller = self.caller;
         let has_project = || {
             let write = RequestedWrite::new(object.clone(), Operation::Delete, Expected::Any);
-            let writes = [write].into_iter().chain(caller.relies_on(self.view));
+            let writes = [write].into_iter().chain(caller.relies_on());
             check_projects(
                 self.view,
                 &Request::new(writes.collect(), Origin::new("sync", None)),

@@ -567,7 +567,7 @@ impl World {
         }
         let mut request = Request::new(writes, self.origin.clone());
         if self.caller.token().is_some() {
-            request.writes.extend(self.caller.relies_on(&self.machine));
+            request.writes.extend(self.caller.relies_on());
         }
         request.overrides_approval = matches!(self.manner, Manner::Overriding);
         let before = self.machine.clone();

@@ -284,7 +284,7 @@ impl Editor {
     /// Refuses a request as the leader would for its projects.
     pub fn check_projects(&self, request: &Request) -> Result<(), EditError> {
         let mut request = request.clone();
-        request.writes.extend(self.caller.relies_on(&self.view));
+        request.writes.extend(self.caller.relies_on());
         check_projects(&self.view, &request).map_err(|why| EditError::Refused(Box::new(why.into()))) // I12
     }
 

@@ -8,13 +8,12 @@ use pennon_evaluator::{EnvironmentKey, Fault};
 use pennon_fleet::usage::shortened;
 use pennon_fleet::usage_ledger::{ReadResult, Series};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
-use pennon_raft_store::level::CANARIES;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{AlertFiring, AlertRecord};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::preview::invalid;
-use super::{pending, write};
+use super::write;
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -29,8 +28,6 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
     let notification: api::AlertNotification =
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
     let read = read::environment(&call, Consistency::Stale, None).await?;
-    // An older leader would take every repeat for new.
-    pending::require_level(&call, CANARIES).await?;
     let alerts = &notification.alerts;
     let mut items = Vec::from_iter(alerts.iter().map(screen));
     let mut by_flag = BTreeMap::<_, Vec<_>>::new();

@@ -11,12 +11,10 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::values::KillSwitch;
 
 use super::history::{self, AsOf, is_whole};
-use super::pending::require_level;
 use super::preview::{invalid, visible_environment};
 use crate::http::framework::call::Call;
 use crate::http::framework::parse;
@@ -59,7 +57,6 @@ pub(super) async fn before_period(
     view.object(&settings)
         .ok_or_else(|| Problem::missing(&settings))?;
     // Without records, it could not tell kill switches from other changes.
-    require_level(call, KILL_SWITCHES).await?;
     let point = match (&since.time, since.version.and_then(Version::new)) {
         (Some(time), None) => Point::Time(parse::moment(time).map_err(invalid)?),
         (None, Some(version)) => Point::Version(version),

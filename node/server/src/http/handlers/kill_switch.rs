@@ -8,7 +8,6 @@ use pennon_evaluator::document::Flag;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault, Version};
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
-use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::{Operation, RequestedWrite, is_kill_switch};
 use pennon_raft_store::values::{KillSwitch, StoredValue};
@@ -21,24 +20,15 @@ use crate::http::framework::json;
 use crate::http::framework::problem::{Problem, Slug};
 use crate::http::framework::read::{self, Consistency};
 
-/// Checks the parameter `hold`. During an upgrade the flag is still disabled, with this warning.
-pub(super) fn check_hold(call: &Call) -> Result<Vec<Warning>, Problem> {
-    if call.param("hold") != Some("true") {
-        return Ok(Vec::new());
-    }
-    if pending::is_deferred(call) {
+/// Checks the parameter `hold`.
+pub(super) fn check_hold(call: &Call) -> Result<(), Problem> {
+    if call.param("hold") == Some("true") && pending::is_deferred(call) {
         return Err(Problem::parameter(
             "hold",
             "is only for a disable that takes effect at once",
         ));
     }
-    let message = format!(
-        "a hold needs feature level {KILL_SWITCHES}; repeat it once all nodes are upgraded"
-    );
-    let is_early = call.core()?.view().level() < KILL_SWITCHES;
-    Ok(Vec::from_iter(
-        is_early.then(|| Code::NotHeld.warning(message)),
-    ))
+    Ok(())
 }
 
 /// A change set may bring back a record only as the history has it, so that nobody can make one up in another's name.
@@ -79,7 +69,8 @@ pub(crate) async fn disable_all(call: Call) -> Result<Answer, Problem> {
     let selection: api::FlagSelection =
         serde_json::from_value(json::parse(&call.body)?).map_err(invalid)?;
     let environment = call.environment()?;
-    let mut notes = check_hold(&call)?;
+    check_hold(&call)?;
+    let mut notes = Vec::new();
     let mut policies = BTreeSet::new();
     for (at, key) in selection.flags.iter().flatten().enumerate() {
         let policy = ObjectId::of_kind(Kind::Policy, Some(environment.clone()), key);

@@ -13,8 +13,7 @@ use pennon_editing::time::in_words;
 use pennon_editing::warnings::consequences;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, Fault, TokenRole, Version};
-use pennon_raft_store::command::{Expected, Kind, ObjectId, Refusal};
-use pennon_raft_store::level::{GUARDS, KILL_SWITCHES, MOVED_SCHEDULES};
+use pennon_raft_store::command::{Expected, Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{
@@ -54,25 +53,8 @@ pub(super) async fn defer_edits(
             "is required for a write with a base, which a restore cannot have",
         ));
     }
-    // An older leader would replace the bases with the current values.
-    require_level(call, GUARDS).await?;
     write::check(call, &writes, true).await?;
     defer(call, writes, bases, true, Vec::new()).await
-}
-
-pub(super) async fn require_level(call: &Call, needs: u32) -> Result<(), Problem> {
-    let core = call.core()?;
-    if core.view().level() >= needs {
-        return Ok(());
-    }
-    let confirmed = core.confirmed(call.wait()?).await;
-    match confirmed.map_err(|why| Problem::read(&why))?.level() {
-        level if level < needs => Err(Problem::refusal(
-            &Refusal::NotEnabled { needs, level },
-            false,
-        )),
-        _ => Ok(()),
-    }
 }
 
 /// Stores a change set as a pending change. `bases` are by the index of the write.
@@ -158,8 +140,6 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
     if let Some(flag) = stored::document(&call.core()?.view(), &object.sibling(Kind::Flag)) {
         ramp.variant = meant(&flag, &ramp.variant).into();
     }
-    // An older leader could not read the request.
-    require_level(&call, ramp.level()).await?;
     let mut notes = try_queries(&call, &ramp).await?;
     let untested = crate::releases::canary::forecast(call.core()?, &object, &ramp).await;
     notes.extend(untested.map(|text| Code::Rollout.warning(text)));
@@ -179,7 +159,6 @@ pub(crate) async fn start_rollout(call: Call) -> Result<Answer, Problem> {
 pub(crate) async fn take_shortcut(call: Call, keeps: bool) -> Result<Answer, Problem> {
     let object = ObjectId::policy(call.environment()?, call.flag()?.shared());
     write::authorize(&call, &any_writes(std::slice::from_ref(&object))).await?;
-    require_level(&call, KILL_SWITCHES).await?;
     let skips_canary = !keeps
         && call
             .core()?
@@ -487,8 +466,6 @@ pub(crate) async fn act(call: Call) -> Result<Answer, Problem> {
                 Some("cancel") => PendingAction::Cancel,
                 Some("pause") => PendingAction::Pause,
                 Some("move") => {
-                    // An older leader could not read the request.
-                    require_level(&call, MOVED_SCHEDULES).await?;
                     let missing = || Problem::parameter("at", "is required");
                     PendingAction::Move(author(&call)?, scheduled_ms(&call)?.ok_or_else(missing)?)
                 }

@@ -7,13 +7,12 @@ use pennon_editing::edits::files::{Applier, Past, sync};
 use pennon_evaluator::{Fault, Version};
 use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::APPLIED_FILES;
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
 use serde_json::json;
 
 use super::history::{self, AsOf, Values};
-use super::{changes, pending, preview, write};
+use super::{changes, preview, write};
 use crate::http::framework::answer::Answer;
 use crate::http::framework::call::Call;
 use crate::http::framework::json;
@@ -24,7 +23,6 @@ use crate::http::framework::read::{self, Consistency, Read};
 const PAGE: usize = 50;
 
 pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
-    pending::require_level(&call, APPLIED_FILES).await?;
     let request: api::SyncRequest = changes::read_body(&call, |text| {
         serde_json::from_str(text).map_err(|why| vec![Fault::new("", why.to_string())])
     })

@@ -16,7 +16,6 @@ use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::level::RELEASES;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{AppliedFile, StoredValue, Webhook};
 use tokio::time::Instant;
@@ -78,8 +77,8 @@ pub(crate) async fn one(
         .await?
         .map_or(expected, Expected::At);
     let asked = RequestedWrite::new(object.clone(), operation, expected);
-    let notes = kill_switch::check_hold(call)?;
-    let done = match submit_noting(call, vec![asked], None, false, notes).await? {
+    kill_switch::check_hold(call)?;
+    let done = match submit_noting(call, vec![asked], None, false, Vec::new()).await? {
         Submitted::Done(done) => *done,
         Submitted::Deferred(answer) => return Ok(answer),
     };
@@ -191,7 +190,7 @@ pub(super) async fn submit_now(
     } else if let Some(name) = AppliedFile::directory_of(&written) {
         request.origin.set_directory(name);
     }
-    request.overrides_approval = is_override(call) && core.view().level() >= RELEASES;
+    request.overrides_approval = is_override(call);
     if request.overrides_approval {
         request
             .origin
@@ -303,12 +302,6 @@ fn check_webhooks(call: &Call, writes: &[RequestedWrite]) -> Result<(), Problem>
                 .webhooks
                 .check(&webhook)
                 .map_err(|fault| Problem::faults(&[fault]))?;
-            // An older leader would call the new fields invalid.
-            let (needs, level) = (webhook.feature_level(), call.core()?.view().level());
-            if needs > level {
-                let refusal = Refusal::NotEnabled { needs, level };
-                return Err(Problem::refusal(&refusal, false));
-            }
         }
     }
     Ok(())
@@ -375,7 +368,7 @@ pub(super) async fn decide(
     let losses = losses::of_request(call, &core.view(), &request).await?;
     let reviewed = super::live::preconditions(call, &request).await?;
     request.writes.extend(reviewed);
-    let relied = call.caller.relies_on(&core.view()); // I12
+    let relied = call.caller.relies_on(); // I12
     request.writes.extend(relied.clone());
     let repeatable = request.origin.request.is_some();
     let is_kill_switch = request.is_kill_switch();
