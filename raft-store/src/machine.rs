@@ -37,8 +37,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::legacy::replay::{FIRST_LEVEL, ReplayRules};
 use crate::model::command::{
-    Batch, Change, ClusterId, Command, CompiledChange, Item, Kind, ObjectId, ObjectKind, Origin,
-    Outcome, Refusal, Verdict, Write, WriteResult,
+    Batch, Change, ClusterId, Command, CompiledChange, Item, Kind, ObjectId, Origin, Outcome,
+    Refusal, Verdict, Write, WriteResult,
 };
 use crate::model::level::{self, Features};
 use crate::model::window::{Known, Window};
@@ -665,21 +665,6 @@ impl Machine {
             .range(start..)
             .take_while(move |(id, _)| id.stored_kind() == kind && id.environment() == environment)
             .filter(move |(id, _)| !(skip && **id == begin))
-    }
-
-    /// [`Self::objects_of`] for a released kind.
-    pub fn objects<'a>(
-        &'a self,
-        kind: ObjectKind,
-        environment: Option<&'a EnvironmentKey>,
-        after: Option<&str>,
-    ) -> impl Iterator<Item = (&'a ObjectId, &'a Arc<Object>)> {
-        self.objects_of(kind.into(), environment, after)
-    }
-
-    /// [`Self::count_of`] for a released kind.
-    pub fn count(&self, kind: ObjectKind) -> usize {
-        self.count_of(kind.into())
     }
 
     /// How many objects of a kind there are, in all environments.

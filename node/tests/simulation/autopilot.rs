@@ -1,7 +1,7 @@
 //! Autopilot with one command line on every node.
 
 use pennon_node::server::Extensions;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::*;
 
@@ -35,7 +35,7 @@ async fn leader(cluster: &Cluster) -> Arc<Core> {
 }
 
 pub(super) async fn set(cluster: &Cluster, voters: u32) {
-    let object = ObjectId::new(ObjectKind::Autopilot, None, "cluster").unwrap();
+    let object = ObjectId::of_kind(Kind::Autopilot, None, "cluster").unwrap();
     let value = format!(r#"{{"voters":{voters},"remove_after_seconds":20}}"#);
     version_of(
         &leader(cluster)

@@ -3,7 +3,7 @@
 use pennon_client::Subject;
 use pennon_node::server::Extensions;
 use pennon_node::settings::MIN_FREE_DEFAULT;
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 
 use super::*;
 use crate::recover::{backup_of, client_of};
@@ -107,7 +107,7 @@ async fn an_event_limit_can_be_lowered_while_disks_are_short() {
     }
     pause(5).await;
     core.write(flag_on(1), WITHIN).await.unwrap_err();
-    let limit = ObjectId::new(ObjectKind::Retention, None, "production").unwrap();
+    let limit = ObjectId::of_kind(Kind::Retention, None, "production").unwrap();
     let lower = request(vec![put(limit, r#"{"days":2}"#, Expected::Any)]);
     version_of(&core.write(lower, WITHIN).await.unwrap());
     cluster.stop().await;

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
-pub use super::compat::object_kind::ObjectKind;
 pub use super::kind::Kind;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
@@ -66,16 +65,13 @@ pub struct ObjectId {
 pub enum ObjectIdError {
     /// The kind belongs to an environment, but none was given.
     #[error("kind {:?} requires an environment", .0.as_str())]
-    MissingEnvironment(ObjectKind),
+    MissingEnvironment(Kind),
     /// The kind is cluster-wide, but an environment was given.
     #[error("kind {:?} does not take an environment", .0.as_str())]
-    UnexpectedEnvironment(ObjectKind),
+    UnexpectedEnvironment(Kind),
     /// The key is invalid for the kind, for this reason.
     #[error("{0}")]
     InvalidKey(String),
-    /// One of the first two cases, for a kind that [`ObjectKind`] lacks.
-    #[error("kind {:?} {} an environment", .0.as_str(), if .0.is_scoped() { "requires" } else { "does not take" })]
-    WrongScope(Kind),
 }
 
 impl ObjectId {
@@ -94,12 +90,10 @@ impl ObjectId {
         environment: Option<EnvironmentKey>,
         key: &str,
     ) -> Result<Self, ObjectIdError> {
-        if kind.is_scoped() != environment.is_some() {
-            return Err(match (ObjectKind::exactly(kind), kind.is_scoped()) {
-                (Some(kind), true) => ObjectIdError::MissingEnvironment(kind),
-                (Some(kind), false) => ObjectIdError::UnexpectedEnvironment(kind),
-                (None, _) => ObjectIdError::WrongScope(kind),
-            });
+        match (kind.is_scoped(), &environment) {
+            (true, None) => return Err(ObjectIdError::MissingEnvironment(kind)),
+            (false, Some(_)) => return Err(ObjectIdError::UnexpectedEnvironment(kind)),
+            _ => {}
         }
         (kind.spec().check_key)(key).map_err(ObjectIdError::InvalidKey)?;
         Ok(Self::unchecked(kind, environment, key))

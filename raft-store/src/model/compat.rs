@@ -3,8 +3,6 @@
 //! Released enums cannot gain variants, so newer cases are encoded as marked text in older ones.
 //! Only this module writes or reads a marker; all other code uses the types in `request`.
 
-pub(super) mod object_kind;
-
 use std::sync::Arc;
 
 use pennon_evaluator::{Digest, MemberEdit};

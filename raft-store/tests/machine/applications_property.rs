@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use pennon_evaluator::{EvaluationState, FlagConfig, StateKey, StateKind};
-use pennon_raft_store::command::ObjectKind;
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::AskedWrite;
 use proptest::prelude::*;
@@ -89,7 +89,7 @@ fn slow(machine: &Machine) -> Option<BTreeSet<StateKey>> {
     let shop = machine.object(&application("shop"))?;
     let shop: Value = serde_json::from_str(&shop.value).unwrap();
     let mut found = BTreeSet::new();
-    for (id, object) in machine.objects(ObjectKind::Flag, None, None) {
+    for (id, object) in machine.objects_of(Kind::Flag, None, None) {
         let config = FlagConfig::parse(&id.key().parse().unwrap(), &object.value).unwrap();
         let wanted = shop["tags"].as_array().unwrap().iter();
         let mut wanted = wanted.filter_map(Value::as_str);

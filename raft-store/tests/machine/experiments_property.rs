@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::{LAYER_SLOTS, StateKey, StateKind};
-use pennon_raft_store::command::{Batch, ClusterId, Command, ObjectKind, Outcome, Refusal};
+use pennon_raft_store::command::{Batch, ClusterId, Command, Kind, Outcome, Refusal};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Machine};
 use pennon_raft_store::plan::{AskedWrite, ChangeRequest, Draft, Planned};
@@ -87,9 +87,9 @@ struct Ground {
 impl Ground {
     fn of(machine: &Machine) -> Ground {
         let environment = e();
-        let policies = machine.objects(ObjectKind::Policy, Some(&environment), None);
+        let policies = machine.objects_of(Kind::Policy, Some(&environment), None);
         let read = |text: &str| serde_json::from_str(text).unwrap();
-        let segments = machine.objects(ObjectKind::Segment, Some(&environment), None);
+        let segments = machine.objects_of(Kind::Segment, Some(&environment), None);
         Ground {
             policies: policies
                 .map(|(id, object)| (id.key().to_owned(), read(&object.value)))
@@ -275,7 +275,7 @@ fn check_complaints(refusal: &Refusal, request: &ChangeRequest, next: &Ground) {
         panic!("{refusal:?}")
     };
     let object = &request.writes[*write as usize].object;
-    assert_eq!(object.stored_kind(), ObjectKind::Policy.into());
+    assert_eq!(object.stored_kind(), Kind::Policy.into());
     let ours = &next.policies[object.key()];
     for fault in faults {
         let rule = fault.pointer.split('/').nth(2).unwrap();
