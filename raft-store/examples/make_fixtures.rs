@@ -25,7 +25,7 @@ use pennon_raft_store::history::{HistoryOptions, MemoryHistory};
 use pennon_raft_store::level::Features;
 use pennon_raft_store::log::{Flushing, LogOptions};
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{
     Blocking, BoxFuture, CallError, Member, PeerTransport, Raft, RaftOptions, RaftParts, Role, Rpc,
 };
@@ -89,7 +89,7 @@ async fn with_snapshots(to: &Path) -> Result<()> {
     snapshot(&raft).await?;
     write(
         &raft,
-        vec![ask(ObjectId::flag("more-0"), Ask::Delete)],
+        vec![ask(ObjectId::flag("more-0"), Operation::Delete)],
         None,
     )
     .await?;
@@ -130,15 +130,18 @@ async fn everything(raft: &Raft) -> Result<()> {
     write(raft, vec![limits], None).await?;
     let shop = put(ObjectId::application("shop"), r#"{"tags":["checkout"]}"#);
     write(raft, vec![shop], None).await?;
-    let off = ask(ObjectId::policy(e.clone(), "checkout"), Ask::Enable(false));
+    let off = ask(
+        ObjectId::policy(e.clone(), "checkout"),
+        Operation::Enable(false),
+    );
     write(raft, vec![off], Some("switched off")).await?;
     // Refused, and remembered.
-    let gone = ask(ObjectId::flag("gone"), Ask::Delete);
+    let gone = ask(ObjectId::flag("gone"), Operation::Delete);
     write(raft, vec![gone], Some("not there")).await?;
     write(raft, vec![put(ObjectId::flag("short-lived"), FLAG)], None).await?;
     write(
         raft,
-        vec![ask(ObjectId::flag("short-lived"), Ask::Delete)],
+        vec![ask(ObjectId::flag("short-lived"), Operation::Delete)],
         None,
     )
     .await?;
@@ -147,9 +150,10 @@ async fn everything(raft: &Raft) -> Result<()> {
     Ok(())
 }
 
-async fn write(raft: &Raft, writes: Vec<AskedWrite>, key: Option<&str>) -> Result<()> {
+async fn write(raft: &Raft, writes: Vec<RequestedWrite>, key: Option<&str>) -> Result<()> {
     let mut draft = Draft::on(&raft.view());
-    let request = ChangeRequest {
+    let request = Request {
+        overrides_approval: false,
         writes,
         onto: None,
         origin: Origin {
@@ -161,7 +165,7 @@ async fn write(raft: &Raft, writes: Vec<AskedWrite>, key: Option<&str>) -> Resul
             reason: key.map(Into::into),
         },
     };
-    let Planned::Batched(item, _) = draft.plan(&request) else {
+    let Planned::Batched(item, _) = draft.plan_request(&request) else {
         return Err("it does not come to an entry".into());
     };
     let batch = Command::Batch(Batch {
@@ -193,14 +197,14 @@ async fn snapshot(raft: &Raft) -> Result<()> {
     Ok(())
 }
 
-fn put(object: ObjectId, json: &str) -> AskedWrite {
-    ask(object, Ask::Put(json.into()))
+fn put(object: ObjectId, json: &str) -> RequestedWrite {
+    ask(object, Operation::Put(json.into()))
 }
 
-fn ask(object: ObjectId, ask: Ask) -> AskedWrite {
-    AskedWrite {
+fn ask(object: ObjectId, operation: Operation) -> RequestedWrite {
+    RequestedWrite {
         object,
-        ask,
+        operation,
         expected: Expected::Any,
     }
 }

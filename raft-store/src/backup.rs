@@ -32,7 +32,7 @@ use crate::machine::Machine;
 use crate::model::command::{ClusterId, Expected, ObjectId};
 use crate::model::level::{Features, TooOld};
 use crate::model::values::{Predecessor, Webhook};
-use crate::plan::{AskedWrite, Operation, RequestedWrite};
+use crate::plan::{Operation, RequestedWrite};
 use crate::storage::directory;
 use crate::storage::disk::{Disk, MemoryDisk, Open, Space, read_whole};
 use crate::storage::identity::Identity;
@@ -137,11 +137,6 @@ impl Difference {
             None => Expected::Absent,
         };
         RequestedWrite::new(self.object.clone(), operation, expected)
-    }
-
-    /// [`Self::to_write`] in the released form.
-    pub fn write(&self) -> AskedWrite {
-        AskedWrite::from(&self.to_write())
     }
 }
 

@@ -77,9 +77,7 @@ pub use self::rule_shares::RuleShare;
 pub use self::value_schemas::unchecked_formats;
 #[doc(hidden)]
 pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
-pub use crate::model::compat::{
-    APPLIED_REASON, Ask, AskedWrite, ChangeRequest, has_applied_reason,
-};
+pub use crate::model::compat::{APPLIED_REASON, has_applied_reason};
 #[doc(hidden)]
 pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;
@@ -160,11 +158,6 @@ impl Draft {
     /// The state with the change sets so far. Its version is still the base.
     pub fn machine(&self) -> &Machine {
         &self.machine
-    }
-
-    /// [`Self::plan_request`] for the released form.
-    pub fn plan(&mut self, request: &ChangeRequest) -> Planned {
-        self.plan_request(&request.into())
     }
 
     /// Why the writes of an open pending change would be refused now, apart from its approval.

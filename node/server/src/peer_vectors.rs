@@ -19,9 +19,7 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::plan::{
-    Ask, AskedWrite, ChangeRequest, Operation, Rejection, Request, RequestedWrite,
-};
+use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite};
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::PendingAction;
@@ -542,13 +540,18 @@ fn the_response_to_shared_events_is_frozen() {
 
 #[test]
 fn writes_are_frozen() {
-    let asks = [Ask::Put("{}".into()), Ask::Delete, Ask::Enable(true)];
-    let writes = asks.into_iter().map(|ask| AskedWrite {
+    let asks = [
+        Operation::Put("{}".into()),
+        Operation::Delete,
+        Operation::Enable(true),
+    ];
+    let writes = asks.into_iter().map(|ask| RequestedWrite {
         object: ObjectId::policy(environment(), "f"),
-        ask,
+        operation,
         expected: Expected::At(v(3)),
     });
-    let request = ChangeRequest {
+    let request = Request {
+        overrides_approval: false,
         writes: writes.collect(),
         onto: Some(Digest::new(5)),
         origin: Origin {
@@ -565,9 +568,9 @@ fn writes_are_frozen() {
         request: Arc::new(request),
     };
     frozen_call("write", &call);
-    let relied = AskedWrite {
+    let relied = RequestedWrite {
         object: ObjectId::token("ana4k2m9"),
-        ask: Ask::Rely,
+        operation: Operation::Rely,
         expected: Expected::At(v(2)),
     };
     let mut relying = (*call.request).clone();
@@ -619,7 +622,7 @@ fn writes_are_frozen() {
 }
 
 #[test]
-fn typed_requests_keep_the_bytes_of_0_2_0() {
+fn marked_requests_are_frozen() {
     let edit = MemberEdit {
         action: MemberAction::Add,
         ids: vec!["u".into()],
@@ -640,10 +643,11 @@ fn typed_requests_keep_the_bytes_of_0_2_0() {
     request.overrides_approval = true;
     let call = WriteCall {
         within_ms: 500,
-        request: Arc::new(ChangeRequest::from(&request)),
+        request: Arc::new(request.clone()),
     };
     frozen_call("write-marked", &call);
-    assert_eq!(Request::from(&*call.request), request);
+    let bytes = codec::encode(1, &request).unwrap();
+    assert_eq!(codec::decode::<Request>(1, &bytes).unwrap(), request);
 }
 
 #[test]

@@ -40,7 +40,7 @@ pub(super) async fn set(cluster: &Cluster, voters: u32) {
     version_of(
         &leader(cluster)
             .await
-            .write(request(vec![put(object, &value, Expected::Any)]), WITHIN)
+            .submit(request(vec![put(object, &value, Expected::Any)]), WITHIN)
             .await
             .unwrap(),
     );
@@ -77,7 +77,7 @@ pub(super) async fn three() -> Cluster {
     }
     leader(&cluster)
         .await
-        .write(first_writes(), WITHIN)
+        .submit(first_writes(), WITHIN)
         .await
         .unwrap();
     cluster

@@ -12,7 +12,7 @@ async fn write_wide(core: &Core, count: u32) {
         let wide = FLAG.replacen('{', &format!(r#"{{"description":"{text}","#), 1);
         let object = ObjectId::flag(format!("wide-{n}"));
         let outcome = core
-            .write(request(vec![put(object, &wide, Expected::Absent)]), WITHIN)
+            .submit(request(vec![put(object, &wide, Expected::Absent)]), WITHIN)
             .await;
         version_of(&outcome.unwrap());
     }
@@ -54,7 +54,7 @@ async fn a_leader_purges_while_a_member_is_away_and_a_cut_transfer_goes_on_where
     let mut cluster = Cluster::on((0..3).map(|_| MemoryDisk::new()).collect(), often()).await;
     let leader = cluster.leader().await;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let away = (leader + 1) % 3;
     cluster.nodes[away].take().unwrap().shutdown().await;
     write_wide(&core, 16).await;

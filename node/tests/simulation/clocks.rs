@@ -38,7 +38,7 @@ async fn watch(
             key: commits.len().to_string().into(),
             fingerprint: 0,
         });
-        let version = version_of(&writer.write(change, WITHIN).await.unwrap());
+        let version = version_of(&writer.submit(change, WITHIN).await.unwrap());
         commits.push((Instant::now(), version));
         tokio::time::sleep(Duration::from_millis(200)).await;
         for (client, fresh) in clients.iter().zip(&mut fresh) {
@@ -104,13 +104,13 @@ async fn a_request_is_known_again_although_the_time_of_day_has_jumped() {
         });
         change
     };
-    let first = core.write(ask("retried", 1), WITHIN).await.unwrap();
+    let first = core.submit(ask("retried", 1), WITHIN).await.unwrap();
     for hours in [-720, 720, 1] {
         cluster.set_clock(leader, hours);
         let other = format!("other-{hours}");
-        core.write(ask(&other, 2), WITHIN).await.unwrap();
+        core.submit(ask(&other, 2), WITHIN).await.unwrap();
         // The answer was lost, so it is sent again, seconds after the first time.
-        let again = core.write(ask("retried", 1), WITHIN).await.unwrap();
+        let again = core.submit(ask("retried", 1), WITHIN).await.unwrap();
         assert_eq!(again, first, "applied twice"); // I9
     }
     cluster.stop().await;
@@ -120,7 +120,7 @@ const FAR_HOURS: i64 = 400 * 24;
 
 /// The time of a new write, in whole hours from the true one.
 async fn stamped_hours(cluster: &Cluster, core: &Core, n: u32) -> u64 {
-    let version = version_of(&core.write(flag_on(n), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(n), WITHIN).await.unwrap());
     let view = core.at_least(version, WITHIN).await.unwrap();
     view.time_ms()
         .abs_diff(pennon_node::clock::Clock::unix_ms(&cluster.clock))

@@ -16,7 +16,7 @@ async fn a_follower_whose_disk_fails_says_so_and_keeps_no_processor_busy() {
     });
     // Two of three are enough. All of it runs on one thread: whoever spins is never seen to end.
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let failed = cluster.nodes[follower].as_ref().unwrap().failed();
     let why = tokio::time::timeout(WITHIN, failed).await.unwrap();
     assert!(why.contains("the log has stopped"), "{why}");

@@ -146,7 +146,7 @@ async fn a_recovery_says_that_the_survivor_has_lost_events() {
 async fn single_node_with_events() -> Cluster {
     let cluster = Cluster::start(1).await;
     let core = cluster.core(0).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     pause(5).await;
     start_experiment(&cluster, 0).await;
     cluster

@@ -76,7 +76,7 @@ async fn a_full_leader_hands_over_and_a_full_cluster_refuses() {
         (ObjectId::policy(named, "kill"), POLICY),
     ];
     let all = all.map(|(object, json)| put(object, json, Expected::Any));
-    core.write(request(all.into()), WITHIN).await.unwrap();
+    core.submit(request(all.into()), WITHIN).await.unwrap();
     leave(&cluster.disks[leader], MIN_FREE - MIB);
     // The writes wait for the next leader instead of failing.
     acknowledged.extend(write_flags(&core, 3..6).await);
@@ -88,31 +88,31 @@ async fn a_full_leader_hands_over_and_a_full_cluster_refuses() {
     for at in 0..3 {
         let core = cluster.core(at).await;
         let one = request(vec![put(ObjectId::flag("no"), FLAG, Expected::Absent)]);
-        let refused = core.write(one, WITHIN).await;
+        let refused = core.submit(one, WITHIN).await;
         assert!(full(refused.clone()), "{refused:?}");
         all_hold(&cluster, &acknowledged).await;
     }
     // But for the kill switch, for which the logs have room.
     let policy = ObjectId::policy(environment(), "kill");
     let mut switch = put(policy.clone(), POLICY, Expected::Any);
-    switch.ask = Ask::Enable(false);
-    let switched = core.write(request(vec![switch]), WITHIN).await.unwrap();
+    switch.operation = Operation::Enable(false);
+    let switched = core.submit(request(vec![switch]), WITHIN).await.unwrap();
     acknowledged.retain(|(object, _)| *object != policy);
     acknowledged.push((policy.clone(), version_of(&switched)));
     all_hold(&cluster, &acknowledged).await;
     // And for deletions.
-    let delete = AskedWrite {
+    let delete = RequestedWrite {
         object: policy.clone(),
-        ask: Ask::Delete,
+        operation: Operation::Delete,
         expected: Expected::Any,
     };
-    version_of(&core.write(request(vec![delete]), WITHIN).await.unwrap());
+    version_of(&core.submit(request(vec![delete]), WITHIN).await.unwrap());
     acknowledged.pop();
     assert!(core.view().object(&policy).is_none());
     // A little more is not enough, so that it does not flicker.
     leave(&cluster.disks[next], MIN_FREE + MIB);
     let one = request(vec![put(ObjectId::flag("no"), FLAG, Expected::Absent)]);
-    assert!(full(core.write(one, WITHIN).await));
+    assert!(full(core.submit(one, WITHIN).await));
     cluster.disks[next].set_capacity(None);
     until("space is seen", || core.shortage().is_none()).await;
     acknowledged.extend(write_flags(&core, 6..9).await);
@@ -141,7 +141,7 @@ async fn a_log_without_room_takes_no_changes_and_still_votes() {
     for n in 0..80 {
         let object = ObjectId::flag(format!("large-{n}"));
         let write = request(vec![put(object.clone(), &value, Expected::Absent)]);
-        let outcome = core.write(write, WITHIN).await.unwrap();
+        let outcome = core.submit(write, WITHIN).await.unwrap();
         acknowledged.push((object, version_of(&outcome)));
     }
     let behind = poor.view().version();
@@ -186,7 +186,7 @@ async fn a_new_member_whose_disk_is_full_stays_one_and_writes_it_down_later() {
     let failed = cluster.nodes[3].as_ref().unwrap().failed();
     let failed = tokio::time::timeout(WITHIN, failed).await;
     assert!(failed.is_err(), "{failed:?}");
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     edge.at_least(version, WITHIN).await.expect("it goes on");
 
     // Nor does a start keep it from that.

@@ -59,7 +59,7 @@ fn name(client: usize) -> String {
 
 /// A flag that no environment has: no news for any client, but each has all there is only once it knows that.
 /// Nodes look for such news four times in a heartbeat interval, so these partitions last longer than that.
-fn elsewhere(n: u32) -> ChangeRequest {
+fn elsewhere(n: u32) -> Request {
     let flag = ObjectId::flag(format!("elsewhere-{n}"));
     request(vec![put(flag, FLAG, Expected::Absent)])
 }
@@ -75,11 +75,7 @@ async fn converged(client: &Client, version: Version) {
 
 /// Lets something change in a partition, for each time it can last, and waits for all clients behind it.
 /// `lost` is told who leads.
-async fn heals(
-    lost: impl Fn(usize) -> Lost,
-    change: impl Fn(u32) -> ChangeRequest,
-    cuts_ms: &[u64],
-) {
+async fn heals(lost: impl Fn(usize) -> Lost, change: impl Fn(u32) -> Request, cuts_ms: &[u64]) {
     let (cluster, ..) = Cluster::written().await;
     let clients = (0..CLIENTS).map(async |n| client(&cluster, &name(n), n % 3, n as u64).await);
     let clients: Vec<Client> = join_all(clients).await;
@@ -87,7 +83,7 @@ async fn heals(
         let lost = lost(cluster.leader().await);
         lost.set(&cluster.network, true);
         let core = cluster.core(cluster.leader().await).await;
-        let version = version_of(&core.write(change(n), WITHIN).await.unwrap());
+        let version = version_of(&core.submit(change(n), WITHIN).await.unwrap());
         tokio::time::sleep(Duration::from_millis(cut_ms)).await;
         lost.set(&cluster.network, false);
         let all = join_all(clients.iter().map(|client| converged(client, version)));
@@ -135,7 +131,7 @@ async fn a_node_that_is_back_is_sent_what_it_missed_within_half_a_second() {
     let away = cluster.core(at).await;
     for n in 0..5 {
         Lost::NodeGone(at).set(&cluster.network, true);
-        let version = version_of(&core.write(flag_on(n), WITHIN).await.unwrap());
+        let version = version_of(&core.submit(flag_on(n), WITHIN).await.unwrap());
         tokio::time::sleep(Duration::from_millis(200) * (20 + n)).await;
         Lost::NodeGone(at).set(&cluster.network, false);
         away.at_least(version, HEARTBEAT / 4).await.unwrap();

@@ -36,20 +36,20 @@ async fn every_node_tells_the_same_story_also_one_that_was_away() {
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     write_flags(&core, 0..5).await;
     cluster.nodes[away].take().unwrap().shutdown().await;
     // Meanwhile so much happens that it comes back by a snapshot.
     write_flags(&core, 5..60).await;
     for n in 0..10 {
-        core.write(flag_on(n), WITHIN).await.unwrap();
+        core.submit(flag_on(n), WITHIN).await.unwrap();
     }
-    let gone = AskedWrite {
+    let gone = RequestedWrite {
         object: ObjectId::flag("flag-3"),
-        ask: Ask::Delete,
+        operation: Operation::Delete,
         expected: Expected::Present,
     };
-    let last = version_of(&core.write(request(vec![gone]), WITHIN).await.unwrap());
+    let last = version_of(&core.submit(request(vec![gone]), WITHIN).await.unwrap());
     cluster.start_node(away).await;
     cluster.core(away).await;
     let all = all_say(&cluster, "/v1/audit", last).await;
@@ -72,7 +72,7 @@ async fn every_node_tells_the_same_story_also_one_that_was_away() {
     cluster.stop().await;
 }
 
-fn keeping(value: &str) -> ChangeRequest {
+fn keeping(value: &str) -> Request {
     request(vec![put(
         ObjectId::setting("history"),
         value,
@@ -87,8 +87,10 @@ async fn every_node_forgets_the_same_by_the_leaders_time() {
     let leader = cluster.leader().await;
     let (away, other) = ((leader + 1) % 3, (leader + 2) % 3);
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
-    core.write(keeping(r#"{"days": 2}"#), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
+    core.submit(keeping(r#"{"days": 2}"#), WITHIN)
+        .await
+        .unwrap();
     write_flags(&core, 0..5).await;
     cluster.set_clocks(24).await;
     write_flags(&core, 5..8).await;
@@ -108,13 +110,13 @@ async fn every_node_forgets_the_same_by_the_leaders_time() {
 
     // A node that was away while more and less was kept comes back by a snapshot.
     cluster.nodes[away].take().unwrap().shutdown().await;
-    core.write(keeping(r#"{"per_object": 4}"#), WITHIN)
+    core.submit(keeping(r#"{"per_object": 4}"#), WITHIN)
         .await
         .unwrap();
     for n in 0..40 {
-        core.write(flag_on(n), WITHIN).await.unwrap();
+        core.submit(flag_on(n), WITHIN).await.unwrap();
     }
-    core.write(keeping(r#"{"per_object": 3, "total": 6}"#), WITHIN)
+    core.submit(keeping(r#"{"per_object": 3, "total": 6}"#), WITHIN)
         .await
         .unwrap();
     cluster.start_node(away).await;

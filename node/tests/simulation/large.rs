@@ -13,7 +13,7 @@ async fn edits_reach_clients_and_every_version_stays_readable_after_a_snapshot()
     let mut cluster = Cluster::on((0..3).map(|_| MemoryDisk::new()).collect(), often()).await;
     let at = cluster.leader().await;
     let (core, away) = (cluster.core(at).await, (at + 1) % 3);
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     tokio::time::sleep(Duration::from_secs(3)).await;
     cluster.nodes[away].take().unwrap().shutdown().await;
     let segment = ObjectId::segment(environment(), "s");
@@ -21,29 +21,29 @@ async fn edits_reach_clients_and_every_version_stays_readable_after_a_snapshot()
         json!({"included": Vec::from_iter((0..3_000).map(|n| format!("{prefix}-{n}")))}).to_string()
     };
     let add = |id: String| {
-        Ask::members(&MemberEdit {
+        Operation::Members(std::sync::Arc::new(MemberEdit {
             action: MemberAction::Add,
             ids: vec![id],
-        })
+        }))
     };
     let mut asks = vec![
-        Ask::Put(list("a").into()),
+        Operation::Put(list("a").into()),
         add("x".into()),
-        Ask::Delete,
-        Ask::Put(list("b").into()),
-        Ask::Put("{}".into()),
-        Ask::Put(list("c").into()),
-        Ask::Put(list("d").into()),
+        Operation::Delete,
+        Operation::Put(list("b").into()),
+        Operation::Put("{}".into()),
+        Operation::Put(list("c").into()),
+        Operation::Put(list("d").into()),
     ];
     asks.extend((0..70).map(|n| add(format!("new-{n}"))));
     let (mut expected, mut application) = (Vec::new(), None);
     for (n, ask) in asks.into_iter().enumerate() {
-        let write = AskedWrite {
+        let write = RequestedWrite {
             object: segment.clone(),
-            ask,
+            operation,
             expected: Expected::Any,
         };
-        let version = version_of(&core.write(request(vec![write]), WITHIN).await.unwrap());
+        let version = version_of(&core.submit(request(vec![write]), WITHIN).await.unwrap());
         expected.insert(
             0,
             (
@@ -55,7 +55,7 @@ async fn edits_reach_clients_and_every_version_stays_readable_after_a_snapshot()
         );
         if n == 10 {
             let policy = r#"{"enabled":true,"rules":[{"when":[{"op":"in_segment","values":["s"]}],"serve":{"variant":"on"}}],"default":{"variant":"off"}}"#;
-            core.write(
+            core.submit(
                 request(vec![put(
                     ObjectId::policy(environment(), "checkout"),
                     policy,
@@ -149,19 +149,19 @@ async fn every_member_of_a_large_cluster_counts_the_fleet_and_names_the_clients_
 async fn costly_entries_bring_a_snapshot_forward_and_stay_in_the_log() {
     let cluster = Cluster::start(1).await;
     let core = cluster.core(cluster.leader().await).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     pause(5).await;
     let add = async |ids: std::ops::Range<u32>| {
         let ids = Vec::from_iter(ids.map(|n| format!("{n:0200}")));
-        let write = AskedWrite {
+        let write = RequestedWrite {
             object: ObjectId::segment(environment(), "s"),
-            ask: Ask::members(&MemberEdit {
+            operation: Operation::Members(std::sync::Arc::new(MemberEdit {
                 action: MemberAction::Add,
                 ids,
-            }),
+            })),
             expected: Expected::Any,
         };
-        version_of(&core.write(request(vec![write]), WITHIN).await.unwrap());
+        version_of(&core.submit(request(vec![write]), WITHIN).await.unwrap());
     };
     add(1_000..11_000).await;
     for n in 0..1_000 {

@@ -63,7 +63,7 @@ async fn a_learner_joins_serves_leaves_and_comes_back() {
 
     let client = client_of(&cluster, 3).await;
     let alice = Subject::new("alice");
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     let delivery = core.delivery(&[environment()], version, WITHIN).await;
     assert!(
         delivery.is_delivered() && delivery.nodes.len() == 4,
@@ -71,7 +71,7 @@ async fn a_learner_joins_serves_leaves_and_comes_back() {
     );
     assert!(!client.is_enabled("checkout", &alice) && client.status().is_fresh());
     // A write through the learner goes to the leader, as through any node.
-    let version = version_of(&edge.write(flag_on(2), WITHIN).await.unwrap());
+    let version = version_of(&edge.submit(flag_on(2), WITHIN).await.unwrap());
     client.wait_for(version, WITHIN).await.unwrap();
     assert!(client.is_enabled("checkout", &alice));
     let digests = [&core, &edge].map(|core| core.view().digest());
@@ -83,7 +83,7 @@ async fn a_learner_joins_serves_leaves_and_comes_back() {
     cluster.nodes[follower].take().unwrap().shutdown().await;
     let view = core.cluster_view(Duration::from_secs(1)).await;
     assert_eq!(view.failure_tolerance, 0, "{}", view.verdict);
-    let version = version_of(&core.write(flag_on(3), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(3), WITHIN).await.unwrap());
 
     start_learner(&mut cluster).await;
     let edge = cluster.core(3).await;
@@ -136,7 +136,7 @@ async fn a_learner_gets_a_vote_loses_it_and_leaves() {
         .await
         .unwrap();
     assert_eq!(voter(&core, id), None);
-    core.write(flag_on(1), WITHIN).await.unwrap();
+    core.submit(flag_on(1), WITHIN).await.unwrap();
     // Who is no member any more proves nothing and says so.
     let stale = async {
         while edge
@@ -190,7 +190,7 @@ async fn a_leader_that_loses_its_vote_hands_over_first() {
     assert_ne!(new, old);
     let leader = cluster.core(new).await;
     assert_eq!(voter(&leader, core.node()), Some(false));
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     core.at_least(version, WITHIN)
         .await
         .expect("it goes on as a learner");
@@ -274,7 +274,7 @@ async fn a_damaged_snapshot_keeps_nobody_out() {
     let mut cluster = Cluster::on((0..3).map(|_| MemoryDisk::new()).collect(), often()).await;
     let leader = cluster.leader().await;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let last = write_flags(&core, 0..60).await.pop().unwrap().1;
     let mut statuses = core.statuses();
     let purged = statuses.wait_for(|status| status.purged.is_some());

@@ -34,7 +34,7 @@ async fn half_a_link(lost: Deaf, of_leader: bool) {
     let victim = if of_leader { leader } else { (leader + 1) % 3 };
     let other = (leader + 2) % 3;
     let core = cluster.core(other).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let alone = cluster.core(victim).await;
     let at_alone = client(&cluster, "at-alone", victim, 1).await;
     let alice = Subject::new("alice");
@@ -48,7 +48,7 @@ async fn half_a_link(lost: Deaf, of_leader: bool) {
         key: "goes-on".into(),
         fingerprint: 1,
     });
-    let written = core.write(change, Duration::from_secs(60)).await;
+    let written = core.submit(change, Duration::from_secs(60)).await;
     let version = version_of(&written.unwrap());
     let waited = began.elapsed();
     let refused = alone.confirmed(Duration::from_secs(3)).await;

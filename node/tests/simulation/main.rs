@@ -61,7 +61,7 @@ use pennon_node::net::{Connect as _, MemoryNetwork};
 use pennon_node::server::{Node, NodeOptions, Storage, Surroundings};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome, Refusal, RequestId};
 use pennon_raft_store::disk::MemoryDisk;
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{RaftOptions, Role};
 use serde_json::{Value, json};
 
@@ -110,7 +110,7 @@ impl Cluster {
         let cluster = Self::start(3).await;
         let leader = cluster.leader().await;
         let core = cluster.core(leader).await;
-        core.write(first_writes(), WITHIN).await.unwrap();
+        core.submit(first_writes(), WITHIN).await.unwrap();
         (cluster, leader, core)
     }
 
@@ -293,16 +293,17 @@ fn environment() -> EnvironmentKey {
     "production".parse().unwrap()
 }
 
-fn put(object: ObjectId, json: &str, expected: Expected) -> AskedWrite {
-    AskedWrite {
+fn put(object: ObjectId, json: &str, expected: Expected) -> RequestedWrite {
+    RequestedWrite {
         object,
-        ask: Ask::Put(json.into()),
+        operation: Operation::Put(json.into()),
         expected,
     }
 }
 
-fn request(writes: Vec<AskedWrite>) -> ChangeRequest {
-    ChangeRequest {
+fn request(writes: Vec<RequestedWrite>) -> Request {
+    Request {
+        overrides_approval: false,
         onto: None,
         writes,
         origin: Origin {
@@ -316,7 +317,7 @@ fn request(writes: Vec<AskedWrite>) -> ChangeRequest {
 const FLAG: &str = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
 const POLICY: &str = r#"{"enabled":true,"default":{"variant":"on"}}"#;
 
-fn first_writes() -> ChangeRequest {
+fn first_writes() -> Request {
     request(vec![
         put(
             ObjectId::environment_object("production"),
@@ -345,9 +346,9 @@ async fn three_nodes_form_elect_write_and_agree() {
     let leader = cluster.leader().await;
     // Through a follower: forwarded once to the leader.
     let follower = cluster.core((leader + 1) % 3).await;
-    let outcome = follower.write(first_writes(), WITHIN).await.unwrap();
+    let outcome = follower.submit(first_writes(), WITHIN).await.unwrap();
     let version = version_of(&outcome);
-    let conflict = follower.write(first_writes(), WITHIN).await.unwrap();
+    let conflict = follower.submit(first_writes(), WITHIN).await.unwrap();
     assert!(matches!(
         conflict,
         Outcome::Refused {
@@ -394,7 +395,7 @@ async fn a_cut_leader_is_replaced_and_its_writes_are_refused_or_unknown_never_lo
     let first = cluster
         .core(new)
         .await
-        .write(change.clone(), WITHIN)
+        .submit(change.clone(), WITHIN)
         .await
         .unwrap();
     let other = (0..3).find(|at| *at != old && *at != new).unwrap();
@@ -402,7 +403,7 @@ async fn a_cut_leader_is_replaced_and_its_writes_are_refused_or_unknown_never_lo
     let again = cluster
         .core(other)
         .await
-        .write(change, WITHIN)
+        .submit(change, WITHIN)
         .await
         .unwrap();
     assert_eq!(first, again);
@@ -431,7 +432,7 @@ async fn write_flags(core: &Core, keys: std::ops::Range<u32>) -> Vec<(ObjectId, 
     for n in keys {
         let object = ObjectId::flag(format!("flag-{n}"));
         let outcome = core
-            .write(
+            .submit(
                 request(vec![put(object.clone(), FLAG, Expected::Absent)]),
                 WITHIN,
             )
@@ -449,7 +450,7 @@ async fn a_node_that_was_away_too_long_catches_up_by_snapshot() {
     cluster
         .core(leader)
         .await
-        .write(first_writes(), WITHIN)
+        .submit(first_writes(), WITHIN)
         .await
         .unwrap();
     let away = (leader + 1) % 3;
@@ -461,7 +462,7 @@ async fn a_node_that_was_away_too_long_catches_up_by_snapshot() {
         let wide = FLAG.replacen('{', &format!(r#"{{"description":"{text}","#), 1);
         let object = ObjectId::flag(format!("wide-{n}"));
         let outcome = core
-            .write(request(vec![put(object, &wide, Expected::Absent)]), WITHIN)
+            .submit(request(vec![put(object, &wide, Expected::Absent)]), WITHIN)
             .await;
         version_of(&outcome.unwrap());
     }
@@ -518,7 +519,7 @@ async fn every_acknowledged_write_survives_the_loss_of_power_on_all_nodes() {
     let cluster = Cluster::on((0..3).map(|_| MemoryDisk::new()).collect(), often()).await;
     let leader = cluster.leader().await;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let mut acknowledged = Vec::new();
     for round in 0..4 {
         acknowledged.extend(write_flags(&core, round * 30..(round + 1) * 30).await);
@@ -599,7 +600,7 @@ async fn a_node_that_moves_again_and_again_is_found_by_one_leader() {
         cluster.start_at(host, mover, options).await;
         let flag = ObjectId::flag(format!("f{n}"));
         let write = request(vec![put(flag, FLAG, Expected::Absent)]);
-        let written = core.write(write, WITHIN).await.unwrap();
+        let written = core.submit(write, WITHIN).await.unwrap();
         let moved = cluster.core(mover).await;
         let has_it = moved.at_least(version_of(&written), WITHIN).await;
         assert!(has_it.is_ok(), "move {n}, to {host}");
@@ -660,7 +661,7 @@ impl pennon_client::Clock for ClientClock {
     }
 }
 
-fn flag_on(n: u32) -> ChangeRequest {
+fn flag_on(n: u32) -> Request {
     let json = format!(
         r#"{{"enabled":{},"default":{{"variant":"on"}}}}"#,
         n.is_multiple_of(2)
@@ -694,7 +695,7 @@ async fn a_client_streams_follows_every_write_and_survives_the_leader() {
             &cluster
                 .core((old + 1) % 3)
                 .await
-                .write(flag_on(n), WITHIN)
+                .submit(flag_on(n), WITHIN)
                 .await
                 .unwrap(),
         );
@@ -734,7 +735,7 @@ async fn a_client_streams_follows_every_write_and_survives_the_leader() {
         &cluster
             .core(new)
             .await
-            .write(flag_on(4), WITHIN)
+            .submit(flag_on(4), WITHIN)
             .await
             .unwrap(),
     );
@@ -802,7 +803,7 @@ async fn a_forwarded_write_with_a_request_id_outlives_the_leader_it_was_sent_to(
         &cluster
             .core(leader)
             .await
-            .write(first_writes(), WITHIN)
+            .submit(first_writes(), WITHIN)
             .await
             .unwrap(),
     );
@@ -818,7 +819,7 @@ async fn a_forwarded_write_with_a_request_id_outlives_the_leader_it_was_sent_to(
     let core = cluster.core(follower).await;
     let sent = tokio::spawn({
         let (core, change) = (core.clone(), change.clone());
-        async move { core.write(change, Duration::from_secs(60)).await }
+        async move { core.submit(change, Duration::from_secs(60)).await }
     });
     let mut old = cluster.core(leader).await.statuses();
     let taken = old.wait_for(|status| status.last_log.is_some_and(|index| index > first.get()));
@@ -841,7 +842,7 @@ async fn a_forwarded_write_with_a_request_id_outlives_the_leader_it_was_sent_to(
         let again = cluster
             .core(at)
             .await
-            .write(change.clone(), WITHIN)
+            .submit(change.clone(), WITHIN)
             .await
             .unwrap();
         assert_eq!(version_of(&again), version);
@@ -874,7 +875,7 @@ async fn writes_go_on_while_the_membership_changes_under_them() {
     while !changing.is_finished() {
         let object = ObjectId::flag(format!("f{acknowledged}"));
         let outcome = core
-            .write(request(vec![put(object, FLAG, Expected::Absent)]), WITHIN)
+            .submit(request(vec![put(object, FLAG, Expected::Absent)]), WITHIN)
             .await;
         version_of(&outcome.expect("no write fails because of a membership change"));
         acknowledged += 1;

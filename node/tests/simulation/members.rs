@@ -75,7 +75,7 @@ async fn leader_gone_after(turns: usize, change: MemberChange) -> u64 {
     let next = cluster.core(next).await;
     let now = if wanted { Vote::Voter } else { Vote::None };
     assert_eq!(vote(&next), now, "{turns} turns, {change:?}");
-    next.write(flag_on(1), WITHIN).await.unwrap();
+    next.submit(flag_on(1), WITHIN).await.unwrap();
     let view = next.cluster_view(Duration::from_secs(1)).await;
     assert!(!view.is_changing, "{view:?}");
     // Of three or four voters one is gone.
@@ -167,7 +167,7 @@ async fn leadership_is_not_transferred_to_a_dead_node() {
     let term = core.status().term;
     let refused = core.change_member(dead, MemberChange::Lead, WITHIN).await;
     assert!(refused.unwrap_err().to_string().contains("unreachable"));
-    core.write(flag_on(1), WITHIN).await.unwrap();
+    core.submit(flag_on(1), WITHIN).await.unwrap();
     assert_eq!(core.status().term, term);
     cluster.stop().await;
 }

@@ -38,7 +38,7 @@ async fn a_dead_voter_and_a_lost_quorum_show_on_the_survivors() {
     let _client = receipts::client(&cluster, "web", last, 1).await;
     let pause = || tokio::time::sleep(Duration::from_secs(7));
     pause().await;
-    core.write(flag_on(1), WITHIN).await.unwrap();
+    core.submit(flag_on(1), WITHIN).await.unwrap();
     pause().await;
     let member = format!(r#"{{member="n{dead}",role="voter"}}"#);
     shows(

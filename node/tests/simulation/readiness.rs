@@ -115,7 +115,7 @@ async fn a_relay_that_a_fresh_cluster_refuses_is_ready_only_as_a_sidecar() {
     let token = pennon_client::admin::NewToken::admin();
     let value = token.value().to_string();
     let close = put(ObjectId::token(token.id()), &value, Expected::Absent);
-    version_of(&core.write(request(vec![close]), WITHIN).await.unwrap());
+    version_of(&core.submit(request(vec![close]), WITHIN).await.unwrap());
     pause(UNTIL_STALE).await;
     assert!(!serves_ofrep(&cluster, "relay").await);
     assert!(is_ready(&cluster, "relay", "").await);

@@ -25,7 +25,7 @@ pub(crate) async fn client(cluster: &Cluster, id: &str, at: usize, seed: u64) ->
 
 /// Switches the flag and waits for everybody.
 pub(crate) async fn switch(core: &Core, n: u32, within: Duration) -> (Version, Delivery) {
-    let version = version_of(&core.write(flag_on(n), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(n), WITHIN).await.unwrap());
     let delivery = core.delivery(&[environment()], version, within).await;
     (version, delivery)
 }
@@ -196,7 +196,7 @@ async fn a_receipt_is_asked_for_when_somebody_waits() {
 async fn a_receipt_by_way_of_another_node_is_not_waited_for_in_vain() {
     let (cluster, _, core) = Cluster::written().await;
     let stream = stalled::stream(&cluster.network).await;
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     let began = tokio::time::Instant::now();
     let everywhere = [environment()];
     let receipt = async {

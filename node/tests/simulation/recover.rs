@@ -100,11 +100,11 @@ async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
     let mut cluster = Cluster::on(disks, raft).await;
     let leader = cluster.leader().await;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let client = client_of(&cluster).await;
     let mut version = Version::ZERO;
     for n in 1..=9 {
-        version = version_of(&core.write(flag_on(n), WITHIN).await.unwrap());
+        version = version_of(&core.submit(flag_on(n), WITHIN).await.unwrap());
     }
     client.wait_for(version, WITHIN).await.unwrap();
     let alice = Subject::new("alice");
@@ -138,7 +138,7 @@ async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
         Ok(vec![false, true])
     );
     // The client, which has been there all the time, goes on with it (I6).
-    let version = version_of(&core.write(flag_on(10), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(10), WITHIN).await.unwrap());
     client.wait_for(version, WITHIN).await.unwrap();
     assert!(client.is_enabled("checkout", &alice));
     let named = client.status().cluster_id.clone();
@@ -157,7 +157,7 @@ async fn a_survivor_goes_on_as_a_new_cluster_and_clients_go_with_it() {
     core.change_member(second.node(), promote, WITHIN)
         .await
         .unwrap();
-    let version = version_of(&second.write(flag_on(11), WITHIN).await.unwrap());
+    let version = version_of(&second.submit(flag_on(11), WITHIN).await.unwrap());
     core.at_least(version, WITHIN).await.unwrap();
     assert_eq!(
         core.view().digest(),
@@ -172,7 +172,7 @@ async fn a_backup_becomes_a_new_cluster_that_nobody_mistakes_for_the_old_one() {
     let backup = backup_of(&core).await;
     let client = client_of(&cluster).await;
     // The old cluster goes on for a while after the backup.
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     client.wait_for(version, WITHIN).await.unwrap();
     let alice = Subject::new("alice");
     assert!(!client.is_enabled("checkout", &alice));

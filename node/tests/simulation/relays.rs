@@ -63,7 +63,7 @@ impl Region {
 
     async fn put(&self, object: ObjectId, value: Value) {
         let writes = vec![put(object, &value.to_string(), Expected::Any)];
-        version_of(&self.core.write(request(writes), WITHIN).await.unwrap());
+        version_of(&self.core.submit(request(writes), WITHIN).await.unwrap());
     }
 
     async fn create(&self, token: &NewToken, mut more: Value) {
@@ -193,7 +193,7 @@ async fn the_clients_of_a_relay_that_has_not_reported_since_a_restart_are_out_of
     let _web = region.builder("web").connect().await.unwrap();
     pause(3).await;
     region.cut_off(true);
-    version_of(&region.core.write(flag_on(1), WITHIN).await.unwrap());
+    version_of(&region.core.submit(flag_on(1), WITHIN).await.unwrap());
     roster::restart_all(&mut region.cluster).await;
     pause(2).await;
     let receipt = region.at_node(&format!("{PRODUCTION}/receipts")).await;
@@ -241,15 +241,15 @@ async fn tokens_work_from_their_creation_to_their_revocation_and_see_what_they_s
     let node = api(0);
     let follow = region.call(&node, &region.server, "/v1/relay:follow", Some(json!({})));
     assert_eq!(follow.await, Err(403));
-    let revoke = AskedWrite {
+    let revoke = RequestedWrite {
         object: ObjectId::token(region.server.id()),
-        ask: Ask::Delete,
+        operation: Operation::Delete,
         expected: Expected::Any,
     };
     version_of(
         &region
             .core
-            .write(request(vec![revoke]), WITHIN)
+            .submit(request(vec![revoke]), WITHIN)
             .await
             .unwrap(),
     );
@@ -373,15 +373,15 @@ async fn a_client_uses_its_fallback_only_while_the_relay_is_stale() {
 #[ignore = "slow"]
 async fn a_sidecar_whose_token_was_revoked_is_named_in_receipts() {
     let region = Region::new().await;
-    let revoke = AskedWrite {
+    let revoke = RequestedWrite {
         object: ObjectId::token(region.own.id()),
-        ask: Ask::Delete,
+        operation: Operation::Delete,
         expected: Expected::Any,
     };
     version_of(
         &region
             .core
-            .write(request(vec![revoke]), WITHIN)
+            .submit(request(vec![revoke]), WITHIN)
             .await
             .unwrap(),
     );

@@ -47,7 +47,7 @@ async fn older_cluster() -> Cluster {
     cluster
 }
 
-fn application(key: &str) -> ChangeRequest {
+fn application(key: &str) -> Request {
     let value = r#"{"tags":["checkout"]}"#;
     request(vec![put(ObjectId::application(key), value, Expected::Any)])
 }
@@ -70,7 +70,7 @@ async fn writes_at_the_floor(cluster: &Cluster, flag: &str) {
     for at in 0..cluster.nodes.len() {
         let core = cluster.core(at).await;
         let known = put(ObjectId::flag(format!("{flag}-{at}")), FLAG, Expected::Any);
-        version = version_of(&core.write(request(vec![known]), WITHIN).await.unwrap());
+        version = version_of(&core.submit(request(vec![known]), WITHIN).await.unwrap());
     }
     agree(cluster, version).await;
     assert_eq!(cluster.core(0).await.view().level(), FLOOR);
@@ -132,7 +132,7 @@ async fn the_next_level_waits_for_the_last_member() {
     start(&mut cluster, EDGE, NEWER).await;
     raised(&cluster).await;
     let core = cluster.core(EDGE).await;
-    let outcome = core.write(application("shop"), WITHIN).await.unwrap();
+    let outcome = core.submit(application("shop"), WITHIN).await.unwrap();
     agree(&cluster, version_of(&outcome)).await;
     cluster.stop().await;
 }
@@ -169,7 +169,7 @@ async fn an_older_release_does_not_come_back_and_does_not_join() {
     }
     // The rest goes on, and who is upgraded again is welcome.
     let core = cluster.core(0).await;
-    let outcome = core.write(application("shop"), WITHIN).await.unwrap();
+    let outcome = core.submit(application("shop"), WITHIN).await.unwrap();
     cluster.nodes.pop();
     cluster.disks.pop();
     start(&mut cluster, 2, NEWER).await;
@@ -191,7 +191,7 @@ async fn a_member_that_was_downgraded_stops_where_the_level_is_raised() {
     cluster
         .core(0)
         .await
-        .write(first_writes(), WITHIN)
+        .submit(first_writes(), WITHIN)
         .await
         .unwrap();
     // Without --join it asks nobody.
@@ -206,7 +206,7 @@ async fn a_member_that_was_downgraded_stops_where_the_level_is_raised() {
     let outcome = cluster
         .core(0)
         .await
-        .write(application("shop"), WITHIN)
+        .submit(application("shop"), WITHIN)
         .await;
     version_of(&outcome.unwrap());
     cluster.stop().await;
@@ -258,7 +258,7 @@ async fn a_member_that_missed_the_floor_does_not_keep_the_others_from_starting()
     start(&mut cluster, 0, OLDER).await;
     start(&mut cluster, 1, OLDER).await;
     let core = cluster.core(0).await;
-    version_of(&core.write(application("shop"), WITHIN).await.unwrap());
+    version_of(&core.submit(application("shop"), WITHIN).await.unwrap());
     let why = stops(&mut cluster, 2).await;
     assert!(why.contains("the other members run"), "{why}");
     cluster.stop().await;

@@ -13,7 +13,7 @@ async fn absent(cluster: &Cluster, at: usize, n: u32) -> (Vec<String>, u64) {
         &cluster
             .core(at)
             .await
-            .write(flag_on(n), WITHIN)
+            .submit(flag_on(n), WITHIN)
             .await
             .unwrap(),
     );

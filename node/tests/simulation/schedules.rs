@@ -14,7 +14,7 @@ async fn ready() -> (Cluster, usize, Arc<Core>, ObjectId) {
     tokio::time::sleep(Duration::from_secs(5)).await;
     let policy = ObjectId::policy(environment(), "scheduled");
     let off = POLICY.replace("true", "false");
-    core.write(
+    core.submit(
         request(vec![
             put(ObjectId::flag("scheduled"), FLAG, Expected::Any),
             put(policy.clone(), &off, Expected::Any),
@@ -38,7 +38,7 @@ async fn create(
         .push(PendingWrite::new(policy, op, serde_json::Value::Null));
     edit(&mut change);
     match core
-        .write(
+        .submit(
             request(vec![
                 PendingAction::Create(change.into()).on("new", Expected::Any),
             ]),

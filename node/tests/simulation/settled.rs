@@ -304,7 +304,7 @@ async fn each_route_waits_long_enough_by_default() {
         let web = client(&cluster, "n1").await;
         silence(&cluster, "web", &NODES);
         if method == Method::GET {
-            version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+            version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
         }
         let target = format!("{path}?ack=settled");
         let response = cluster.call(0, method, &target, None).await;

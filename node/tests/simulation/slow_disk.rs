@@ -17,7 +17,7 @@ async fn a_node_with_a_slow_disk_has_a_change_as_soon_as_others() {
     for n in 0..3 {
         let began = Instant::now();
         let flag = put(ObjectId::flag(format!("f{n}")), FLAG, Expected::Absent);
-        let written = core.write(request(vec![flag]), WITHIN).await.unwrap();
+        let written = core.submit(request(vec![flag]), WITHIN).await.unwrap();
         there.at_least(version_of(&written), WITHIN).await.unwrap();
         // A heartbeat would tell it as well, but later.
         let took = began.elapsed();
@@ -39,7 +39,7 @@ async fn a_cluster_forms_with_syncs_of_400_ms() {
     let written = cluster
         .core(0)
         .await
-        .write(first_writes(), 3 * WITHIN)
+        .submit(first_writes(), 3 * WITHIN)
         .await;
     version_of(&written.unwrap());
     cluster.stop().await;
@@ -50,7 +50,7 @@ async fn a_voter_whose_log_write_hangs_is_a_shortfall_until_it_finishes() {
     let (cluster, leader, core) = Cluster::upgraded().await;
     let hung = (leader + 1) % 3;
     cluster.disks[hung].set_sync_time(Duration::from_secs(20));
-    version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     pause(8).await;
     for at in 0..3 {
         let status = cluster.core(at).await.cluster_view(WITHIN).await;
@@ -71,7 +71,7 @@ async fn a_deposed_leader_whose_disk_hangs_sends_callers_to_the_next_node() {
     let (cluster, leader, _) = Cluster::upgraded().await;
     let hung = cluster.core(leader).await;
     cluster.disks[leader].set_sync_time(Duration::from_secs(100));
-    version_of(&hung.write(flag_on(2), WITHIN).await.unwrap());
+    version_of(&hung.submit(flag_on(2), WITHIN).await.unwrap());
     let _ = hung.transfer_leader(None, WITHIN).await;
     pause(8).await;
     let network = Arc::new(ClientNetwork(cluster.network.at("caller")));
@@ -105,7 +105,7 @@ async fn all_slow() -> (Cluster, usize) {
         disk.charge_each_sync();
         disk.set_sync_time(Duration::from_secs(2));
     }
-    version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     (cluster, leader)
 }
 
@@ -115,7 +115,7 @@ async fn a_dead_leader_is_followed_with_syncs_of_two_seconds() {
     let survivor = cluster.core((leader + 1) % 3).await;
     let term = survivor.status().term;
     returning::kill(&mut cluster, leader).await;
-    version_of(&survivor.write(flag_on(2), 2 * WITHIN).await.unwrap());
+    version_of(&survivor.submit(flag_on(2), 2 * WITHIN).await.unwrap());
     assert_eq!(survivor.status().term, term + 1);
 }
 
@@ -126,14 +126,14 @@ async fn leadership_moves_to_a_voter_that_is_still_syncing_for_two_seconds() {
         cluster.core(leader).await,
         cluster.core((leader + 1) % 3).await,
     );
-    let writing = old.write(flag_on(2), 2 * WITHIN);
+    let writing = old.submit(flag_on(2), 2 * WITHIN);
     let moving = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         new.transfer_leader(None, 2 * WITHIN).await.unwrap()
     };
     let (_, moved) = tokio::join!(writing, moving);
     assert_eq!(moved.id, new.node());
-    version_of(&old.write(flag_on(3), WITHIN).await.unwrap());
+    version_of(&old.submit(flag_on(3), WITHIN).await.unwrap());
     assert_eq!(new.status().role, Role::Leader);
 }
 

@@ -52,7 +52,7 @@ async fn put_segment(core: &Core, len: u128) -> Version {
         &value,
         Expected::Any,
     );
-    version_of(&core.write(request(vec![write]), WITHIN).await.unwrap())
+    version_of(&core.submit(request(vec![write]), WITHIN).await.unwrap())
 }
 
 /// Simulated time until the relay serves a version.
@@ -94,7 +94,7 @@ async fn a_large_segment_is_downloaded_once_and_its_edit_delays_no_kill_switch()
     assert!((6..14).contains(&download.as_secs()), "{download:?}");
 
     put_segment(&core, 100_001).await;
-    let disabled = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let disabled = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     let kill_switch = delay(&cluster, disabled).await;
     assert!(kill_switch < Duration::from_secs(1), "{kill_switch:?}");
 }

@@ -28,7 +28,7 @@ async fn change(core: &Core) -> Version {
             serde_json::json!({"type": "string", "variants": {"on": text}, "off_variant": "on"});
         let object = ObjectId::flag("wide");
         let write = request(vec![put(object, &json.to_string(), Expected::Any)]);
-        version = version_of(&core.write(write, WITHIN).await.unwrap());
+        version = version_of(&core.submit(write, WITHIN).await.unwrap());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     version
@@ -37,7 +37,7 @@ async fn change(core: &Core) -> Version {
 async fn furnished() -> (Cluster, Arc<Core>) {
     let cluster = Cluster::start(1).await;
     let core = cluster.core(0).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     let json = r#"{"type":"string","variants":{"on":""},"off_variant":"on"}"#;
     let wide = vec![
         put(ObjectId::flag("wide"), json, Expected::Absent),
@@ -47,7 +47,7 @@ async fn furnished() -> (Cluster, Arc<Core>) {
             Expected::Absent,
         ),
     ];
-    core.write(request(wide), WITHIN).await.unwrap();
+    core.submit(request(wide), WITHIN).await.unwrap();
     (cluster, core)
 }
 

@@ -8,7 +8,7 @@ use super::*;
 async fn led(cluster: &Cluster) -> (usize, Status) {
     let leader = cluster.leader().await;
     let core = cluster.core(leader).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
     // Everybody follows, and has heard of it.
     for at in 0..cluster.disks.len() {
         cluster.core(at).await.proved(WITHIN).await.unwrap();
@@ -24,7 +24,7 @@ async fn the_others_go_on_soon_after_the_leaders_process_is_gone() {
         cluster.nodes[leader].take().unwrap().shutdown().await;
         let gone = Instant::now();
         let survivor = cluster.core((leader + 1) % size).await;
-        survivor.write(flag_on(1), WITHIN).await.unwrap();
+        survivor.submit(flag_on(1), WITHIN).await.unwrap();
         // The election timeout alone is beyond 1.4 s.
         let took = gone.elapsed();
         assert!(took < Duration::from_millis(600), "{size} nodes: {took:?}");
@@ -45,7 +45,7 @@ async fn a_leader_that_restarts_at_once_is_followed_as_soon_as_a_dead_one() {
         "too late to go unnoticed"
     );
     let survivor = cluster.core((leader + 1) % 3).await;
-    survivor.write(flag_on(1), WITHIN).await.unwrap();
+    survivor.submit(flag_on(1), WITHIN).await.unwrap();
     let took = gone.elapsed();
     assert!(took < Duration::from_millis(600), "{took:?}");
     cluster.stop().await;
@@ -87,7 +87,7 @@ async fn one_that_is_cut_off_by_itself_deposes_nobody() {
     let core = cluster.core(leader).await;
     let now = core.status();
     assert_eq!((now.role, now.term), (Role::Leader, before.term));
-    let version = version_of(&core.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&core.submit(flag_on(1), WITHIN).await.unwrap());
     let back = cluster.core(alone).await;
     back.at_least(version, WITHIN).await.unwrap();
     cluster.stop().await;
@@ -109,7 +109,7 @@ async fn a_leader_that_stops_hands_over_first() {
     // Not even a heartbeat was missed.
     let took = began.elapsed();
     assert!(took < Duration::from_millis(200), "{took:?}");
-    survivor.write(flag_on(1), WITHIN).await.unwrap();
+    survivor.submit(flag_on(1), WITHIN).await.unwrap();
     stopping.await.unwrap();
     cluster.stop().await;
 }
@@ -133,7 +133,7 @@ async fn leadership_goes_to_whom_it_is_given_and_comes_back() {
         (leads.id, there.status().role),
         (there.node(), Role::Leader)
     );
-    let version = version_of(&here.write(flag_on(1), WITHIN).await.unwrap());
+    let version = version_of(&here.submit(flag_on(1), WITHIN).await.unwrap());
     third.at_least(version, WITHIN).await.unwrap();
     // Whoever is asked takes it itself; who leads already has nothing to do.
     let leads = here.transfer_leader(None, WITHIN).await.unwrap();
@@ -141,7 +141,7 @@ async fn leadership_goes_to_whom_it_is_given_and_comes_back() {
     here.transfer_leader(member(&here), WITHIN).await.unwrap();
     let leads = here.transfer_leader(None, WITHIN).await.unwrap();
     assert_ne!(leads.id, here.node());
-    let version = version_of(&here.write(flag_on(2), WITHIN).await.unwrap());
+    let version = version_of(&here.submit(flag_on(2), WITHIN).await.unwrap());
     third.at_least(version, WITHIN).await.unwrap();
     cluster.stop().await;
 }

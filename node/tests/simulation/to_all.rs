@@ -74,9 +74,9 @@ impl Fleet {
         fleet
     }
 
-    async fn write(&self, change: ChangeRequest) {
+    async fn write(&self, change: Request) {
         let core = self.cluster.core(self.cluster.leader().await).await;
-        version_of(&core.write(change, WITHIN).await.unwrap());
+        version_of(&core.submit(change, WITHIN).await.unwrap());
         pause(1).await;
     }
 

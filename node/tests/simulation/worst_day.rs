@@ -106,10 +106,10 @@ async fn an_event_limit_can_be_lowered_while_disks_are_short() {
         disk.set_capacity(Some(disk.used_bytes() + MIN_FREE_DEFAULT * 3 / 4));
     }
     pause(5).await;
-    core.write(flag_on(1), WITHIN).await.unwrap_err();
+    core.submit(flag_on(1), WITHIN).await.unwrap_err();
     let limit = ObjectId::of_kind(Kind::Retention, None, "production").unwrap();
     let lower = request(vec![put(limit, r#"{"days":2}"#, Expected::Any)]);
-    version_of(&core.write(lower, WITHIN).await.unwrap());
+    version_of(&core.submit(lower, WITHIN).await.unwrap());
     cluster.stop().await;
 }
 
@@ -163,8 +163,8 @@ async fn a_client_follows_a_rebuilt_cluster_once_that_names_its_predecessor() {
         cluster.start_node(at).await;
     }
     let core = cluster.core(cluster.leader().await).await;
-    core.write(first_writes(), WITHIN).await.unwrap();
-    core.write(flag_on(1), WITHIN).await.unwrap();
+    core.submit(first_writes(), WITHIN).await.unwrap();
+    core.submit(flag_on(1), WITHIN).await.unwrap();
     pause(10).await;
     let alice = Subject::new("alice");
     assert!(
@@ -181,7 +181,7 @@ async fn a_client_follows_a_rebuilt_cluster_once_that_names_its_predecessor() {
     assert!(!client.is_enabled("checkout", &alice));
 
     // Every node skips alike, also when it replays its log or loads a snapshot. (I4)
-    let next = version_of(&core.write(flag_on(2), WITHIN).await.unwrap());
+    let next = version_of(&core.submit(flag_on(2), WITHIN).await.unwrap());
     assert_eq!(next.get(), raised.get() + 1);
     cluster.core(1).await.raft.take_snapshot().await.unwrap();
     pause(1).await;

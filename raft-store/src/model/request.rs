@@ -1,15 +1,19 @@
 //! Change sets as clients request them, and the reasons for rejecting one.
 
+mod wire;
+
 use std::sync::Arc;
 
 use pennon_evaluator::{Digest, MemberEdit};
+use serde::{Deserialize, Serialize};
 
+use self::wire::{WireOperation, WireRequest};
 use super::command::{Expected, ObjectId, Origin, Refusal};
 use super::values::PendingAction;
 
 /// One requested change set. It is applied entirely or not at all.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "WireRequest", into = "WireRequest")]
 pub struct Request {
     /// The writes, at most one per object.
     pub writes: Vec<RequestedWrite>,
@@ -46,8 +50,7 @@ impl Request {
 }
 
 /// One write of a [`Request`].
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RequestedWrite {
     /// The object.
     pub object: ObjectId,
@@ -69,8 +72,8 @@ impl RequestedWrite {
 }
 
 /// What to do with one object.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "WireOperation", into = "WireOperation")]
 pub enum Operation {
     /// Replace it with this JSON text.
     Put(Arc<str>),
@@ -101,7 +104,6 @@ impl Operation {
 
 /// Why a change set was rejected. An outcome stores it as a [`Refusal`]; convert with `From`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Rejection {
     /// This environment requires approval, and a sentence that says for what.
     ApprovalRequired(ObjectId, String),

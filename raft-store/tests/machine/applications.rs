@@ -15,7 +15,7 @@ fn members(machine: &Machine) -> String {
     members.join(" ")
 }
 
-fn shop(tags: &[&str]) -> pennon_raft_store::plan::AskedWrite {
+fn shop(tags: &[&str]) -> pennon_raft_store::plan::RequestedWrite {
     put(application("shop"), &format!("{{\"tags\":{tags:?}}}"))
 }
 

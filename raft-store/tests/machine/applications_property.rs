@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use pennon_evaluator::{EvaluationState, FlagConfig, StateKey, StateKind};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::AskedWrite;
+use pennon_raft_store::plan::RequestedWrite;
 use proptest::prelude::*;
 use serde_json::Value;
 
@@ -50,7 +50,7 @@ fn some_tags(bits: u8) -> Vec<&'static str> {
         .collect()
 }
 
-fn ask(step: &Step) -> AskedWrite {
+fn ask(step: &Step) -> RequestedWrite {
     let in_segment = |n: &Option<u8>| match n {
         Some(n) => format!(r#"{{"op":"in_segment","values":["s{n}"]}}"#),
         None => String::new(),

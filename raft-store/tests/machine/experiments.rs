@@ -5,7 +5,7 @@ use pennon_raft_store::command::{
     Batch, Command, CompiledChange, Item, ObjectId, Origin, Outcome, Refusal, Verdict,
 };
 use pennon_raft_store::machine::Since;
-use pennon_raft_store::plan::{AskedWrite, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
 
 use crate::support::*;
 
@@ -29,12 +29,12 @@ fn ranged(key: &str, layer: &str, range: [u32; 2]) -> String {
 }
 
 /// The policy of a flag with one experiment of the same key, in the layer `checkout`.
-fn claims(name: &str, start: u32, end: u32) -> AskedWrite {
+fn claims(name: &str, start: u32, end: u32) -> RequestedWrite {
     let rule = rule(&ranged(name, "checkout", [start, end]), "");
     put(policy(name), &rules(&[rule]))
 }
 
-fn held_out(name: &str, holdout: &str) -> AskedWrite {
+fn held_out(name: &str, holdout: &str) -> RequestedWrite {
     let experiment = format!(r#"{{"key":"{name}","holdout":"{holdout}"}}"#);
     put(policy(name), &rules(&[rule(&experiment, "")]))
 }
@@ -114,17 +114,18 @@ fn a_clash_is_still_there_at_the_version_that_its_refusal_names() {
     ] {
         let mut draft = Draft::on(&cluster.machine);
         assert!(matches!(
-            draft.plan(&request(vec![put(policy("other"), POLICY)])),
+            draft.plan_request(&request(vec![put(policy("other"), POLICY)])),
             Planned::Batched(..)
         ));
-        let (Planned::Answered(refused) | Planned::Batched(_, refused)) = draft.plan(&lost) else {
+        let (Planned::Answered(refused) | Planned::Batched(_, refused)) = draft.plan_request(&lost)
+        else {
             panic!()
         };
         assert_refused(&refused, 0, &[RANGE, "flag \"a\""]);
         assert_eq!(refused.version(), cluster.machine.next_version());
         // The other one does not free its range in the same breath.
         let frees = request(vec![delete(policy("a"))]);
-        assert_eq!(draft.plan(&frees), Planned::Later); // I2
+        assert_eq!(draft.plan_request(&frees), Planned::Later); // I2
     }
 }
 
@@ -230,8 +231,10 @@ fn a_flag_config_and_a_kill_switch_are_never_refused_for_a_clash_that_was_there_
     cluster.written(vec![switch("a", false), switch("b", true)]);
     // The claims are compared, and only they: weights may change, ranges only to what is free.
     let again = claims("b", 4000, 6000);
-    let heavier = match &again.ask {
-        pennon_raft_store::plan::Ask::Put(text) => text.replace("\"weight\":1", "\"weight\":2"),
+    let heavier = match &again.operation {
+        pennon_raft_store::plan::Operation::Put(text) => {
+            text.replace("\"weight\":1", "\"weight\":2")
+        }
         other => panic!("{other:?}"),
     };
     cluster.written(vec![put(policy("b"), &heavier)]);
@@ -242,14 +245,14 @@ fn a_flag_config_and_a_kill_switch_are_never_refused_for_a_clash_that_was_there_
 }
 
 /// Applies a write that the plan would refuse: planned on a machine where nothing is in its way.
-fn force(cluster: &mut Cluster, write: AskedWrite) {
+fn force(cluster: &mut Cluster, write: RequestedWrite) {
     let mut alone = Cluster::new();
     alone.written(vec![
         put(env("e"), "{}"),
         put(ObjectId::flag(write.object.key_arc()), FLAG),
     ]);
     let mut draft = Draft::on(&alone.machine);
-    let Planned::Batched(item, _) = draft.plan(&request(vec![write])) else {
+    let Planned::Batched(item, _) = draft.plan_request(&request(vec![write])) else {
         panic!()
     };
     let (base, time_ms) = (cluster.machine.version(), 0);
@@ -367,7 +370,11 @@ fn layers_and_experiments_do_not_count_among_what_a_flag_uses() {
 }
 
 /// Flags with these experiments, none in a layer: what creates them.
-fn with_keys(prefix: &str, count: usize, keys: impl Fn(usize) -> Vec<String>) -> Vec<AskedWrite> {
+fn with_keys(
+    prefix: &str,
+    count: usize,
+    keys: impl Fn(usize) -> Vec<String>,
+) -> Vec<RequestedWrite> {
     let writes = (0..count).flat_map(|n| {
         let each = keys(n);
         let each = each

@@ -10,7 +10,7 @@ use pennon_evaluator::{LAYER_SLOTS, StateKey, StateKind};
 use pennon_raft_store::command::{Batch, ClusterId, Command, Kind, Outcome, Refusal};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Machine};
-use pennon_raft_store::plan::{AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Planned, Request, RequestedWrite};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -179,7 +179,7 @@ fn document(experiments: &[Experiment]) -> Value {
 struct Asked<'a> {
     now: &'a Ground,
     next: Ground,
-    writes: Vec<AskedWrite>,
+    writes: Vec<RequestedWrite>,
     missing: bool,
 }
 
@@ -270,7 +270,7 @@ impl Asked<'_> {
 }
 
 /// Every complaint about another flag, or another rule, is true of these two alone.
-fn check_complaints(refusal: &Refusal, request: &ChangeRequest, next: &Ground) {
+fn check_complaints(refusal: &Refusal, request: &Request, next: &Ground) {
     let Refusal::Invalid { write, faults } = refusal else {
         panic!("{refusal:?}")
     };
@@ -332,7 +332,7 @@ fn batch(cluster: &mut Cluster, steps: &[Vec<Step>], n: &mut usize) -> (usize, u
         steps.iter().for_each(|step| asked.step(step, *n));
         let (next, missing) = (asked.next, asked.missing);
         let request = request(asked.writes);
-        let outcome = match draft.plan(&request) {
+        let outcome = match draft.plan_request(&request) {
             Planned::Later => {
                 assert!(!items.is_empty(), "nothing to wait for");
                 continue;

@@ -15,7 +15,7 @@ use pennon_raft_store::command::{
 };
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, Since};
-use pennon_raft_store::plan::{AskedWrite, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
 
 use crate::support::*;
 
@@ -101,7 +101,7 @@ fn text(random: &mut Random) -> String {
 }
 
 /// Asks that a leader plans, so that there is a state for the others to hurt.
-fn asked(random: &mut Random) -> AskedWrite {
+fn asked(random: &mut Random) -> RequestedWrite {
     let name = format!("f{}", random.below(8));
     match random.below(10) {
         0 => put(env("e"), "{}"),
@@ -217,7 +217,7 @@ fn planned(random: &mut Random, machine: &Machine) -> Command {
         if random.one_in(2) {
             request.origin = origin(random);
         }
-        if let Planned::Batched(item, _) = draft.plan(&request) {
+        if let Planned::Batched(item, _) = draft.plan_request(&request) {
             items.push(item);
         }
     }

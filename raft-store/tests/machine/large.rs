@@ -5,7 +5,7 @@ use pennon_raft_store::codec::Unreadable;
 use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Answer, Machine};
-use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned, compile_extended};
+use pennon_raft_store::plan::{Draft, Operation, Planned, RequestedWrite, compile_extended};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -22,21 +22,21 @@ fn large() -> String {
     json!({"included": Vec::from_iter((0..20_000).map(|n| format!("user-{n}")))}).to_string()
 }
 
-fn members(action: MemberAction, ids: &[&str]) -> AskedWrite {
-    let ask = Ask::members(&MemberEdit {
+fn members(action: MemberAction, ids: &[&str]) -> RequestedWrite {
+    let operation = Operation::Members(std::sync::Arc::new(MemberEdit {
         action,
         ids: ids.iter().map(ToString::to_string).collect(),
-    });
-    AskedWrite {
+    }));
+    RequestedWrite {
         object: segment("s"),
-        ask,
+        operation,
         expected: Expected::Any,
     }
 }
 
-fn entry(cluster: &Cluster, write: AskedWrite) -> bytes::Bytes {
+fn entry(cluster: &Cluster, write: RequestedWrite) -> bytes::Bytes {
     let Planned::Batched(item, Outcome::Written { .. }) =
-        Draft::on(&cluster.machine).plan(&request(vec![write]))
+        Draft::on(&cluster.machine).plan_request(&request(vec![write]))
     else {
         panic!("not written")
     };
@@ -146,7 +146,7 @@ fn invalid_member_edits_change_nothing() {
         crate::support::setting("limits"),
         r#"{"subjects":2}"#,
     )]);
-    let of = |object| AskedWrite {
+    let of = |object| RequestedWrite {
         object,
         ..members(MemberAction::Remove, &["a"])
     };

@@ -1,18 +1,17 @@
-//! Text from users is never read as a marker of the released encoding, forwarded or not.
+//! Text from users is never read as a marker of the encoding, forwarded or not.
 
+use pennon_raft_store::codec;
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{
-    ChangeRequest, Draft, Operation, Planned, Rejection, Request, RequestedWrite,
-};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, RequestedWrite};
 
 use crate::support::{Cluster, env, policy, put, request, segment};
 
 /// The rejections of a change set made on the leader, and of the same one forwarded to it.
 fn rejections(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Rejection; 2] {
     let local = Request::new(writes, request(Vec::new()).origin);
-    let encoded = ChangeRequest::from(&local);
-    assert!(!encoded.is_kill_switch(), "{encoded:?}");
-    let forwarded = Request::from(&encoded);
+    let encoded = codec::encode(1, &local).unwrap();
+    let forwarded: Request = codec::decode(1, &encoded).unwrap();
+    assert!(!forwarded.is_kill_switch(), "{forwarded:?}");
     [local, forwarded].map(
         |request| match Draft::on(&cluster.machine).plan_request(&request) {
             Planned::Answered(Outcome::Refused { refusal, .. }) => Rejection::from(&refusal),

@@ -8,7 +8,7 @@ use crate::support::{Cluster, request, switch};
 /// The origin as the leader puts it into the log.
 fn logged(origin: &Origin) -> Origin {
     let cluster = Cluster::with_flag();
-    let mut request = Request::from(&request(vec![switch("f", false)]));
+    let mut request = request(vec![switch("f", false)]);
     request.origin = origin.clone();
     match Draft::on(&cluster.machine).plan_request(&request) {
         Planned::Batched(item, _) => item.origin,

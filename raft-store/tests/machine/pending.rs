@@ -11,7 +11,7 @@ use pennon_raft_store::command::{
     Batch, Command, Expected, Item, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
 };
 use pennon_raft_store::level::FEATURE_LEVEL;
-use pennon_raft_store::plan::{Ask, AskedWrite, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{
     Author, Evidence, PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp,
     StoredValue,
@@ -72,6 +72,13 @@ fn store_as_layered(cluster: &mut Cluster, key: &str) {
     }));
 }
 
+fn overriding(write: RequestedWrite) -> Request {
+    Request {
+        overrides_approval: true,
+        ..request(vec![write])
+    }
+}
+
 fn author(id: &str) -> Author {
     Author {
         id: id.into(),
@@ -86,17 +93,17 @@ fn approve(id: &str) -> PendingAction {
     }
 }
 
-fn creation(id: &str, writes: Vec<PendingWrite>, ramp: Option<Value>) -> Vec<AskedWrite> {
+fn creation(id: &str, writes: Vec<PendingWrite>, ramp: Option<Value>) -> Vec<RequestedWrite> {
     let mut change = PendingChange::default();
     (change.authors, change.writes, change.rollout) = (
         vec![author(id)],
         writes,
         ramp.map(|ramp| Ramp::parse(&ramp.to_string()).unwrap()),
     );
-    vec![PendingAction::Create(change.into()).on("new", Expected::Any)]
+    vec![PendingAction::Create(change.into()).into_write("new", Expected::Any)]
 }
 
-fn ramp(ramp: Value) -> Vec<AskedWrite> {
+fn ramp(ramp: Value) -> Vec<RequestedWrite> {
     creation(
         "ann",
         vec![PendingWrite::new(
@@ -109,30 +116,32 @@ fn ramp(ramp: Value) -> Vec<AskedWrite> {
 }
 
 impl Cluster {
-    fn propose(&mut self, write: AskedWrite) -> String {
-        self.created(creation("ann", vec![PendingWrite::of(&write)], None))
+    fn propose(&mut self, write: RequestedWrite) -> String {
+        self.created(creation("ann", vec![PendingWrite::deferred(&write)], None))
     }
 
-    fn schedule(&mut self, day: u64, write: AskedWrite) -> String {
+    fn schedule(&mut self, day: u64, write: RequestedWrite) -> String {
         self.schedule_as("ann", day, write)
     }
 
-    fn schedule_as(&mut self, id: &str, day: u64, write: AskedWrite) -> String {
+    fn schedule_as(&mut self, id: &str, day: u64, write: RequestedWrite) -> String {
         let mut change = PendingChange::default();
         change.authors.push(author(id));
-        change.writes.push(PendingWrite::of(&write));
+        change.writes.push(PendingWrite::deferred(&write));
         change.at_ms = Some(day * DAY_MS);
         self.created(vec![
-            PendingAction::Create(change.into()).on("new", Expected::Any),
+            PendingAction::Create(change.into()).into_write("new", Expected::Any),
         ])
     }
 
     /// Sets the policy of `f`, whatever approval that needs.
     fn set(&mut self, value: &str) {
-        self.written(vec![
-            put(policy("f"), value),
-            AskedWrite::approval_override(),
-        ]);
+        self.write_with_override(put(policy("f"), value));
+    }
+
+    fn write_with_override(&mut self, write: RequestedWrite) {
+        let outcome = self.batch(&[overriding(write)]).remove(0);
+        assert!(matches!(outcome, Outcome::Written { .. }), "{outcome:?}");
     }
 
     fn change(&self, key: &str) -> Value {
@@ -151,7 +160,7 @@ impl Cluster {
         format!("token/{id}")
     }
 
-    fn created(&mut self, writes: Vec<AskedWrite>) -> String {
+    fn created(&mut self, writes: Vec<RequestedWrite>) -> String {
         match self.one(writes) {
             Outcome::Written { results, .. } => results[0].object.key().into(),
             refused => panic!("{refused:?}"),
@@ -159,7 +168,7 @@ impl Cluster {
     }
 
     fn act(&mut self, key: &str, action: PendingAction) -> PendingState {
-        self.written(vec![action.on(key, Expected::Any)]);
+        self.written(vec![action.into_write(key, Expected::Any)]);
         self.state(key)
     }
 
@@ -168,7 +177,7 @@ impl Cluster {
     }
 
     fn blocks(&mut self, key: &str, action: PendingAction) {
-        let refusal = self.refused(vec![action.on(key, Expected::Any)]);
+        let refusal = self.refused(vec![action.into_write(key, Expected::Any)]);
         assert_eq!(
             refusal.as_blocked().map(|blocked| blocked.0),
             Some(Refusal::WRONG_STATE),
@@ -191,11 +200,11 @@ impl Cluster {
 fn every_write_that_changes_what_is_served_needs_approval() {
     let mut cluster = cluster(GATED);
     cluster.machine = reload(&cluster.machine);
-    let members = AskedWrite {
-        ask: Ask::members(&MemberEdit {
+    let members = RequestedWrite {
+        operation: Operation::Members(std::sync::Arc::new(MemberEdit {
             action: MemberAction::Add,
             ids: vec!["u".into()],
-        }),
+        })),
         ..delete(segment("s"))
     };
     let swapped = FLAG.replace(r#""off_variant":"off""#, r#""off_variant":"on""#);
@@ -215,7 +224,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
         restore.onto = Some(cluster.machine.digest());
         for request in [request(vec![write.clone()]), restore] {
             let Planned::Answered(Outcome::Refused { refusal, .. }) =
-                Draft::on(&cluster.machine).plan(&request)
+                Draft::on(&cluster.machine).plan_request(&request)
             else {
                 panic!("{write:?} passed");
             };
@@ -225,8 +234,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
                 "{write:?}: {refusal:?}"
             );
         }
-        let overridden = Draft::on(&cluster.machine)
-            .plan(&request(vec![write, AskedWrite::approval_override()]));
+        let overridden = Draft::on(&cluster.machine).plan_request(&overriding(write));
         assert!(
             matches!(overridden, Planned::Batched(_, Outcome::Written { .. })),
             "{overridden:?}"
@@ -338,10 +346,10 @@ fn a_kill_switch_suspends_and_voids_the_approval_even_if_the_flag_is_off() {
     let key = cluster.propose(switch("f", true));
     cluster.act(&key, approve("bob"));
     let mut draft = Draft::on(&cluster.machine);
-    draft.plan(&request(vec![switch("f", false)]));
+    draft.plan_request(&request(vec![switch("f", false)]));
     assert!(!matches!(
-        draft.plan(&request(vec![
-            PendingAction::Apply(None).on(&key, Expected::Any)
+        draft.plan_request(&request(vec![
+            PendingAction::Apply(None).into_write(&key, Expected::Any)
         ])),
         Planned::Batched(..)
     ));
@@ -384,7 +392,7 @@ fn revoking_any_sign_in_of_the_author_suspends() {
     let [theirs, other] = ["person/7", "person/8"].map(|id| {
         cluster.created(creation(
             id,
-            vec![PendingWrite::of(&switch("f", true))],
+            vec![PendingWrite::deferred(&switch("f", true))],
             None,
         ))
     });

@@ -1,7 +1,7 @@
 //! Projects in the planner: rights against the state that a write is applied to.
 
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Ask, AskedWrite, Rejection};
+use pennon_raft_store::plan::{Operation, Rejection, RequestedWrite};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -18,16 +18,16 @@ fn definition(fields: Value) -> String {
     value.to_string()
 }
 
-fn move_to(project: &str) -> AskedWrite {
+fn move_to(project: &str) -> RequestedWrite {
     put(flag("f"), &definition(json!({"project": project})))
 }
 
-fn token(id: &str, mut value: Value) -> AskedWrite {
+fn token(id: &str, mut value: Value) -> RequestedWrite {
     value["sha256"] = "0".repeat(64).into();
     put(ObjectId::token(id), &value.to_string())
 }
 
-fn limited(roles: Value) -> AskedWrite {
+fn limited(roles: Value) -> RequestedWrite {
     let value = json!({"kind": "writer", "environments": ["e"], "limited_roles": roles});
     token(EDITOR, value)
 }
@@ -46,10 +46,10 @@ fn cluster() -> Cluster {
     cluster
 }
 
-fn as_editor(write: AskedWrite) -> Vec<AskedWrite> {
-    let relied = AskedWrite {
+fn as_editor(write: RequestedWrite) -> Vec<RequestedWrite> {
+    let relied = RequestedWrite {
         object: ObjectId::token(EDITOR),
-        ask: Ask::Rely,
+        operation: Operation::Rely,
         expected: Expected::Present,
     };
     vec![write, relied]

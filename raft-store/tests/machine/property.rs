@@ -6,7 +6,7 @@ use pennon_evaluator::{ConfigSnapshot, EvaluationState, Version};
 use pennon_raft_store::command::{ClusterId, Kind};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Entry, Machine, Since};
-use pennon_raft_store::plan::{ChangeRequest, compile_one};
+use pennon_raft_store::plan::{Request, compile_one};
 use proptest::prelude::*;
 
 use crate::support::*;
@@ -36,7 +36,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-pub(crate) fn ask(step: &Step, n: usize) -> ChangeRequest {
+pub(crate) fn ask(step: &Step, n: usize) -> Request {
     let name = |k: &u8| format!("f{k}");
     let writes = match step {
         Step::Put(k) => vec![put(

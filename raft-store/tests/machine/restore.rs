@@ -6,7 +6,7 @@ use std::sync::Arc;
 use pennon_raft_store::backup::{Difference, differences};
 use pennon_raft_store::command::{ObjectId, Outcome, Refusal};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{ChangeRequest, WRITES_MAX};
+use pennon_raft_store::plan::{Request, WRITES_MAX};
 use proptest::prelude::*;
 
 use crate::property::{ask, step};
@@ -18,9 +18,9 @@ fn objects(machine: &Machine) -> BTreeMap<ObjectId, Arc<str>> {
         .collect()
 }
 
-fn restoring(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> ChangeRequest {
+fn restoring(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Request {
     let differing = differences(now, then);
-    ChangeRequest {
+    Request {
         onto: Some(now.digest()),
         ..request(differing.iter().map(Difference::write).collect())
     }

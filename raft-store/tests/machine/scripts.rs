@@ -18,7 +18,7 @@ use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Entry, Since};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 
 use crate::support::{Cluster, named, reload, request};
 
@@ -48,7 +48,7 @@ struct Words {
 
 struct Script {
     cluster: Cluster,
-    batch: Option<Vec<ChangeRequest>>,
+    batch: Option<Vec<Request>>,
 }
 
 impl TryFrom<&Line> for Words {
@@ -151,7 +151,7 @@ impl goldenscript::Runner for Script {
 }
 
 impl Script {
-    fn ask(&mut self, writes: Vec<AskedWrite>, id: Option<&str>) -> Result<String> {
+    fn ask(&mut self, writes: Vec<RequestedWrite>, id: Option<&str>) -> Result<String> {
         // What is asked is its own fingerprint.
         let fingerprint = format!("{writes:?}")
             .bytes()
@@ -208,21 +208,21 @@ impl Script {
     }
 }
 
-fn writes(words: &[&str]) -> Result<Vec<AskedWrite>> {
+fn writes(words: &[&str]) -> Result<Vec<RequestedWrite>> {
     let mut found = Vec::new();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let mut next = || words.next().copied().ok_or("a word is missing");
         let object = parse_object(next()?)?;
-        let ask = match *word {
-            "put" => Ask::Put(next()?.into()),
-            "delete" => Ask::Delete,
-            "switch" => Ask::Enable(next()? == "on"),
+        let operation = match *word {
+            "put" => Operation::Put(next()?.into()),
+            "delete" => Operation::Delete,
+            "switch" => Operation::Enable(next()? == "on"),
             other => return Err(format!("what is {other}?").into()),
         };
-        found.push(AskedWrite {
+        found.push(RequestedWrite {
             object,
-            ask,
+            operation,
             expected: Expected::Any,
         });
     }

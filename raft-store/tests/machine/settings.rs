@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use pennon_evaluator::{Limits, StateKey, StateKind};
 use pennon_raft_store::command::{ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{AskedWrite, Draft, Planned, compile_one};
+use pennon_raft_store::plan::{Draft, Planned, RequestedWrite, compile_one};
 use serde_json::json;
 
 use crate::support::{
@@ -12,7 +12,7 @@ use crate::support::{
     setting, switch,
 };
 
-fn limits(json: &str) -> AskedWrite {
+fn limits(json: &str) -> RequestedWrite {
     put(setting("limits"), json)
 }
 
@@ -208,14 +208,14 @@ fn in_one_batch_each_change_set_has_the_limits_before_it() {
         .enumerate()
     {
         let mut draft = Draft::on(&cluster.machine);
-        let _ = draft.plan(&request(vec![put(flag("other"), FLAG)]));
-        let refused = match draft.plan(&refused) {
+        let _ = draft.plan_request(&request(vec![put(flag("other"), FLAG)]));
+        let refused = match draft.plan_request(&refused) {
             Planned::Answered(outcome) | Planned::Batched(_, outcome) => outcome,
             Planned::Later => panic!(),
         };
         assert!(matches!(refused, Outcome::Refused { .. }), "{at}");
         let raise = request(vec![limits(r#"{"rules":5}"#)]);
-        assert_eq!(draft.plan(&raise), Planned::Later); // I2
+        assert_eq!(draft.plan_request(&raise), Planned::Later); // I2
     }
 }
 

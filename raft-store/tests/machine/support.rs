@@ -9,7 +9,7 @@ use pennon_raft_store::command::{
 use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, SnapshotRecord};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 
 pub(crate) const FLAG: &str =
     r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
@@ -48,11 +48,11 @@ impl Cluster {
     }
 
     /// Plans requests as one batch, applies it, and checks that it went as predicted.
-    pub(crate) fn batch(&mut self, requests: &[ChangeRequest]) -> Vec<Outcome> {
+    pub(crate) fn batch(&mut self, requests: &[Request]) -> Vec<Outcome> {
         let mut draft = Draft::on(&self.machine);
         let (mut items, mut predicted, mut answers) = (Vec::new(), Vec::new(), Vec::new());
         for request in requests {
-            match draft.plan(request) {
+            match draft.plan_request(request) {
                 Planned::Batched(item, outcome) => {
                     items.push(item);
                     predicted.push(outcome.clone());
@@ -92,18 +92,18 @@ impl Cluster {
         self.machine.apply(id, Entry::Command(&bytes)).answer
     }
 
-    pub(crate) fn one(&mut self, writes: Vec<AskedWrite>) -> Outcome {
+    pub(crate) fn one(&mut self, writes: Vec<RequestedWrite>) -> Outcome {
         self.batch(&[request(writes)]).remove(0)
     }
 
-    pub(crate) fn written(&mut self, writes: Vec<AskedWrite>) -> Version {
+    pub(crate) fn written(&mut self, writes: Vec<RequestedWrite>) -> Version {
         match self.one(writes) {
             Outcome::Written { version, .. } => version,
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) fn refused(&mut self, writes: Vec<AskedWrite>) -> Refusal {
+    pub(crate) fn refused(&mut self, writes: Vec<RequestedWrite>) -> Refusal {
         let before = self.machine.digest();
         match self.one(writes) {
             Outcome::Refused { refusal, version } => {
@@ -153,37 +153,38 @@ pub(crate) fn tagged(tags: &[&str]) -> String {
     FLAG.replacen('{', &tags, 1)
 }
 
-pub(crate) fn put(object: ObjectId, json: &str) -> AskedWrite {
-    AskedWrite {
+pub(crate) fn put(object: ObjectId, json: &str) -> RequestedWrite {
+    RequestedWrite {
         object,
-        ask: Ask::Put(json.into()),
+        operation: Operation::Put(json.into()),
         expected: Expected::Any,
     }
 }
 
-pub(crate) fn delete(object: ObjectId) -> AskedWrite {
-    AskedWrite {
+pub(crate) fn delete(object: ObjectId) -> RequestedWrite {
+    RequestedWrite {
         object,
-        ask: Ask::Delete,
+        operation: Operation::Delete,
         expected: Expected::Any,
     }
 }
 
-pub(crate) fn switch(key: &str, on: bool) -> AskedWrite {
-    AskedWrite {
+pub(crate) fn switch(key: &str, on: bool) -> RequestedWrite {
+    RequestedWrite {
         object: policy(key),
-        ask: Ask::Enable(on),
+        operation: Operation::Enable(on),
         expected: Expected::Any,
     }
 }
 
-pub(crate) fn if_at(mut write: AskedWrite, expected: Expected) -> AskedWrite {
+pub(crate) fn if_at(mut write: RequestedWrite, expected: Expected) -> RequestedWrite {
     write.expected = expected;
     write
 }
 
-pub(crate) fn request(writes: Vec<AskedWrite>) -> ChangeRequest {
-    ChangeRequest {
+pub(crate) fn request(writes: Vec<RequestedWrite>) -> Request {
+    Request {
+        overrides_approval: false,
         onto: None,
         writes,
         origin: Origin {
@@ -194,7 +195,7 @@ pub(crate) fn request(writes: Vec<AskedWrite>) -> ChangeRequest {
     }
 }
 
-pub(crate) fn named(key: &str, fingerprint: u128, writes: Vec<AskedWrite>) -> ChangeRequest {
+pub(crate) fn named(key: &str, fingerprint: u128, writes: Vec<RequestedWrite>) -> Request {
     let mut request = request(writes);
     request.origin.request = Some(RequestId {
         key: key.into(),

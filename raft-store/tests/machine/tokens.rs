@@ -7,7 +7,7 @@ use std::sync::Arc;
 use pennon_evaluator::SecretHash;
 use pennon_raft_store::backup::differences;
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 
 use crate::support::*;
 
@@ -39,10 +39,10 @@ fn closed() -> Cluster {
     cluster
 }
 
-fn relying(id: &str, expected: Expected, writes: Vec<AskedWrite>) -> ChangeRequest {
-    let relied = AskedWrite {
+fn relying(id: &str, expected: Expected, writes: Vec<RequestedWrite>) -> Request {
+    let relied = RequestedWrite {
         object: token(id),
-        ask: Ask::Rely,
+        operation: Operation::Rely,
         expected,
     };
     request(writes.into_iter().chain([relied]).collect())
@@ -176,10 +176,13 @@ fn two_change_sets_about_tokens_do_not_share_a_batch() {
     let cluster = closed();
     let mut draft = Draft::on(&cluster.machine);
     let of = |id: &str| request(vec![delete(token(id))]);
-    assert!(matches!(draft.plan(&of(OTHER)), Planned::Batched(..)));
-    assert_eq!(draft.plan(&of(ADMIN)), Planned::Later);
     assert!(matches!(
-        draft.plan(&request(vec![put(flag("g"), FLAG)])),
+        draft.plan_request(&of(OTHER)),
+        Planned::Batched(..)
+    ));
+    assert_eq!(draft.plan_request(&of(ADMIN)), Planned::Later);
+    assert!(matches!(
+        draft.plan_request(&request(vec![put(flag("g"), FLAG)])),
         Planned::Batched(..)
     ));
 }

@@ -12,15 +12,10 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::codec::{self, HEADER_LEN};
-use pennon_raft_store::command::{
-    Batch, Change, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome,
-    Refusal, RequestId, Verdict, Write,
-};
+use pennon_raft_store::command::{Batch, Change, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Outcome, Refusal, RequestId, Verdict, Write};
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::machine::{
-    Answer, COMMAND_FORMAT, Entry, Machine, MachineHead, Since, SnapshotRecord,
-};
-use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, MachineHead, Since, SnapshotRecord};
+use pennon_raft_store::plan::{Operation, RequestedWrite, Request, Draft, Planned};
 
 use crate::targets::{DECODING, Seen, USING_PATTERNS, snapshots};
 
@@ -162,10 +157,10 @@ pub(crate) fn e() -> EnvironmentKey {
     "e".parse().unwrap()
 }
 
-pub(crate) fn put(object: ObjectId, json: &str) -> AskedWrite {
-    AskedWrite {
+pub(crate) fn put(object: ObjectId, json: &str) -> RequestedWrite {
+    RequestedWrite {
         object,
-        ask: Ask::Put(json.into()),
+        operation: Operation::Put(json.into()),
         expected: Expected::Any,
     }
 }
@@ -188,17 +183,17 @@ const POLICY: &str = r#"{"enabled":true,"rules":[{"when":[{"op":"in_segment","va
 /// Plans change sets as one batch, and applies it.
 pub(crate) fn written(
     machine: &mut Machine,
-    sets: Vec<(Vec<AskedWrite>, Option<&str>)>,
+    sets: Vec<(Vec<RequestedWrite>, Option<&str>)>,
 ) -> Command {
     let mut draft = Draft::on(machine);
     let mut items = Vec::new();
     for (writes, key) in sets {
-        let request = ChangeRequest {
+        let request = Request { overrides_approval: false,
             onto: None,
             writes,
             origin: origin(key),
         };
-        if let Planned::Batched(item, _) = draft.plan(&request) {
+        if let Planned::Batched(item, _) = draft.plan_request(&request) {
             items.push(item);
         }
     }
@@ -227,11 +222,11 @@ fn made() -> &'static (Machine, Vec<Command>) {
             put(ObjectId::policy(e(), "f"), POLICY),
         ];
         let bad = vec![put(ObjectId::policy(e(), "f"), "{}")];
-        let delete = AskedWrite {
-            ask: Ask::Delete,
+        let delete = RequestedWrite {
+            operation: Operation::Delete,
             ..put(segment.clone(), "")
         };
-        let stale = AskedWrite {
+        let stale = RequestedWrite {
             expected: Expected::At(Version::ZERO),
             ..put(segment.clone(), "{}")
         };

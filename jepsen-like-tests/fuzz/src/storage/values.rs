@@ -7,12 +7,9 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{Command, Kind, ObjectId, Verdict};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-use pennon_raft_store::plan::{ChangeRequest, Draft, Planned};
+use pennon_raft_store::plan::{Request, Draft, Planned};
 use pennon_raft_store::tail::{Field, Tail};
-use pennon_raft_store::values::{
-    AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange,
-    Predecessor, StoredValue, Watermark,
-};
+use pennon_raft_store::values::{AlertRecord, AppliedFile, Erasure, ExperimentConfig, KillSwitch, PauseRecord, PendingChange, Predecessor, StoredValue, Watermark};
 use serde::Serialize;
 
 use super::commands::{self, next_id, origin, put};
@@ -111,13 +108,13 @@ pub(crate) fn value_schema(bytes: &[u8], seen: &mut Seen) {
         machine.apply(next_id(&machine), Entry::Command(&raise));
         machine
     });
-    let request = ChangeRequest {
+    let request = Request { overrides_approval: false,
         onto: None,
         writes: vec![put(ObjectId::flag("g"), &String::from_utf8_lossy(bytes))],
         origin: origin(None),
     };
     let mut draft = Draft::on(&MACHINE);
-    match USING_PATTERNS.bounds(bytes.len(), || draft.plan(&request)) {
+    match USING_PATTERNS.bounds(bytes.len(), || draft.plan_request(&request)) {
         Planned::Batched(item, _) if matches!(item.verdict, Verdict::Commit { .. }) => {
             seen.note("committed");
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pennon_raft_store::codec::{self, Unreadable};
 use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::LostKillSwitch;
@@ -119,9 +119,9 @@ calls! {
 // Reads and writes.
 calls! {
     "read-index", Multiplexed: ReadIndexCall -> Option<u64>;
-    "write", Multiplexed: WriteCall { within_ms: u64, request: Arc<ChangeRequest> } -> WriteReply;
+    "write", Multiplexed: WriteCall { within_ms: u64, request: Arc<Request> } -> WriteReply;
     /// Several writes, each with its timeout. The replies are in their order.
-    "writes", Multiplexed: WritesCall { writes: Vec<(u64, Arc<ChangeRequest>)> } -> Vec<WriteReply>;
+    "writes", Multiplexed: WritesCall { writes: Vec<(u64, Arc<Request>)> } -> Vec<WriteReply>;
 }
 
 // Membership and health.

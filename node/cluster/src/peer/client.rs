@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pennon_raft_store::command::ClusterId;
-use pennon_raft_store::plan::{ChangeRequest, Request};
+use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::{
     self, Blocking, CallError, Member, MemberChange, MemberStatus, PeerTransport, Rpc, Standing,
 };
@@ -125,10 +125,9 @@ impl PeerClient {
     pub(crate) async fn write(
         &self,
         leader: &MemberStatus,
-        request: &Request,
+        request: Arc<Request>,
         deadline: Instant,
     ) -> Result<Written, PeerError> {
-        let request = Arc::new(ChangeRequest::from(request));
         self.forward(self.address(&leader.member), request, deadline)
             .await
     }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::join_all;
-use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::plan::Request;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ const LEN_MAX: usize = 128;
 
 /// A write that is about to be sent.
 struct Waiting {
-    request: Arc<ChangeRequest>,
+    request: Arc<Request>,
     deadline: Instant,
     answer: oneshot::Sender<Result<Written, PeerError>>,
 }
@@ -65,7 +65,7 @@ impl PeerClient {
     pub(super) async fn forward(
         &self,
         address: String,
-        request: Arc<ChangeRequest>,
+        request: Arc<Request>,
         deadline: Instant,
     ) -> Result<Written, PeerError> {
         let (answer, answered) = oneshot::channel();
@@ -168,7 +168,7 @@ mod tests {
     use pennon_evaluator::Version;
     use pennon_raft_store::codec;
     use pennon_raft_store::command::{ClusterId, ObjectId, Origin, Outcome, Refusal};
-    use pennon_raft_store::plan::{Ask, AskedWrite};
+    use pennon_raft_store::plan::{Operation, RequestedWrite};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::super::messages::FORMAT;
@@ -176,11 +176,12 @@ mod tests {
     use crate::auth::AdminTokens;
     use crate::net::{BoxedIo, Listen, MemoryNetwork};
 
-    fn request(flag: &str) -> Arc<ChangeRequest> {
-        Arc::new(ChangeRequest {
-            writes: vec![AskedWrite {
+    fn request(flag: &str) -> Arc<Request> {
+        Arc::new(Request {
+            overrides_approval: false,
+            writes: vec![RequestedWrite {
                 object: ObjectId::flag(flag),
-                ask: Ask::Delete,
+                operation: Operation::Delete,
                 expected: pennon_raft_store::command::Expected::Any,
             }],
             onto: None,
@@ -193,7 +194,7 @@ mod tests {
     }
 
     /// Says no, with the length of the flag's name as the version, so that answers can be told apart.
-    fn reply(request: &ChangeRequest) -> WriteReply {
+    fn reply(request: &Request) -> WriteReply {
         let length = request.writes[0].object.to_string().len() as u64;
         WriteReply::Outcome(Outcome::Refused {
             version: Version::new(length).unwrap(),

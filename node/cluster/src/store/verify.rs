@@ -190,14 +190,14 @@ mod tests {
     };
     use pennon_raft_store::log::LogId;
     use pennon_raft_store::machine::{COMMAND_FORMAT, Entry};
-    use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+    use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
     use std::sync::Arc;
 
     fn machine(tamper: impl Fn(&mut Vec<CompiledChange>)) -> View {
         let e: EnvironmentKey = "e".parse().unwrap();
-        let put = |object, json: &str| AskedWrite {
+        let put = |object, json: &str| RequestedWrite {
             object,
-            ask: Ask::Put(json.into()),
+            operation: Operation::Put(json.into()),
             expected: Expected::Any,
         };
         let writes = vec![
@@ -212,7 +212,8 @@ mod tests {
         };
         let mut machine = Machine::new(ClusterId::new(1));
         let mut draft = Draft::on(&machine);
-        let Planned::Batched(mut item, _) = draft.plan(&ChangeRequest {
+        let Planned::Batched(mut item, _) = draft.plan_request(&Request {
+            overrides_approval: false,
             writes,
             onto: None,
             origin,

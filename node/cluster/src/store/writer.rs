@@ -27,7 +27,7 @@ use pennon_raft_store::command::{Batch, Expected, Item, Kind, ObjectId, Outcome}
 use pennon_raft_store::level::FLOOR;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, View};
-use pennon_raft_store::plan::{ChangeRequest, Draft, Operation, Planned, Request, RequestedWrite};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::raft::{Leader, ProposeError, Raft, Role};
 use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 use tokio::time::Instant;
@@ -164,12 +164,6 @@ impl Writer {
         self.queue.closed().await;
     }
 
-    /// Hands a change set in its released form, as peers send it, to the local Writer.
-    pub async fn write(&self, request: Arc<ChangeRequest>, deadline: Instant) -> Written {
-        let request = Request::from(&*request);
-        self.enqueue(Arc::new(request), deadline).await
-    }
-
     /// Hands a change set to the local Writer and waits for its answer.
     #[doc(hidden)]
     pub async fn enqueue(&self, request: Arc<Request>, deadline: Instant) -> Written {
@@ -209,17 +203,6 @@ impl Writer {
 ///
 /// # Errors
 /// See [`WriteError`].
-pub async fn submit(
-    writer: &Writer,
-    raft: &Raft,
-    peers: &PeerClient,
-    request: ChangeRequest,
-    deadline: Instant,
-) -> Result<Outcome, WriteError> {
-    write_through_leader(writer, raft, peers, Request::from(&request), deadline).await
-}
-
-#[doc(hidden)]
 pub async fn write_through_leader(
     writer: &Writer,
     raft: &Raft,
@@ -237,7 +220,7 @@ pub async fn write_through_leader(
             Leader::There(leader) => {
                 let replaced = replaced(raft, leader.id);
                 let answered = tokio::select! {
-                    answered = peers.write(&leader, &request, deadline) => answered,
+                    answered = peers.write(&leader, request.clone(), deadline) => answered,
                     // A leader that was replaced may never answer, and need not: the next one knows.
                     () = replaced, if repeatable => Err(PeerError::Unanswered("the log entry was replaced".into())),
                 };

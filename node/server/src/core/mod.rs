@@ -30,7 +30,7 @@ use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Change, ClusterId, ObjectId, Outcome};
 use pennon_raft_store::exposures::Exposures;
 use pennon_raft_store::machine::View;
-use pennon_raft_store::plan::{ChangeRequest, Request};
+use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::{Blocking, Member, MemberChange, MemberStatus, Raft, Status};
 use pennon_raft_store::snapshot_file::SnapshotInfo;
 use tokio::time::Instant;
@@ -166,15 +166,6 @@ impl Core {
     /// `NotFreshEnough` when this node does not get there in time.
     pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
         self.replica.at_least(version, within).await
-    }
-
-    /// [`Core::submit`] for the released form of a request.
-    pub async fn write(
-        &self,
-        request: ChangeRequest,
-        within: Duration,
-    ) -> Result<Outcome, WriteError> {
-        self.submit(Request::from(&request), within).await
     }
 
     /// Writes through the leader, wherever it is.

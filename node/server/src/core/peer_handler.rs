@@ -13,7 +13,7 @@ use pennon_cluster::store::writer::{Writer, Written};
 use pennon_events::exposures::calls::*;
 use pennon_fleet::protocol::calls::*;
 use pennon_raft_store::command::{ClusterId, Origin};
-use pennon_raft_store::plan::ChangeRequest;
+use pennon_raft_store::plan::Request;
 use pennon_raft_store::raft::{MemberChange, Role, Rpc};
 use tokio::time::{Instant, timeout};
 
@@ -275,9 +275,9 @@ async fn webhook_queue(core: &Core, call: WebhookQueueCall) -> Served<WebhookQue
 }
 
 /// What a leader does with a forwarded write.
-async fn write(writer: &Writer, within_ms: u64, request: Arc<ChangeRequest>) -> WriteReply {
+async fn write(writer: &Writer, within_ms: u64, request: Arc<Request>) -> WriteReply {
     let deadline = Instant::now() + Duration::from_millis(within_ms);
-    match writer.write(request, deadline).await {
+    match writer.enqueue(request, deadline).await {
         Written::Outcome(outcome) => WriteReply::Outcome(outcome),
         Written::NotLeader => WriteReply::NotLeader,
         Written::Busy => WriteReply::Busy,

@@ -4,7 +4,7 @@ use super::*;
 use crate::support::setting;
 use PendingState::{Active, Applied, AwaitingApproval};
 
-fn for_everyone() -> AskedWrite {
+fn for_everyone() -> RequestedWrite {
     let value = STAFF_ONLY.replace(r#"{"variant":"off"}"#, r#"{"variant":"on"}"#);
     put(policy("f"), &value)
 }
@@ -83,10 +83,10 @@ fn resuming_a_change_long_after_its_time_needs_a_new_approval() {
     let key = cluster.schedule(1, put(policy("f"), ON));
     cluster.act(&key, approve("bob"));
     cluster.act(&key, PendingAction::Pause);
-    let resume = PendingAction::Resume(author("ann")).on(&key, Expected::Any);
+    let resume = PendingAction::Resume(author("ann")).into_write(&key, Expected::Any);
     for (time_ms, expected) in [(DAY_MS, Active), (2 * DAY_MS, AwaitingApproval)] {
         let mut draft = Draft::on(&cluster.machine).at(time_ms);
-        draft.plan(&request(vec![resume.clone()]));
+        draft.plan_request(&request(vec![resume.clone()]));
         assert_eq!(draft.machine().pending(&key).unwrap().state, expected);
     }
 }

@@ -50,7 +50,7 @@ impl Cluster {
 
     fn refuses(&mut self, key: &str, action: PendingAction) -> bool {
         matches!(
-            self.one(vec![action.on(key, Expected::Any)]),
+            self.one(vec![action.into_write(key, Expected::Any)]),
             Outcome::Refused { .. }
         )
     }
@@ -85,7 +85,7 @@ fn skipping_the_canary_by_hand_still_starts_the_experiment_of_a_metric() {
         .push(PendingWrite::new(&policy("f"), PendingOp::Put, Value::Null));
     advance.shortcut = Some(Default::default());
     let advance = cluster.created(vec![
-        PendingAction::Create(advance.into()).on("new", Expected::Any),
+        PendingAction::Create(advance.into()).into_write("new", Expected::Any),
     ]);
     assert_eq!(cluster.step(&advance), PendingState::Applied);
     assert!((30..70).contains(&cluster.by_host()[0]));

@@ -26,7 +26,7 @@ fn only_an_enable_that_is_scheduled_after_a_hold_lifts_it() {
     let earlier = cluster.schedule(1, switch("f", true));
     cluster.written(vec![switch("f", false)]);
     cluster.refused(vec![
-        PendingAction::Resume(author("ann")).on(&earlier, Expected::Any),
+        PendingAction::Resume(author("ann")).into_write(&earlier, Expected::Any),
     ]);
     let later = cluster.schedule(2, switch("f", true));
     assert_eq!(cluster.step(&later), PendingState::Applied);
@@ -52,7 +52,7 @@ fn an_approved_enable_binds_the_rules_of_its_segment_and_its_values_but_no_membe
         let key = cluster.schedule(1, switch("f", true));
         cluster.act(&key, approve("bob"));
         cluster.machine = reload(&cluster.machine);
-        cluster.written(vec![write, AskedWrite::approval_override()]);
+        cluster.write_with_override(write);
         assert_eq!(cluster.state(&key), state);
     }
 }

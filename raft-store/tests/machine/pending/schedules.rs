@@ -8,7 +8,7 @@ fn split(enabled: bool, on: u32) -> Value {
     json!({"enabled": enabled, "default": {"rollout": {"weights": weights}}})
 }
 
-fn put_split(on: u32) -> AskedWrite {
+fn put_split(on: u32) -> RequestedWrite {
     put(policy("f"), &split(false, on).to_string())
 }
 
@@ -147,21 +147,21 @@ fn with_rules(enabled: bool, default: &str, countries: &[&str]) -> Value {
     json!({"enabled": enabled, "default": {"variant": default}, "rules": Value::from_iter(countries.iter().map(rule))})
 }
 
-fn put_policy(value: &Value) -> AskedWrite {
+fn put_policy(value: &Value) -> RequestedWrite {
     put(policy("f"), &value.to_string())
 }
 
 impl Cluster {
     /// Schedules an edit of the value that the policy is expected to have by then.
     fn schedule_onto(&mut self, day: u64, base: &Value, value: &Value) -> String {
-        let mut write = PendingWrite::of(&put_policy(value));
+        let mut write = PendingWrite::deferred(&put_policy(value));
         write.before = base.clone();
         let mut change = PendingChange::default();
         change.authors.push(author("ann"));
         change.writes.push(write);
         change.at_ms = Some(day * DAY_MS);
         self.created(vec![
-            PendingAction::Create(change.into()).on("new", Expected::Any),
+            PendingAction::Create(change.into()).into_write("new", Expected::Any),
         ])
     }
 }
@@ -227,10 +227,10 @@ fn an_edit_can_build_on_an_earlier_one_and_lapses_without_it() {
     }
 }
 
-fn members(action: MemberAction) -> AskedWrite {
+fn members(action: MemberAction) -> RequestedWrite {
     let ids = vec!["b".into()];
-    AskedWrite {
-        ask: Ask::members(&MemberEdit { action, ids }),
+    RequestedWrite {
+        operation: Operation::Members(std::sync::Arc::new(MemberEdit { action, ids })),
         ..delete(segment("s"))
     }
 }

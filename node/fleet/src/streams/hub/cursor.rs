@@ -146,7 +146,7 @@ pub(super) mod tests {
     use pennon_raft_store::command::{ClusterId, Expected, ObjectId, Origin};
     use pennon_raft_store::log::LogId;
     use pennon_raft_store::machine::{COMMAND_FORMAT, Entry, Machine};
-    use pennon_raft_store::plan::{Ask, AskedWrite, ChangeRequest, Draft, Planned};
+    use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
     use pennon_raft_store::{codec, command};
 
     use super::*;
@@ -160,9 +160,9 @@ pub(super) mod tests {
     }
 
     pub(in crate::streams::hub) fn write(machine: &mut Machine, object: ObjectId, json: &str) {
-        let writes = vec![AskedWrite {
+        let writes = vec![RequestedWrite {
             object,
-            ask: Ask::Put(json.into()),
+            operation: Operation::Put(json.into()),
             expected: Expected::Any,
         }];
         let origin = Origin {
@@ -171,7 +171,8 @@ pub(super) mod tests {
             reason: None,
         };
         let mut draft = Draft::on(machine);
-        let Planned::Batched(item, _) = draft.plan(&ChangeRequest {
+        let Planned::Batched(item, _) = draft.plan_request(&Request {
+            overrides_approval: false,
             writes,
             onto: None,
             origin,
