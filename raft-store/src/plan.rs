@@ -81,7 +81,7 @@ pub use crate::model::compat::{APPLIED_REASON, has_applied_reason};
 #[doc(hidden)]
 pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;
-pub use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
+pub use crate::model::request::{Operation, Request, RequestedWrite};
 
 /// Bytes of one batch at most: values as written and compiled states. Half of the longest entry
 /// that the log takes, so that what is wrapped around them always fits.
@@ -188,10 +188,10 @@ impl Draft {
             return self.refused(refusal); // Not remembered: another token may do it.
         }
         // I12
-        if let Err(rejection) = check_projects(&self.machine, request) {
-            let refused = Refused::from(rejection);
+        if let Err(refusal) = check_projects(&self.machine, request) {
+            let refused = Refused::from(refusal);
             self.touch_refused(request, &refused);
-            return self.refused(refused.rejection.into()); // Not remembered either.
+            return self.refused(refused.refusal); // Not remembered either.
         }
         if request
             .onto
@@ -238,20 +238,14 @@ impl Draft {
                 };
                 (verdict, Outcome::Written { version, results })
             }
-            Err(refused)
-                if !remember
-                    || matches!(
-                        refused.rejection,
-                        Rejection::Other(Refusal::NotEnabled { .. })
-                    ) =>
-            {
+            Err(refused) if !remember || matches!(refused.refusal, Refusal::NotEnabled { .. }) => {
                 self.touch_refused(request, &refused);
-                return self.refused(refused.rejection.into());
+                return self.refused(refused.refusal);
             }
             Err(refused) => {
                 self.items += 1;
                 self.touch_refused(request, &refused);
-                let refusal = Refusal::from(refused.rejection);
+                let refusal = refused.refusal;
                 let verdict = Verdict::Refuse(refusal.clone());
                 (verdict, Outcome::Refused { version, refusal })
             }
@@ -325,23 +319,21 @@ impl Draft {
         }
         let asked = written(request);
         self.touched.extend(asked.chain(&refused.about).cloned());
-        let about = match &refused.rejection {
-            Rejection::ApprovalRequired(object, _)
-            | Rejection::WrongState(object, _)
-            | Rejection::KillSwitch(object, _)
-            | Rejection::Forbidden(object, _) => object.clone(),
-            Rejection::Other(refusal) => match refusal {
-                Refusal::Conflict { object, .. }
-                | Refusal::NotFound { object }
-                | Refusal::InUse { object, .. } => object.clone(),
-                // Other limits might allow it.
-                Refusal::Invalid { .. } | Refusal::Quota { .. } => {
-                    ObjectId::setting(Setting::Limits.as_str())
-                }
-                Refusal::IdempotencyMismatch { .. }
-                | Refusal::Moved
-                | Refusal::NotEnabled { .. } => return,
-            },
+        let about = match &refused.refusal {
+            Refusal::ApprovalRequired(object, _)
+            | Refusal::WrongState(object, _)
+            | Refusal::KillSwitch(object, _)
+            | Refusal::Forbidden(object, _)
+            | Refusal::Conflict { object, .. }
+            | Refusal::NotFound { object }
+            | Refusal::InUse { object, .. } => object.clone(),
+            // Other limits might allow it.
+            Refusal::Invalid { .. } | Refusal::Quota { .. } => {
+                ObjectId::setting(Setting::Limits.as_str())
+            }
+            Refusal::IdempotencyMismatch { .. } | Refusal::Moved | Refusal::NotEnabled { .. } => {
+                return;
+            }
         };
         self.touched.insert(about);
     }
@@ -760,20 +752,14 @@ struct Authority<'a> {
 
 /// A refusal on its way to an answer, and the objects that it speaks of besides those asked for.
 struct Refused {
-    rejection: Rejection,
+    refusal: Refusal,
     about: Vec<ObjectId>,
 }
 
 impl From<Refusal> for Refused {
     fn from(refusal: Refusal) -> Self {
-        Rejection::Other(refusal).into()
-    }
-}
-
-impl From<Rejection> for Refused {
-    fn from(rejection: Rejection) -> Self {
         let about = Vec::new();
-        Self { rejection, about }
+        Self { refusal, about }
     }
 }
 

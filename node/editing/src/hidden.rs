@@ -6,7 +6,7 @@ use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, Fault};
 use pennon_raft_store::command::{Kind, ObjectId, Outcome, Refusal};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, RequestedWrite};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 use pennon_raft_store::values::{PendingAction, PendingChange};
 
 use crate::caller::Caller;
@@ -81,17 +81,17 @@ pub fn visible_refusal(
         return refusal;
     };
     let why = format!("something in {ELSEWHERE} stops this change");
-    let vague = match Rejection::from(&refusal) {
-        Rejection::KillSwitch(policy, _) => {
+    let vague = match refusal {
+        Refusal::KillSwitch(policy, _) => {
             let why = format!("{why} of the flag {}", policy.key());
-            Rejection::KillSwitch(policy, why).into()
+            Refusal::KillSwitch(policy, why)
         }
-        Rejection::WrongState(object, _) => Rejection::WrongState(object, why).into(),
-        Rejection::Other(Refusal::InUse { object, .. }) => Refusal::InUse {
+        Refusal::WrongState(object, _) => Refusal::WrongState(object, why),
+        Refusal::InUse { object, .. } => Refusal::InUse {
             object,
             users: vec![ELSEWHERE.into()],
         },
-        Rejection::Other(Refusal::Invalid { write, .. }) => Refusal::Invalid {
+        Refusal::Invalid { write, .. } => Refusal::Invalid {
             write,
             faults: vec![Fault::new("", why)],
         },

@@ -19,7 +19,7 @@ use pennon_raft_store::codec;
 use pennon_raft_store::command::{
     ClusterId, Expected, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::plan::{Operation, Rejection, Request, RequestedWrite};
+use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{Member, MemberChange, Standing};
 use pennon_raft_store::tail::{Field, Tail};
 use pennon_raft_store::values::PendingAction;
@@ -651,19 +651,19 @@ fn marked_requests_are_frozen() {
 }
 
 #[test]
-fn typed_rejections_keep_the_bytes_of_0_2_0() {
+fn marked_refusals_are_frozen() {
     let environment = ObjectId::environment_object("e");
-    let rejections = [
-        Rejection::ApprovalRequired(environment, "why".into()),
-        Rejection::WrongState(ObjectId::pending("7"), "why".into()),
-        Rejection::Other(Refusal::InUse {
+    let refusals = [
+        Refusal::ApprovalRequired(environment, "why".into()),
+        Refusal::WrongState(ObjectId::pending("7"), "why".into()),
+        Refusal::InUse {
             object: ObjectId::flag("f"),
             users: vec!["a".into(), "b".into()],
-        }),
+        },
     ];
-    let refusals = rejections.clone().map(Refusal::from);
     frozen("refusals-marked", &refusals);
-    assert_eq!(refusals.each_ref().map(Rejection::from), rejections);
+    let bytes = codec::encode(1, &refusals).unwrap();
+    assert_eq!(codec::decode::<[Refusal; 3]>(1, &bytes).unwrap(), refusals);
 }
 
 fn client(key: ClientKey, has_ended: bool) -> ClientReport {

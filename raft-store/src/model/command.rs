@@ -14,6 +14,7 @@ use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
 pub use super::kind::Kind;
+pub use super::refusal::Refusal;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -372,61 +373,6 @@ impl Outcome {
             Self::Written { version, .. } | Self::Refused { version, .. } => *version,
         }
     }
-}
-
-/// Why a change set was refused, as stored. [`Rejection`](crate::plan::Rejection) lists every case.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
-    /// A precondition did not hold.
-    Conflict {
-        /// The object.
-        object: ObjectId,
-        /// What was asked.
-        expected: Expected,
-        /// What was there.
-        found: Option<Version>,
-    },
-    /// Something it needs does not exist.
-    NotFound {
-        /// What is missing.
-        object: ObjectId,
-    },
-    /// A value cannot be accepted; every fault is located.
-    Invalid {
-        /// Index of the write in the change set.
-        write: u32,
-        /// The complaints, JSON pointers relative to the value.
-        faults: Vec<Fault>,
-    },
-    /// Others still refer to what would go away.
-    InUse {
-        /// The object.
-        object: ObjectId,
-        /// Who uses it, and how.
-        users: Vec<String>,
-    },
-    /// The request id was used before for something else.
-    IdempotencyMismatch {
-        /// The request id.
-        key: Arc<str>,
-    },
-    /// A cluster-wide bound would be passed.
-    Quota {
-        /// What is bounded.
-        what: String,
-        /// The bound.
-        max: u64,
-    },
-    /// The ground state is not the one that the change set is for. Answered at once, never stored.
-    Moved,
-    /// A member runs a release that could not read the change set. Answered at once, never stored:
-    /// the same request succeeds when every member knows that much.
-    NotEnabled {
-        /// The feature level that it needs.
-        needs: u32,
-        /// The feature level of the cluster.
-        level: u32,
-    },
 }
 
 /// One line of an object's history, kept in `state/` and shown by the API.

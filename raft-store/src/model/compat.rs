@@ -1,4 +1,4 @@
-//! The released forms of requests and rejections, which peer messages and the log carry.
+//! The released forms of requests and refusals, which peer messages and the log carry.
 //!
 //! Released enums cannot gain variants, so newer cases are encoded as marked text in older ones.
 //! Only this module writes or reads a marker; all other code uses the types in `request`.
@@ -12,15 +12,9 @@ use serde_json::json;
 use super::command::{Expected, Kind, ObjectId, Origin, Refusal};
 use super::level::{GUARDS, TAILS};
 use super::origin::Approval;
-use super::request::{Operation, Rejection, Request, RequestedWrite};
+use super::request::{Operation, Request, RequestedWrite};
 use super::values::{MemberRecord, PendingAction, PendingWrite};
 use crate::storage::tail;
-
-/// The code of [`Rejection::Forbidden`].
-const FORBIDDEN: &str = "\0forbidden";
-
-/// The code of [`Rejection::KillSwitch`]. Older nodes report it as a wrong state.
-const KILL_SWITCH: &str = "\0kill-switch";
 
 /// Separates a reason from the approval after it. Nodes accept no control characters in a reason.
 pub(super) const APPROVAL: char = '\u{3}';
@@ -69,59 +63,5 @@ impl MemberRecord {
     /// The object that it is stored as.
     pub fn object() -> ObjectId {
         ObjectId::unchecked(Kind::Autopilot, None, Self::KEY)
-    }
-}
-
-impl From<Rejection> for Refusal {
-    fn from(rejection: Rejection) -> Self {
-        let (code, object, why) = match rejection {
-            Rejection::ApprovalRequired(object, why) => (Self::APPROVAL_REQUIRED, object, why),
-            Rejection::WrongState(object, why) => (Self::WRONG_STATE, object, why),
-            Rejection::Forbidden(object, why) => (FORBIDDEN, object, why),
-            Rejection::KillSwitch(object, why) => (KILL_SWITCH, object, why),
-            Rejection::Other(refusal) => return refusal,
-        };
-        let users = vec![code.into(), why];
-        Self::InUse { object, users }
-    }
-}
-
-impl From<&Refusal> for Rejection {
-    fn from(refusal: &Refusal) -> Self {
-        match (refusal, refusal.as_blocked()) {
-            (Refusal::InUse { object, .. }, Some((Refusal::APPROVAL_REQUIRED, why))) => {
-                Self::ApprovalRequired(object.clone(), why.into())
-            }
-            (Refusal::InUse { object, .. }, Some((FORBIDDEN, why))) => {
-                Self::Forbidden(object.clone(), why.into())
-            }
-            (Refusal::InUse { object, .. }, Some((KILL_SWITCH, why))) => {
-                Self::KillSwitch(object.clone(), why.into())
-            }
-            (Refusal::InUse { object, .. }, Some((_, why))) => {
-                Self::WrongState(object.clone(), why.into())
-            }
-            _ => Self::Other(refusal.clone()),
-        }
-    }
-}
-
-impl Refusal {
-    /// The code of [`Rejection::ApprovalRequired`].
-    pub const APPROVAL_REQUIRED: &str = "\0approval-required";
-    /// The code of [`Rejection::WrongState`].
-    pub const WRONG_STATE: &str = "\0wrong-state";
-
-    /// The code and the sentence, if it has one of the codes above.
-    pub fn as_blocked(&self) -> Option<(&str, &str)> {
-        match self {
-            Self::InUse { users, .. }
-                if let [code, why] = &users[..]
-                    && code.starts_with('\0') =>
-            {
-                Some((code, why))
-            }
-            _ => None,
-        }
     }
 }

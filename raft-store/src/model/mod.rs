@@ -9,6 +9,7 @@ pub mod level;
 pub(crate) mod line;
 pub mod merge;
 pub(crate) mod origin;
+mod refusal;
 pub(crate) mod request;
 pub mod values;
 pub mod window;

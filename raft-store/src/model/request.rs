@@ -1,4 +1,4 @@
-//! Change sets as clients request them, and the reasons for rejecting one.
+//! Change sets as clients request them.
 
 mod wire;
 
@@ -8,7 +8,7 @@ use pennon_evaluator::{Digest, MemberEdit};
 use serde::{Deserialize, Serialize};
 
 use self::wire::{WireOperation, WireRequest};
-use super::command::{Expected, ObjectId, Origin, Refusal};
+use super::command::{Expected, ObjectId, Origin};
 use super::values::PendingAction;
 
 /// One requested change set. It is applied entirely or not at all.
@@ -100,19 +100,4 @@ impl Operation {
             other => *other == Self::Enable(false),
         }
     }
-}
-
-/// Why a change set was rejected. An outcome stores it as a [`Refusal`]; convert with `From`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Rejection {
-    /// This environment requires approval, and a sentence that says for what.
-    ApprovalRequired(ObjectId, String),
-    /// The state of this object does not allow the action, and a sentence that says why.
-    WrongState(ObjectId, String),
-    /// The token lacks a role for the project that this object names, and a sentence that says which. Never stored.
-    Forbidden(ObjectId, String),
-    /// It would lift the kill switch of this policy, and a sentence that quotes the record.
-    KillSwitch(ObjectId, String),
-    /// A case that has its own variant in [`Refusal`].
-    Other(Refusal),
 }

@@ -3,9 +3,9 @@
 use pennon_evaluator::document::{self, Flag, IMPORTED};
 use serde_json::Value;
 
-use super::{Decided, Refused, Rejection};
+use super::{Decided, Refused};
 use crate::machine::Machine;
-use crate::model::command::{Kind, ObjectId};
+use crate::model::command::{Kind, ObjectId, Refusal};
 
 /// Where a change set may pass the gate.
 #[derive(Clone, Copy)]
@@ -37,7 +37,7 @@ pub(super) fn check(
         {
             let about = ObjectId::environment_object(environment.as_str());
             let why = format!("{environment} requires approval to change the {object}");
-            return Err(Rejection::ApprovalRequired(about, why).into());
+            return Err(Refusal::ApprovalRequired(about, why).into());
         }
     }
     Ok(())

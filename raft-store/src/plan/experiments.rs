@@ -23,7 +23,7 @@ use pennon_evaluator::{
     StateKind, experiment_clashes,
 };
 
-use super::{Decided, Refused, Rejection};
+use super::{Decided, Refused};
 use crate::machine::Machine;
 use crate::model::command::{ObjectId, Refusal};
 
@@ -188,8 +188,8 @@ impl Here<'_> {
 
     fn refused(&self, key: &StateKey, faults: Vec<Fault>, about: Vec<ObjectId>) -> Refused {
         let write = self.decided.at(&policy_of(&self.environment, key));
-        let rejection = Rejection::Other(Refusal::Invalid { write, faults });
-        Refused { rejection, about }
+        let refusal = Refusal::Invalid { write, faults };
+        Refused { refusal, about }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Protects what the guard of an open rollout reads.
 
-use super::{Authority, Decided, Draft, Refused, Rejection};
-use crate::model::command::{Kind, ObjectId, Write};
+use super::{Authority, Decided, Draft, Refused};
+use crate::model::command::{Kind, ObjectId, Refusal, Write};
 use crate::model::values::PendingChange;
 
 pub(super) fn check(
@@ -28,7 +28,7 @@ pub(super) fn check(
         });
         if let Some((key, _)) = open.find(|(_, change)| reads(change, object)) {
             let why = format!("the {object} guards rollout {key}; abort that, or wait for its end");
-            return Err(Rejection::WrongState(object.clone(), why).into());
+            return Err(Refusal::WrongState(object.clone(), why).into());
         }
     }
     Ok(())

@@ -12,7 +12,7 @@ use super::{Authority, Decided, Draft, Refused};
 use crate::machine::Machine;
 use crate::model::command::{Expected, Kind, ObjectId, Origin, Refusal, Write};
 use crate::model::level::Planted;
-use crate::model::request::{Operation, Rejection, Request};
+use crate::model::request::{Operation, Request};
 use crate::model::values::{KillSwitch, PendingChange, PendingState, StoredValue};
 
 /// How a write changes what a disabled flag serves.
@@ -176,7 +176,7 @@ pub(super) fn update(
             let mut record = machine.alert_record(&policy);
             if !record.add(firings) {
                 let why = format!("these alerts have already disabled the {policy}");
-                return Err(Rejection::WrongState(policy, why).into());
+                return Err(Refusal::WrongState(policy, why).into());
             }
             records.push((policy.sibling(Kind::Alert), Some(json!(record))));
         }
@@ -241,7 +241,7 @@ fn check(
     origin: &Origin,
     own: Option<&PendingChange>,
     decided: &Decided,
-) -> Result<(), Rejection> {
+) -> Result<(), Refusal> {
     let Lifted { policy, record, .. } = lifted;
     // An enable that was requested before the hold does not answer it.
     let is_explicit = lifted.lift == Lift::Enables
@@ -254,7 +254,7 @@ fn check(
         true => format!("only an explicit enable lifts a hold, but this {lifted}"),
         false => format!("a kill switch is newer than this change, which {lifted}"),
     };
-    Err(Rejection::KillSwitch(policy.clone(), why))
+    Err(Refusal::KillSwitch(policy.clone(), why))
 }
 
 /// The policy that a guard's rollback leaves off in this entry, unless a person's record says more.

@@ -24,7 +24,7 @@ use super::{Authority, Decided, Draft, Refused, expected_effects, roles};
 use crate::machine::Machine;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
-use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
+use crate::model::request::{Operation, Request, RequestedWrite};
 use crate::model::values::{
     Approver, Author, PendingAction, PendingChange, PendingEffect, PendingEvent, PendingOp,
     PendingState, StoredValue,
@@ -218,7 +218,7 @@ impl Transition<'_> {
 
     fn blocked(&self, why: String) -> Refused {
         let why = format!("pending change {} {why}", self.id.key());
-        Rejection::WrongState(self.id.clone(), why).into()
+        Refusal::WrongState(self.id.clone(), why).into()
     }
 
     /// Makes it active, unless it waits for an approval.
@@ -408,7 +408,7 @@ impl Transition<'_> {
                 self.blocked("cannot continue while its flag is off; enable that first".into())
             );
         }
-        if let Some(Rejection::KillSwitch(_, why)) = self.obstacle() {
+        if let Some(Refusal::KillSwitch(_, why)) = self.obstacle() {
             return Err(self.blocked(format!("cannot be resumed: {why}")));
         }
         self.check_size(0)?;

@@ -12,8 +12,8 @@ use pennon_evaluator::{Token, TokenRole};
 use serde::Deserialize;
 
 use crate::machine::{Machine, project_in};
-use crate::model::command::{Expected, Kind, ObjectId};
-use crate::model::request::{Operation, Rejection, Request, RequestedWrite};
+use crate::model::command::{Expected, Kind, ObjectId, Refusal};
+use crate::model::request::{Operation, Request, RequestedWrite};
 use crate::model::values::{AppliedFile, PendingAction, PendingChange, PendingOp, StoredValue};
 
 /// The name of a project, or `None` for what belongs to none.
@@ -45,7 +45,7 @@ impl Missing {
         }
     }
 
-    fn rejection(self, token: &Token) -> Rejection {
+    fn refusal(self, token: &Token) -> Refusal {
         let verb = match self.role {
             TokenRole::Approver => "approving a change of",
             _ => "changing",
@@ -65,15 +65,15 @@ impl Missing {
             Kind::Policy => ObjectId::flag(self.object.key_arc()),
             _ => self.object,
         };
-        Rejection::Forbidden(about, why)
+        Refusal::Forbidden(about, why)
     }
 }
 
 /// Checks a request against the limited roles of the token that it relies on. Nodes check all other tokens.
 ///
 /// # Errors
-/// [`Rejection::Forbidden`], which names the missing role and its project.
-pub fn check_projects(machine: &Machine, request: &Request) -> Result<(), Rejection> {
+/// [`Refusal::Forbidden`], which names the missing role and its project.
+pub fn check_projects(machine: &Machine, request: &Request) -> Result<(), Refusal> {
     let relied = request.writes.iter().filter(|write| {
         write.operation == Operation::Rely
             && write.object.stored_kind() == Kind::Token
@@ -84,7 +84,7 @@ pub fn check_projects(machine: &Machine, request: &Request) -> Result<(), Reject
         let rights = Rights::new(machine, token, request.changes());
         for write in request.changes() {
             let checked = rights.check_requested(write);
-            checked.map_err(|missing| missing.rejection(token))?;
+            checked.map_err(|missing| missing.refusal(token))?;
         }
     }
     Ok(())

@@ -2,19 +2,19 @@
 
 use pennon_raft_store::codec;
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, RequestedWrite};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, RequestedWrite};
 
 use crate::support::{Cluster, env, policy, put, request, segment};
 
-/// The rejections of a change set made on the leader, and of the same one forwarded to it.
-fn rejections(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Rejection; 2] {
+/// The refusals of a change set made on the leader, and of the same one forwarded to it.
+fn refusals(cluster: &Cluster, writes: Vec<RequestedWrite>) -> [Refusal; 2] {
     let local = Request::new(writes, request(Vec::new()).origin);
     let encoded = codec::encode(1, &local).unwrap();
     let forwarded: Request = codec::decode(1, &encoded).unwrap();
     assert!(!forwarded.is_kill_switch(), "{forwarded:?}");
     [local, forwarded].map(
         |request| match Draft::on(&cluster.machine).plan_request(&request) {
-            Planned::Answered(Outcome::Refused { refusal, .. }) => Rejection::from(&refusal),
+            Planned::Answered(Outcome::Refused { refusal, .. }) => refusal,
             other => panic!("{request:?}: {other:?}"),
         },
     )
@@ -29,9 +29,9 @@ fn a_value_that_starts_with_a_marker_is_invalid() {
         (ObjectId::pending("7"), "\u{2}\"Cancel\""),
     ] {
         let write = RequestedWrite::new(object, Operation::Put(text.into()), Expected::Any);
-        for rejection in rejections(&cluster, vec![write]) {
-            let is_invalid = matches!(rejection, Rejection::Other(Refusal::Invalid { .. }));
-            assert!(is_invalid, "{text:?}: {rejection:?}");
+        for refusal in refusals(&cluster, vec![write]) {
+            let is_invalid = matches!(refusal, Refusal::Invalid { .. });
+            assert!(is_invalid, "{text:?}: {refusal:?}");
         }
     }
 }
@@ -45,9 +45,9 @@ fn a_precondition_on_a_key_named_override_overrides_nothing() {
             RequestedWrite::new(policy("f"), Operation::Delete, Expected::Any),
             RequestedWrite::new(ObjectId::pending("override"), Operation::Rely, expected),
         ];
-        for rejection in rejections(&cluster, writes) {
-            let is_gated = matches!(rejection, Rejection::ApprovalRequired(..));
-            assert!(is_gated, "{expected:?}: {rejection:?}");
+        for refusal in refusals(&cluster, writes) {
+            let is_gated = matches!(refusal, Refusal::ApprovalRequired(..));
+            assert!(is_gated, "{expected:?}: {refusal:?}");
         }
     }
 }

@@ -178,11 +178,7 @@ impl Cluster {
 
     fn blocks(&mut self, key: &str, action: PendingAction) {
         let refusal = self.refused(vec![action.into_write(key, Expected::Any)]);
-        assert_eq!(
-            refusal.as_blocked().map(|blocked| blocked.0),
-            Some(Refusal::WRONG_STATE),
-            "{refusal:?}"
-        );
+        assert!(matches!(refusal, Refusal::WrongState(..)), "{refusal:?}");
     }
 
     fn state(&self, key: &str) -> PendingState {
@@ -228,9 +224,8 @@ fn every_write_that_changes_what_is_served_needs_approval() {
             else {
                 panic!("{write:?} passed");
             };
-            assert_eq!(
-                refusal.as_blocked().map(|blocked| blocked.0),
-                Some(Refusal::APPROVAL_REQUIRED),
+            assert!(
+                matches!(refusal, Refusal::ApprovalRequired(..)),
                 "{write:?}: {refusal:?}"
             );
         }
@@ -251,7 +246,7 @@ fn every_write_that_changes_what_is_served_needs_approval() {
     assert!(
         cluster
             .refused(vec![switch("f", true)])
-            .as_blocked()
+            .sentence()
             .is_some()
     );
 }
@@ -266,7 +261,7 @@ fn disabling_cannot_serve_an_unapproved_off_variant() {
     assert!(
         cluster
             .refused(vec![switch("new", false)])
-            .as_blocked()
+            .sentence()
             .is_some()
     );
 }
@@ -280,7 +275,7 @@ fn a_flag_cannot_be_swapped_under_its_first_pending_policy() {
     assert!(
         cluster
             .refused(vec![put(flag("new"), &swapped)])
-            .as_blocked()
+            .sentence()
             .is_some()
     );
 }
@@ -422,7 +417,7 @@ fn a_guarded_rollout_from_before_the_upgrade_keeps_one_phase_and_other_edits_and
         r#"{"kind":"conversion"}"#,
     )]);
     let key = cluster.created(ramp(guarded.clone()));
-    assert!(cluster.refused(ramp(guarded)).as_blocked().is_some());
+    assert!(cluster.refused(ramp(guarded)).sentence().is_some());
     store_as_layered(&mut cluster, &key);
     for slots in [200, 5_000, 10_000] {
         cluster.step(&key);

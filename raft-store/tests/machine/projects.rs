@@ -1,7 +1,7 @@
 //! Projects in the planner: rights against the state that a write is applied to.
 
 use pennon_raft_store::command::{Expected, ObjectId, Outcome, Refusal};
-use pennon_raft_store::plan::{Operation, Rejection, RequestedWrite};
+use pennon_raft_store::plan::{Operation, RequestedWrite};
 use serde_json::{Value, json};
 
 use crate::support::{
@@ -56,7 +56,7 @@ fn as_editor(write: RequestedWrite) -> Vec<RequestedWrite> {
 }
 
 fn is_forbidden(outcome: &Outcome) -> bool {
-    matches!(outcome, Outcome::Refused { refusal, .. } if matches!(Rejection::from(refusal), Rejection::Forbidden(..)))
+    matches!(outcome, Outcome::Refused { refusal, .. } if matches!(refusal, Refusal::Forbidden(..)))
 }
 
 #[test]

@@ -300,5 +300,9 @@ fn why(refusal: &Refusal) -> String {
         Refusal::Quota { what, max } => format!("at most {max} {what}"),
         Refusal::Moved => "the ground state is another one".into(),
         Refusal::NotEnabled { needs, level } => format!("needs level {needs}, not {level}"),
+        Refusal::ApprovalRequired(_, why)
+        | Refusal::WrongState(_, why)
+        | Refusal::Forbidden(_, why)
+        | Refusal::KillSwitch(_, why) => why.clone(),
     }
 }

@@ -106,7 +106,7 @@ impl Transition<'_> {
                 self.change = earlier.clone();
                 self.suspend(format!(
                     "its rule cannot be written: {}",
-                    explained(refused.rejection)
+                    explained(refused.refusal)
                 ));
                 self.save()
             })

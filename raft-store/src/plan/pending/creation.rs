@@ -10,7 +10,6 @@ use super::{Decision, Transition, invalid, members, salts};
 use crate::legacy::pending::Generation;
 use crate::model::command::{Kind, ObjectId, Refusal};
 use crate::model::course;
-use crate::model::request::Rejection;
 use crate::model::values::{
     Approver, Metric, MetricKind, PendingOp, PendingScope, PendingState, Ramp, StoredValue,
 };
@@ -125,7 +124,7 @@ fn prepare_rollout(
     let mut others = machine.pending_on(policy);
     if let Some((key, _)) = others.find(|(_, other)| other.rollout.is_some()) {
         let why = format!("the {policy} already has the rollout {key}; cancel it first");
-        return Err(Rejection::WrongState(policy.clone(), why).into());
+        return Err(Refusal::WrongState(policy.clone(), why).into());
     }
     let before = Policy::from_json(before).ok();
     if let Some(before) = &before {

@@ -9,8 +9,7 @@ use pennon_evaluator::document::{Document, Policy};
 
 use super::Transition;
 use crate::machine::Machine;
-use crate::model::command::ObjectId;
-use crate::model::request::Rejection;
+use crate::model::command::{ObjectId, Refusal};
 use crate::model::values::{PendingChange, PendingState, Shortcut};
 use crate::plan::forecast::Forecast;
 
@@ -29,7 +28,7 @@ fn running<'a>(
 
 impl Transition<'_> {
     /// Completes a new shortcut with its rollout and its policy.
-    pub(super) fn prepare_shortcut(&mut self, policy: &ObjectId) -> Result<(), Rejection> {
+    pub(super) fn prepare_shortcut(&mut self, policy: &ObjectId) -> Result<(), Refusal> {
         let Some(shortcut) = &mut self.change.shortcut else {
             return Ok(());
         };
@@ -37,7 +36,7 @@ impl Transition<'_> {
         let refused = || {
             let why =
                 format!("the {policy} has no running or paused rollout; start or resume one first");
-            Rejection::WrongState(policy.clone(), why)
+            Refusal::WrongState(policy.clone(), why)
         };
         let (key, rollout) = running(machine, policy, shortcut.keeps).ok_or_else(refused)?;
         shortcut.rollout = key.to_string();

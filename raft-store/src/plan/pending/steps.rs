@@ -7,7 +7,7 @@ use super::{Decision, Transition, differing, put};
 use crate::legacy::pending::has_unknown_suspension;
 use crate::model::command::{Expected, ObjectId, Origin, Refusal};
 use crate::model::level::Planted;
-use crate::model::request::{Rejection, RequestedWrite};
+use crate::model::request::RequestedWrite;
 use crate::model::values::{
     AppliedFile, PendingChange, PendingEffect, PendingOp, PendingState, PendingWrite,
 };
@@ -135,9 +135,9 @@ impl Transition<'_> {
     }
 
     /// Why its next step would be refused now, apart from its approval.
-    pub(super) fn obstacle(&self) -> Option<Rejection> {
+    pub(super) fn obstacle(&self) -> Option<Refusal> {
         let trial = self.decide(self.next_step().ok()?, Approved::Everywhere, false);
-        Some(trial.err()?.rejection)
+        Some(trial.err()?.refusal)
     }
 
     /// Changes its state if it may not run after all.
@@ -199,7 +199,7 @@ impl Transition<'_> {
                 // The cause can be in any environment, and not every reader of the change may know it. (I12)
                 let why = match self.change.objects().any(|object| object.is_shared()) {
                     true => "its review says why".into(),
-                    false => explained(refused.rejection),
+                    false => explained(refused.refusal),
                 };
                 self.suspend(format!("it cannot be applied: {why}"));
                 self.save()
@@ -369,15 +369,12 @@ pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<Stri
     trial.obstacle().map(explained)
 }
 
-pub(super) fn explained(rejection: Rejection) -> String {
-    let refusal = match rejection {
-        Rejection::ApprovalRequired(_, why)
-        | Rejection::WrongState(_, why)
-        | Rejection::KillSwitch(_, why)
-        | Rejection::Forbidden(_, why) => return why,
-        Rejection::Other(refusal) => refusal,
-    };
+pub(super) fn explained(refusal: Refusal) -> String {
     match refusal {
+        Refusal::ApprovalRequired(_, why)
+        | Refusal::WrongState(_, why)
+        | Refusal::KillSwitch(_, why)
+        | Refusal::Forbidden(_, why) => why,
         Refusal::NotFound { object } => format!("there is no {object}"),
         Refusal::Conflict { object, .. } => format!("the {object} has changed"),
         Refusal::InUse { object, .. } => format!("the {object} is still in use"),

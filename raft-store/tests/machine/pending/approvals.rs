@@ -96,10 +96,10 @@ fn lowering_the_limits_of_evaluations_needs_approval() {
     let mut cluster = cluster(GATED);
     for value in [r#"{"attributes":1}"#, r#"{"context_bytes":100}"#] {
         let refusal = cluster.refused(vec![put(setting("limits"), value)]);
-        assert!(refusal.as_blocked().is_some(), "{refusal:?}");
+        assert!(refusal.sentence().is_some(), "{refusal:?}");
     }
     let raised = r#"{"attributes":500,"rules":5}"#;
     cluster.written(vec![put(setting("limits"), raised)]);
     let refusal = cluster.refused(vec![delete(setting("limits"))]);
-    assert!(refusal.as_blocked().is_some(), "{refusal:?}");
+    assert!(refusal.sentence().is_some(), "{refusal:?}");
 }

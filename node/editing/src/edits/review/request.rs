@@ -6,10 +6,10 @@ use pennon_client::api;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, StateKind};
 use pennon_raft_store::command::{
-    CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Verdict, Write,
+    CompiledChange, Item, Kind, ObjectId, Origin, Outcome, Refusal, Verdict, Write,
 };
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Draft, Operation, Planned, Rejection, Request, check_projects};
+use pennon_raft_store::plan::{Draft, Operation, Planned, Request, check_projects};
 use pennon_raft_store::values::{PendingChange, PendingState, StoredValue};
 
 use super::Editor;
@@ -316,7 +316,7 @@ impl Editor {
             }
         });
         missing.or_else(|| match self.check_projects(request) {
-            Err(EditError::Refused(refusal)) => Some(refusal.as_blocked()?.1.to_owned()),
+            Err(EditError::Refused(refusal)) => refusal.sentence().map(str::to_owned),
             _ => None,
         })
     }
@@ -345,7 +345,7 @@ impl Editor {
         let mut planned = draft.plan_request(&request);
         let needs_approval = matches!(
             &planned,
-            Planned::Answered(Outcome::Refused { refusal, .. }) if matches!(Rejection::from(refusal), Rejection::ApprovalRequired(..))
+            Planned::Answered(Outcome::Refused { refusal, .. }) if matches!(refusal, Refusal::ApprovalRequired(..))
         );
         preview.needs_approval = Some(needs_approval);
         if needs_approval {

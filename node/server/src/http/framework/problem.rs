@@ -20,7 +20,6 @@ use pennon_cluster::store::writer::WriteError;
 pub(crate) use pennon_editing::present::named;
 use pennon_evaluator::{Code, Fault, Version};
 use pennon_raft_store::command::{Expected, ObjectId, Refusal};
-use pennon_raft_store::plan::Rejection;
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
@@ -754,34 +753,27 @@ impl Problem {
     /// Everything but a conflict, which needs the object as it was. `in_list`: the body is a list
     /// of writes with their values.
     pub(crate) fn refusal(refusal: &Refusal, in_list: bool) -> Self {
-        match Rejection::from(refusal) {
-            Rejection::ApprovalRequired(_, why) => {
+        match refusal {
+            Refusal::ApprovalRequired(_, why) => {
                 let detail = format!("{why}; nothing was changed");
                 Self::new(Slug::ApprovalRequired, detail)
             }
-            Rejection::WrongState(_, why) => Self::new(Slug::WrongState, why),
-            Rejection::KillSwitch(_, why) => {
+            Refusal::WrongState(_, why) => Self::new(Slug::WrongState, why),
+            Refusal::KillSwitch(_, why) => {
                 Self::new(Slug::WrongState, why).with_code(Code::KillSwitch)
             }
-            Rejection::Forbidden(object, why) => {
+            Refusal::Forbidden(object, why) => {
                 // The leader's reply holds only the sentence, so the code is read from it.
                 let code = if why.contains("in no project") {
                     Code::NoProject
                 } else {
                     Code::Forbidden
                 };
-                let object = Some(named(&object));
+                let object = Some(named(object));
                 Self::forbidden(format!("{why}; nothing was changed"))
                     .with_code(code)
                     .with(build!(api::ForbiddenProblem { object }))
             }
-            Rejection::Other(refusal) => Self::other_refusal(&refusal, in_list),
-            unknown => Self::internal(&format!("unknown rejection: {unknown:?}")),
-        }
-    }
-
-    fn other_refusal(refusal: &Refusal, in_list: bool) -> Self {
-        match refusal {
             Refusal::Conflict {
                 object,
                 expected,

@@ -507,7 +507,7 @@ fn culprit(refusal: &Refusal, values: &[(ObjectId, Value)]) -> Option<(usize, St
             );
             Some((*write as usize, why)).filter(|(at, _)| *at < values.len())
         }
-        Refusal::InUse { object, users } if refusal.as_blocked().is_none() => Some((
+        Refusal::InUse { object, users } => Some((
             position(&|one| one == object)?,
             format!("it is in use: {}", users.first()?),
         )),
