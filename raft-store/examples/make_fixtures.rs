@@ -163,6 +163,7 @@ async fn write(raft: &Raft, writes: Vec<RequestedWrite>, key: Option<&str>) -> R
                 fingerprint: 5,
             }),
             reason: key.map(Into::into),
+            ..Origin::default()
         },
     };
     let Planned::Batched(item, _) = draft.plan_request(&request) else {

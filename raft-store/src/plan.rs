@@ -77,7 +77,6 @@ pub use self::rule_shares::RuleShare;
 pub use self::value_schemas::unchecked_formats;
 #[doc(hidden)]
 pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
-pub use crate::model::compat::{APPLIED_REASON, has_applied_reason};
 #[doc(hidden)]
 pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;

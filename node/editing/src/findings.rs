@@ -287,7 +287,8 @@ pub fn restarting(
     let listed = changes.iter().map(|change| {
         let reason = change
             .origin
-            .stated_reason()
+            .reason
+            .as_deref()
             .map_or(String::new(), |text| format!(" ({text})"));
         let later = view
             .object(&change.object)

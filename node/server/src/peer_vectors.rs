@@ -540,12 +540,12 @@ fn the_response_to_shared_events_is_frozen() {
 
 #[test]
 fn writes_are_frozen() {
-    let asks = [
+    let operations = [
         Operation::Put("{}".into()),
         Operation::Delete,
         Operation::Enable(true),
     ];
-    let writes = asks.into_iter().map(|ask| RequestedWrite {
+    let writes = operations.into_iter().map(|operation| RequestedWrite {
         object: ObjectId::policy(environment(), "f"),
         operation,
         expected: Expected::At(v(3)),
@@ -561,6 +561,7 @@ fn writes_are_frozen() {
                 fingerprint: 5,
             }),
             reason: Some("why".into()),
+            ..Origin::default()
         },
     };
     let call = WriteCall {
@@ -634,11 +635,7 @@ fn marked_requests_are_frozen() {
         PendingAction::Cancel.into_write("8", Expected::Any),
         RequestedWrite::new(ObjectId::token("t"), Operation::Rely, Expected::Present),
     ];
-    let origin = Origin {
-        actor: "ana".into(),
-        request: None,
-        reason: None,
-    };
+    let origin = Origin::new("ana", None);
     let mut request = Request::new(writes, origin);
     request.overrides_approval = true;
     let call = WriteCall {

@@ -21,12 +21,12 @@ async fn edits_reach_clients_and_every_version_stays_readable_after_a_snapshot()
         json!({"included": Vec::from_iter((0..3_000).map(|n| format!("{prefix}-{n}")))}).to_string()
     };
     let add = |id: String| {
-        Operation::Members(std::sync::Arc::new(MemberEdit {
+        Operation::Members(Arc::new(MemberEdit {
             action: MemberAction::Add,
             ids: vec![id],
         }))
     };
-    let mut asks = vec![
+    let mut operations = vec![
         Operation::Put(list("a").into()),
         add("x".into()),
         Operation::Delete,
@@ -35,9 +35,9 @@ async fn edits_reach_clients_and_every_version_stays_readable_after_a_snapshot()
         Operation::Put(list("c").into()),
         Operation::Put(list("d").into()),
     ];
-    asks.extend((0..70).map(|n| add(format!("new-{n}"))));
+    operations.extend((0..70).map(|n| add(format!("new-{n}"))));
     let (mut expected, mut application) = (Vec::new(), None);
-    for (n, ask) in asks.into_iter().enumerate() {
+    for (n, operation) in operations.into_iter().enumerate() {
         let write = RequestedWrite {
             object: segment.clone(),
             operation,
@@ -155,7 +155,7 @@ async fn costly_entries_bring_a_snapshot_forward_and_stay_in_the_log() {
         let ids = Vec::from_iter(ids.map(|n| format!("{n:0200}")));
         let write = RequestedWrite {
             object: ObjectId::segment(environment(), "s"),
-            operation: Operation::Members(std::sync::Arc::new(MemberEdit {
+            operation: Operation::Members(Arc::new(MemberEdit {
                 action: MemberAction::Add,
                 ids,
             })),

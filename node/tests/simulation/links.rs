@@ -76,7 +76,7 @@ async fn half_a_link(lost: Deaf, of_leader: bool) {
     let limit = Duration::from_secs(5);
     assert!(waited < limit, "writes stood still for {waited:?}");
     // Nothing that came of it disturbs the others for long.
-    core.write(flag_on(2), limit).await.expect("all is well");
+    core.submit(flag_on(2), limit).await.expect("all is well");
     let mut digests = Vec::new();
     for at in 0..3 {
         let core = cluster.core(at).await;

@@ -306,11 +306,7 @@ fn request(writes: Vec<RequestedWrite>) -> Request {
         overrides_approval: false,
         onto: None,
         writes,
-        origin: Origin {
-            actor: "sim".into(),
-            request: None,
-            reason: None,
-        },
+        origin: Origin::new("sim", None),
     }
 }
 

@@ -40,7 +40,7 @@ async fn create(
     match core
         .submit(
             request(vec![
-                PendingAction::Create(change.into()).on("new", Expected::Any),
+                PendingAction::Create(change.into()).into_write("new", Expected::Any),
             ]),
             WITHIN,
         )

@@ -58,7 +58,7 @@ async fn a_leader_that_nobody_can_call_is_replaced_although_it_takes_its_own_wri
     // It refuses connections and goes on sending heartbeats.
     cluster.network.cut(&peer(leader), true);
     let (cut, core) = (Instant::now(), cluster.core(leader).await);
-    while core.write(flag_on(1), WITHIN / 100).await.is_ok() {
+    while core.submit(flag_on(1), WITHIN / 100).await.is_ok() {
         assert!(cut.elapsed() < Duration::from_secs(5));
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -68,7 +68,7 @@ async fn a_leader_that_nobody_can_call_is_replaced_although_it_takes_its_own_wri
         cut.elapsed()
     );
     let other = cluster.core((leader + 1) % 3).await;
-    other.write(flag_on(2), WITHIN / 10).await.unwrap();
+    other.submit(flag_on(2), WITHIN / 10).await.unwrap();
     let term = other.status().term;
     pause(30).await;
     assert_eq!(other.status().term, term, "the new leader stays");

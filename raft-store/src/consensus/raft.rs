@@ -40,13 +40,12 @@ use crate::consensus::adapter::LogAdapter;
 use crate::consensus::campaigns::Campaigns;
 use crate::consensus::reversion::{Acknowledged, replaced_entry, second_leader};
 use crate::consensus::rpc::{ELECTION_DEADLINE, Envelope, Network, decode, encode, wire};
-use crate::consensus::state_machine::{Shared, StateMachine, header_of, write_records_with};
+use crate::consensus::state_machine::{Shared, StateMachine, header_of, write_records};
 use crate::consensus::types::{Payload, RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
 use crate::history::History;
 use crate::machine::{Answer, View};
 use crate::model::command::ClusterId;
 use crate::model::level::Features;
-use crate::model::line::Line;
 use crate::storage::disk::Space;
 use crate::storage::log::{LogId, LogStore};
 use crate::storage::snapshot_file::{SnapshotEncoder, SnapshotInfo, SnapshotStore};
@@ -439,20 +438,6 @@ impl Raft {
         view: View,
         out: W,
     ) -> io::Result<(W, SnapshotInfo)> {
-        self.backup_at_level(view, None, out).await
-    }
-
-    /// As [`Self::backup`]. With a feature level, it leaves out what a release of that level cannot read.
-    ///
-    /// # Errors
-    /// As there.
-    #[doc(hidden)]
-    pub async fn backup_at_level<W: io::Write + Send + 'static>(
-        &self,
-        view: View,
-        level: Option<u32>,
-        out: W,
-    ) -> io::Result<(W, SnapshotInfo)> {
         let membership = self
             .inner
             .metrics()
@@ -461,14 +446,9 @@ impl Raft {
             .clone();
         let history = self.shared.history.clone();
         let work = move || {
-            let level = level.filter(|level| *level < view.level());
-            let view = level.map_or(view.clone(), |level| view.at_level(level).into());
             let header = header_of(&view, &membership)?;
             let mut out = SnapshotEncoder::new(out, view.version().get(), &header)?;
-            write_records_with(&view, history.as_ref(), &mut out, |body| match level {
-                Some(level) => Line::at_level(body, level).map_err(io::Error::other),
-                None => Ok(Some(body)),
-            })?;
+            write_records(&view, history.as_ref(), &mut out)?;
             out.finish()
         };
         self.shared.blocking.run(work).await?
@@ -586,7 +566,6 @@ impl Raft {
             Rpc::Append => {
                 *self.heard.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
                 let request: wire::AppendRequest = self.open(body)?.1;
-                let request = request.without_later_commit();
                 if !request.entries.is_empty() {
                     self.note_replication();
                 }

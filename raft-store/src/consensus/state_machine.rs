@@ -537,16 +537,6 @@ pub(crate) fn write_records<W: io::Write>(
     history: &dyn History,
     out: &mut SnapshotEncoder<W>,
 ) -> io::Result<()> {
-    write_records_with(machine, history, out, |body| Ok(Some(body)))
-}
-
-/// As [`write_records`]. `convert` replaces or drops each line of the history.
-pub(crate) fn write_records_with<W: io::Write>(
-    machine: &Machine,
-    history: &dyn History,
-    out: &mut SnapshotEncoder<W>,
-    convert: impl Fn(Bytes) -> io::Result<Option<Bytes>>,
-) -> io::Result<()> {
     // First: when the history waits for space, all of this is done again.
     history.drain()?;
     for record in machine.records() {
@@ -568,7 +558,7 @@ pub(crate) fn write_records_with<W: io::Write>(
     history.for_each_up_to(machine.version().get(), &mut |line: HistoryRecord| {
         let body = match line.version {
             spared::VERSION => machine.rules().spares_trimmed_values.then_some(line.body),
-            _ => convert(line.body)?,
+            _ => Some(line.body),
         };
         let Some(body) = body else {
             return Ok(());

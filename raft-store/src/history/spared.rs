@@ -17,7 +17,6 @@ use super::{History, HistoryRecord, Keep};
 use crate::machine::{Machine, is_large};
 use crate::model::command::{Change, Origin};
 use crate::model::line::Line;
-use crate::plan::has_applied_reason;
 use crate::storage::codec;
 
 pub(crate) const VERSION: u64 = 0;
@@ -210,7 +209,7 @@ fn append(spared: &mut Spared, mut line: Line) {
     }
     if is_applied(&line)
         && let Some(last) =
-            lines.pop_if(|last| is_applied(last) && last.change.origin.agreed().is_none())
+            lines.pop_if(|last| is_applied(last) && last.change.origin.agreed.clone().is_none())
     {
         line.change.previous = last.change.previous;
     }
@@ -235,17 +234,15 @@ fn append(spared: &mut Spared, mut line: Line) {
 
 fn is_applied(line: &Line) -> bool {
     let origin = &line.change.origin;
-    origin
-        .from_files()
-        .unwrap_or_else(|| has_applied_reason(origin.stated_reason()))
+    origin.is_from_files()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::history::{HistoryOptions, MemoryHistory, SledHistory};
+    use crate::legacy::origin::APPLIED_REASON;
     use crate::model::command::{ClusterId, ObjectId};
-    use crate::plan::APPLIED_REASON;
 
     /// `kind` is `a` for an apply, `m` for a manual change and `d` for a deletion.
     fn record(flag: &str, version: u64, kind: char) -> HistoryRecord {

@@ -5,5 +5,6 @@
 
 pub mod backups;
 pub(crate) mod events;
+pub mod origin;
 pub mod pending;
 pub mod replay;

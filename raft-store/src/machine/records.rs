@@ -134,24 +134,6 @@ impl Machine {
         empty
     }
 
-    /// What a release of a lower feature level can load of this state. It lacks later kinds, and the remembered requests
-    /// that may name them.
-    pub(crate) fn at_level(&self, level: u32) -> Self {
-        let mut lowered = Self::from_head(&self.head());
-        lowered.raise(level.min(self.level));
-        let is_known = |record: &SnapshotRecord| match record {
-            SnapshotRecord::Object(id, _) => id.stored_kind().spec().level <= level,
-            SnapshotRecord::Level(_) | SnapshotRecord::Request(_) => false,
-            _ => true,
-        };
-        for record in self.records().filter(is_known) {
-            lowered.load(record);
-        }
-        lowered.deletions = self.deletions.clone();
-        lowered.creations = self.creations.clone();
-        lowered
-    }
-
     /// Checks that what was loaded is what was stored.
     ///
     /// # Errors

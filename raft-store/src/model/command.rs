@@ -10,10 +10,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use pennon_evaluator::{EnvironmentKey, Fault, StateKey, Version};
+use pennon_evaluator::{EnvironmentKey, StateKey, Version};
 use serde::{Deserialize, Serialize};
 
 pub use super::kind::Kind;
+pub use super::origin::Origin;
 pub use super::refusal::Refusal;
 
 /// Names one cluster for as long as its data lives. Shown as 32 hex digits.
@@ -264,17 +265,6 @@ pub struct RequestId {
     pub key: Arc<str>,
     /// Hash of what was asked: the same key with another hash is a mistake of the caller.
     pub fingerprint: u128,
-}
-
-/// Who asked for a change, and why.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    /// Who, as the node knows them.
-    pub actor: Arc<str>,
-    /// The caller's name for the request.
-    pub request: Option<RequestId>,
-    /// Why, in the caller's words, and then the origin's [tail](crate::tail). To show it, use [`Origin::stated_reason`].
-    pub reason: Option<Arc<str>>,
 }
 
 /// One compiled state that a change set replaces or removes.

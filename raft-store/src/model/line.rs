@@ -62,22 +62,6 @@ impl Line {
         )
     }
 
-    /// An encoded line for a release of a lower feature level; `None` if that lacks the kind.
-    pub(crate) fn at_level(body: Bytes, level: u32) -> Result<Option<Bytes>, Unreadable> {
-        let mut line = Self::decode(&body)?;
-        if line.change.object.stored_kind().spec().level > level {
-            return Ok(None);
-        }
-        let Some(origin) = line.change.origin.downgraded(level) else {
-            return Ok(Some(body));
-        };
-        line.change.origin = origin;
-        match body.first() {
-            Some(&PATCHED_FORMAT) => codec::encode(PATCHED_FORMAT, &line).map(Some),
-            _ => codec::encode(CHANGE_FORMAT, &line.change).map(Some),
-        }
-    }
-
     pub(crate) fn decode(body: &[u8]) -> Result<Self, Unreadable> {
         match body.first() {
             Some(&PATCHED_FORMAT) => codec::decode(PATCHED_FORMAT, body),
@@ -105,11 +89,7 @@ mod tests {
             version: Version::new(2).unwrap(),
             previous: Version::new(1),
             time_ms: 3,
-            origin: Origin {
-                actor: "ana".into(),
-                request: None,
-                reason: None,
-            },
+            origin: Origin::new("ana", None),
             value: Some(old.as_str().into()),
         };
         let bytes = Line::encode(&change, true, Some(&new)).unwrap();

@@ -1,7 +1,6 @@
 //! The replicated data model: object kinds, requests, commands, feature levels and deduplication.
 
 pub mod command;
-pub(crate) mod compat;
 pub(crate) mod course;
 pub(crate) mod fields;
 pub(crate) mod kind;

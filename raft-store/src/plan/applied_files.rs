@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use super::{Decided, Draft};
 use crate::model::command::{Expected, Kind, ObjectId, Refusal, Write};
-use crate::model::compat::has_applied_reason;
 use crate::model::request::{Operation, Request};
 use crate::model::values::{AppliedFile, StoredValue};
 
@@ -30,8 +29,7 @@ pub(super) fn update(
     let mut records = BTreeMap::<ObjectId, Option<AppliedFile>>::new();
 
     let origin = &request.origin;
-    let is_applied = || has_applied_reason(origin.stated_reason());
-    let invalidates = request.onto.is_some() || origin.from_files().unwrap_or_else(is_applied);
+    let invalidates = request.onto.is_some() || origin.is_from_files();
     for (object, after) in &values {
         for directory in &directories {
             let Some(mut record) = machine.applied_file(directory, object) else {

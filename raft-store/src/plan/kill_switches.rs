@@ -172,7 +172,7 @@ pub(super) fn update(
                 .and_then(|text| is_enabled(&text)),
             Some(false)
         );
-        if let Some(firings) = request.origin.alerts() {
+        if let Some(firings) = request.origin.alerts.clone() {
             let mut record = machine.alert_record(&policy);
             if !record.add(firings) {
                 let why = format!("these alerts have already disabled the {policy}");
@@ -247,7 +247,7 @@ fn check(
     let is_explicit = lifted.lift == Lift::Enables
         && decided.switched.contains(policy)
         && own.is_none_or(|change| change.created() > record.version);
-    if is_explicit || !record.stops(origin.base()) {
+    if is_explicit || !record.stops(origin.base) {
         return Ok(());
     }
     let why = match record.hold {
@@ -275,7 +275,7 @@ fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
     let settings = environment.and_then(|key| machine.object(&ObjectId::environment_object(key)));
     let settings: Value = parsed(settings.map(|found| &*found.value));
     let earlier = machine.kill_switch(policy);
-    let hold = origin.holds()
+    let hold = origin.hold
         || settings["hold_disables"] == true
         || earlier.as_ref().is_some_and(|earlier| earlier.hold);
     let version = draft.version.get();
@@ -283,10 +283,11 @@ fn record(draft: &Draft, origin: &Origin, policy: &ObjectId) -> KillSwitch {
         None => Some(version),
         Some(_) => earlier.as_ref().and_then(|earlier| earlier.placeholder),
     };
-    match (earlier, origin.stated_reason()) {
+    match (earlier, origin.reason.as_deref()) {
         // Neither a repetition without a reason nor an alert may erase the one that names the incident.
         (Some(earlier), reason)
-            if earlier.reason.is_some() && (reason.is_none() || origin.alerts().is_some()) =>
+            if earlier.reason.is_some()
+                && (reason.is_none() || origin.alerts.clone().is_some()) =>
         {
             KillSwitch {
                 version,

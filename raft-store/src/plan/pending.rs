@@ -121,7 +121,7 @@ impl Transition<'_> {
     }
 
     fn record_with_reason(&mut self, event: &str) {
-        self.record(event, self.origin.stated_reason().unwrap_or_default());
+        self.record(event, self.origin.reason.as_deref().unwrap_or_default());
     }
 
     fn add_author(&mut self, author: Author) {

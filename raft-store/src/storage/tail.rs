@@ -3,8 +3,8 @@
 //! A tail is text: for each field U+001F, its tag, `=` and its value in JSON, which has no control characters. A reader
 //! skips the tags that it does not know, and setting a field keeps the bytes of all others.
 //!
-//! An encoded record has its tail [after its body](super::codec::encode_with_tail). `Origin` and `Event` are released
-//! structs that cannot gain a field, so theirs follows the text of `reason` and of `id`.
+//! An encoded record has its tail [after its body](super::codec::encode_with_tail). `Origin` and `Event` are stored
+//! inside other records, so theirs follows the text of `reason` and of `id`.
 
 use std::marker::PhantomData;
 

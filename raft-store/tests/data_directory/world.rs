@@ -167,11 +167,7 @@ pub(crate) async fn write(raft: &Raft, object: &ObjectId, json: &str) -> Result<
             operation: Operation::Put(json.into()),
             expected: Expected::Any,
         }],
-        origin: Origin {
-            actor: "t".into(),
-            request: None,
-            reason: None,
-        },
+        origin: Origin::new("t", None),
         onto: None,
     };
     let Planned::Batched(item, _) = draft.plan_request(&request) else {

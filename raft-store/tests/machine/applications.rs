@@ -243,11 +243,7 @@ fn what_cannot_be_read_has_no_tags() {
                 compiled: vec![],
                 unchanged: vec![],
             };
-            let origin = Origin {
-                actor: "t".into(),
-                request: None,
-                reason: None,
-            };
+            let origin = Origin::new("t", None);
             cluster.apply(Command::Batch(Batch {
                 base: cluster.machine.version(),
                 time_ms: 0,

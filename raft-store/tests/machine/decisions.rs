@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{
-    Batch, ClusterId, Command, Expected, Item, Origin, Outcome, Refusal, RequestId, Verdict, Write,
+    Batch, Command, Expected, Item, Origin, Outcome, Refusal, RequestId, Verdict, Write,
 };
 use pennon_raft_store::log::LogId;
-use pennon_raft_store::machine::{Answer, Entry, Machine, Since};
+use pennon_raft_store::machine::{Answer, Entry, Since};
 use pennon_raft_store::plan::{Draft, Planned, RequestedWrite};
 
 use crate::support::*;
@@ -54,11 +54,7 @@ fn a_batch_decided_at_another_version_changes_nothing() {
         compiled: vec![],
         unchanged: vec![],
     };
-    let origin = Origin {
-        actor: "t".into(),
-        request: None,
-        reason: None,
-    };
+    let origin = Origin::new("t", None);
     let batch = Batch {
         base: stale,
         time_ms: 0,
@@ -235,6 +231,7 @@ fn every_node_checks_again_what_the_leader_checked() {
                 actor: "t".into(),
                 request,
                 reason: None,
+                ..Origin::default()
             },
             verdict,
         }

@@ -473,11 +473,7 @@ fn apply_compiled(cluster: &mut Cluster, compiled: Vec<CompiledChange>) {
         compiled,
         unchanged: vec![],
     };
-    let origin = Origin {
-        actor: "mad".into(),
-        request: None,
-        reason: None,
-    };
+    let origin = Origin::new("mad", None);
     let (base, time_ms) = (cluster.machine.version(), 0);
     let items = vec![Item { origin, verdict }];
     cluster.apply(Command::Batch(Batch {

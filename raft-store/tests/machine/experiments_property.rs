@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use pennon_evaluator::{LAYER_SLOTS, StateKey, StateKind};
-use pennon_raft_store::command::{Batch, ClusterId, Command, Kind, Outcome, Refusal};
+use pennon_raft_store::command::{Batch, Command, Kind, Outcome, Refusal};
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, Entry, Machine};
 use pennon_raft_store::plan::{Draft, Planned, Request, RequestedWrite};

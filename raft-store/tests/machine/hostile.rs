@@ -71,11 +71,7 @@ fn a_well_formed_but_hostile_entry_leaves_a_state_that_a_snapshot_can_hold() {
             expected: Expected::Any,
         },
     ];
-    let origin = Origin {
-        actor: "mad".into(),
-        request: None,
-        reason: None,
-    };
+    let origin = Origin::new("mad", None);
     let verdict = Verdict::Commit {
         writes,
         compiled: vec![compiled],

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use pennon_evaluator::{Snapshot, StateKey, StateKind, Version};
 use pennon_raft_store::codec::{self, HEADER_LEN};
 use pennon_raft_store::command::{
-    Batch, ClusterId, Command, CompiledChange, Expected, Item, ObjectId, Origin, Refusal,
-    RequestId, Verdict, Write,
+    Batch, Command, CompiledChange, Expected, Item, ObjectId, Origin, Refusal, RequestId, Verdict,
+    Write,
 };
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Answer, COMMAND_FORMAT, Entry, Machine, Since};
@@ -129,6 +129,7 @@ fn origin(random: &mut Random) -> Origin {
         actor: text(random).into(),
         request,
         reason: random.one_in(3).then(|| text(random).into()),
+        ..Origin::default()
     }
 }
 

@@ -1,7 +1,6 @@
 //! Member edits, and log entries and stream patches that follow the size of an edit.
 
 use pennon_evaluator::{MemberAction, MemberEdit, StateKey, StateKind, Version};
-use pennon_raft_store::codec::Unreadable;
 use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Answer, Machine};

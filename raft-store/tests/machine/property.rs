@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use pennon_evaluator::{ConfigSnapshot, EvaluationState, Version};
-use pennon_raft_store::command::{ClusterId, Kind};
+use pennon_raft_store::command::Kind;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Entry, Machine, Since};
 use pennon_raft_store::plan::{Request, compile_one};
@@ -163,7 +163,7 @@ fn check_compiled(machine: &Machine) {
             seen.insert(key.to_string(), ());
         }
         for kind in [Kind::Policy, Kind::Segment] {
-            for (id, _) in machine.objects(kind, Some(environment), None) {
+            for (id, _) in machine.objects_of(kind, Some(environment), None) {
                 let word = if kind == Kind::Policy {
                     "flag"
                 } else {

@@ -22,7 +22,7 @@ fn restoring(now: &Machine, then: &BTreeMap<ObjectId, Arc<str>>) -> Request {
     let differing = differences(now, then);
     Request {
         onto: Some(now.digest()),
-        ..request(differing.iter().map(Difference::write).collect())
+        ..request(differing.iter().map(Difference::to_write).collect())
     }
 }
 

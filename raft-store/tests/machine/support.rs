@@ -187,11 +187,7 @@ pub(crate) fn request(writes: Vec<RequestedWrite>) -> Request {
         overrides_approval: false,
         onto: None,
         writes,
-        origin: Origin {
-            actor: "t".into(),
-            request: None,
-            reason: None,
-        },
+        origin: Origin::new("t", None),
     }
 }
 

@@ -30,6 +30,7 @@ fn origin() -> Origin {
             fingerprint: 5,
         }),
         reason: Some("why".into()),
+        ..Origin::default()
     }
 }
 

@@ -173,6 +173,7 @@ pub(crate) fn origin(key: Option<&str>) -> Origin {
             fingerprint: 7,
         }),
         reason: key.map(|_| "why".into()),
+ ..Origin::default()
     }
 }
 

@@ -4,7 +4,6 @@ use clap::{ArgGroup, Args};
 use pennon_client::admin::Response;
 use pennon_client::api::{FlagSelection, ObjectName, Written, ops};
 use pennon_evaluator::Code;
-use pennon_evaluator::lint::Warning;
 use pennon_raft_store::command::Kind;
 
 use super::delivery;

@@ -19,7 +19,7 @@ use pennon_client::api::{
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::plan::APPLIED_REASON;
+use pennon_raft_store::legacy::origin::APPLIED_REASON;
 use serde_json::{Value, json};
 
 use self::consent::Review;

@@ -32,9 +32,12 @@ pub fn request(
         voters: names(true),
         learners: names(false)
     });
-    let reason = origin.stated_reason().map_or(record.change.clone(), |why| {
-        format!("{}: {why}", record.change)
-    });
+    let reason = origin
+        .reason
+        .as_deref()
+        .map_or(record.change.clone(), |why| {
+            format!("{}: {why}", record.change)
+        });
     let origin = Origin::new(&origin.actor, Some(&reason));
     let object = MemberRecord::object();
     let operation = Operation::Put(serde_json::json!(record).to_string().into());

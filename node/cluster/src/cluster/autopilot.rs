@@ -152,11 +152,7 @@ async fn store_target(writer: &Writer, view: &Machine, mut config: AutopilotConf
         .object(&object)
         .map_or(Expected::Absent, |found| Expected::At(found.version));
     let operation = Operation::Put(serde_json::json!(config).to_string().into());
-    let origin = Origin {
-        actor: "autopilot".into(),
-        request: None,
-        reason: Some("keep the current number of voters".into()),
-    };
+    let origin = Origin::new("autopilot", Some("keep the current number of voters"));
     let write = RequestedWrite::new(object, operation, expected);
     let request = Request::new(vec![write], origin);
     // The next round shows whether it was stored.

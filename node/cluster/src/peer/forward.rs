@@ -185,11 +185,7 @@ mod tests {
                 expected: pennon_raft_store::command::Expected::Any,
             }],
             onto: None,
-            origin: Origin {
-                actor: "ana".into(),
-                request: None,
-                reason: None,
-            },
+            origin: Origin::new("ana", None),
         })
     }
 

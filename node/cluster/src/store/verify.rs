@@ -205,11 +205,7 @@ mod tests {
             put(ObjectId::segment(e.clone(), "s"), r#"{"included":["a"]}"#),
             put(ObjectId::segment(e, "t"), r#"{"included":["b"]}"#),
         ];
-        let origin = Origin {
-            actor: "t".into(),
-            request: None,
-            reason: None,
-        };
+        let origin = Origin::new("t", None);
         let mut machine = Machine::new(ClusterId::new(1));
         let mut draft = Draft::on(&machine);
         let Planned::Batched(mut item, _) = draft.plan_request(&Request {

@@ -648,11 +648,7 @@ mod tests {
         let requests = asked.map(|(flag, operation, expected)| {
             let object = ObjectId::policy("e".parse().unwrap(), flag);
             let write = RequestedWrite::new(object, operation.clone(), expected);
-            let origin = Origin {
-                actor: "test".into(),
-                request: None,
-                reason: None,
-            };
+            let origin = Origin::new("test", None);
             Request::new(vec![write], origin)
         });
         let mut queue: VecDeque<_> = requests.into_iter().enumerate().collect();

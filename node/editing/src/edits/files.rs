@@ -15,9 +15,10 @@ use std::collections::BTreeSet;
 use pennon_client::api::{HistoryLine, Origin, Replaced};
 use pennon_evaluator::document::{Document, Flag, IMPORTED, Policy};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::legacy::origin::has_applied_reason;
 use pennon_raft_store::machine::project_in;
 use pennon_raft_store::merge::merge_field;
-use pennon_raft_store::plan::{Lift, has_applied_reason};
+use pennon_raft_store::plan::Lift;
 use pennon_raft_store::values::KillSwitch;
 use serde_json::Value;
 

@@ -440,7 +440,7 @@ impl Editor {
     ) -> Result<api::Preview, EditError> {
         let mut request = Request::new(writes, Origin::new("preview", None));
         if let Some(base) = preview.base {
-            request.origin.set_base(base);
+            request.origin.base = Some(base);
         }
         self.check_projects(&request)?;
         if self.deferral.waits() {

@@ -12,7 +12,7 @@ use pennon_evaluator::{Token, Version};
 use pennon_fleet::usage::retirement::Retirements;
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin};
 use pennon_raft_store::machine::Machine;
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
+use pennon_raft_store::plan::{Approval, Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::Leader;
 use pennon_raft_store::values::{Obstacle, PendingAction, PendingChange, PendingState};
 use tokio::time::{Instant, sleep};
@@ -190,13 +190,16 @@ impl Entry {
         let mut origin = origin(actor, reason);
         if let PendingAction::Apply(_) = action {
             if let Some(name) = &change.approved_by {
-                origin.set_approval(name.clone(), change.is_overridden());
+                origin.approval = Some(Approval {
+                    by: name.clone(),
+                    is_override: change.is_overridden(),
+                });
             }
             if let Some(from_files) = change.from_files {
                 origin.set_from_files(from_files);
             }
             if let Some(name) = &change.directory {
-                origin.set_directory(name);
+                origin.directory = Some(name.to_owned());
             }
         }
         let mut writes = vec![action.into_write(&self.key, expected)];

@@ -85,8 +85,8 @@ impl Memory {
         for change in self.machine.apply(id, Entry::Command(&bytes)).changes {
             let line = json!({
                 "version": change.version, "previous_version": change.previous, "updated_at": "", "updated_by": "",
-                "from_files": change.origin.from_files(), "directory": change.origin.directory(),
-                "backup_version": change.origin.backup_version(),
+                "from_files": change.origin.from_files, "directory": change.origin.directory.clone(),
+                "backup_version": change.origin.backup_version,
                 "before": stored::value(&before, &change.object), "value": stored::value(&self.machine, &change.object),
             });
             self.history
@@ -246,8 +246,8 @@ impl System for Memory {
             });
         let mut origin = Origin::new("ci", None);
         origin.set_from_files(true);
-        origin.set_directory(name);
-        origin.set_base(plan.base.get());
+        origin.directory = Some(name.to_owned());
+        origin.base = Some(plan.base.get());
         let is_accepted = if options.requests_approval && !writes.is_empty() {
             let mut change = PendingChange::default();
             change.writes = writes.iter().map(PendingWrite::deferred).collect();
@@ -326,7 +326,7 @@ impl System for Memory {
         ));
         let mut request = Request::new(writes, by_hand());
         request.onto = Some(self.machine.digest());
-        request.origin.set_backup_version(backup.version().get());
+        request.origin.backup_version = Some(backup.version().get());
         assert!(self.commit(&request));
     }
 }

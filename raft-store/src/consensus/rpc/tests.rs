@@ -99,19 +99,6 @@ async fn a_joint_configuration_that_an_older_leader_left_is_completed() {
     raft.shutdown().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_commit_from_a_later_term_does_not_apply_entries_of_an_old_leader() {
-    let raft = follower().await;
-    let applied_after = async |commit| {
-        append(&raft, vec![EntryPayload::Blank; 10], commit).await;
-        raft.view().applied().map(|id| id.index)
-    };
-    assert_eq!(applied_after(id(1, 8)).await, Some(8));
-    assert_eq!(applied_after(id(3, 13)).await, Some(8));
-    assert_eq!(applied_after(id(1, 9)).await, Some(9));
-    raft.shutdown().await;
-}
-
 #[test]
 fn a_transfer_ends_only_the_lease_of_the_term_before() {
     let request = |leadership_transfer| wire::VoteRequest {

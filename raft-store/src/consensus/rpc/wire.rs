@@ -7,7 +7,7 @@
 use openraft::raft;
 use serde::{Deserialize, Serialize};
 
-use crate::consensus::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig, log_id};
+use crate::consensus::types::{RaftEntry, RaftLogId, RaftVote, TypeConfig};
 
 /// Declares a message that has the same fields as one of openraft's.
 macro_rules! mirror {
@@ -73,20 +73,6 @@ impl VoteRequest {
             last_log_id: self.last_log_id,
             leadership_transfer_from: is_authorized.then_some(own),
         }
-    }
-}
-
-impl AppendRequest {
-    /// Drops a commit index from a later term than the request's own.
-    ///
-    /// A leader of release 0.3.0 or earlier can pair its old vote with a commit made after its re-election
-    /// (openraft issue 2245), and the follower would apply entries that were overwritten. A leader only
-    /// publishes commits of its own term, so the term identifies every such request.
-    pub(crate) fn without_later_commit(mut self) -> Self {
-        let term = self.vote.leader_id.term;
-        self.leader_commit
-            .take_if(|commit| log_id(commit).term > term);
-        self
     }
 }
 

@@ -18,7 +18,7 @@ pub struct AlertRecord {
 }
 
 /// One firing of an alert.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[non_exhaustive]
 pub struct AlertFiring {
     /// The name of the alert.

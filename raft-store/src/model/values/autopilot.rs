@@ -5,6 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{StoredValue, require};
+use crate::model::command::{Kind, ObjectId};
 
 /// What autopilot steers the membership toward. Its key is `cluster`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -58,5 +59,15 @@ pub struct MemberRecord {
 impl StoredValue for MemberRecord {
     fn check(&self) -> Result<(), Fault> {
         Ok(())
+    }
+}
+
+impl MemberRecord {
+    /// Its key, among the objects of autopilot. It is part of the API, in `/v1/autopilots/members/history`.
+    pub const KEY: &str = "members";
+
+    /// The object that it is stored as.
+    pub fn object() -> ObjectId {
+        ObjectId::unchecked(Kind::Autopilot, None, Self::KEY)
     }
 }

@@ -22,7 +22,7 @@ impl Transition<'_> {
         if let Some(replaced_ms) = self.change.at_ms.replace(at_ms) {
             detail += &format!(" from {}", time(replaced_ms));
         }
-        if let Some(reason) = self.origin.stated_reason() {
+        if let Some(reason) = self.origin.reason.as_deref() {
             detail += &format!(": {reason}");
         }
         self.change.held = None;

@@ -355,11 +355,7 @@ pub(in crate::plan) fn why_inapplicable(draft: &Draft, key: &str) -> Option<Stri
         .machine
         .pending(key)
         .filter(|change| change.state.is_open())?;
-    let origin = Origin {
-        actor: PendingChange::SCHEDULER.into(),
-        request: None,
-        reason: None,
-    };
+    let origin = Origin::new(PendingChange::SCHEDULER, None);
     let trial = Transition {
         draft,
         origin: &origin,

@@ -10,7 +10,7 @@ use pennon_editing::edits::files::{Past, is_applied};
 use pennon_editing::present::named;
 use pennon_evaluator::Version;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::plan::APPLIED_REASON;
+use pennon_raft_store::legacy::origin::APPLIED_REASON;
 use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
 

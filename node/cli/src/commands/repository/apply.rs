@@ -6,8 +6,8 @@ use pennon_client::api::{LiveReview, PendingWritten, ops};
 use pennon_evaluator::Code;
 use pennon_evaluator::document::{is_enabled, with_enabled};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::legacy::origin::has_applied_reason;
 use pennon_raft_store::merge::merge;
-use pennon_raft_store::plan::has_applied_reason;
 use pennon_raft_store::values::{PendingChange, PendingOp, PendingState, PendingWrite};
 use serde_json::{Value, json};
 

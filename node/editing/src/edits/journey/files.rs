@@ -142,8 +142,8 @@ impl Repository {
         let writes = is_needed.then(|| vec![put(object, value)])?;
         let done = world.commit_with(writes, |origin| {
             origin.set_from_files(true);
-            origin.set_agreed(marks);
-            base.into_iter().for_each(|base| origin.set_base(base));
+            origin.agreed = Some(marks);
+            base.into_iter().for_each(|base| origin.base = Some(base));
         });
         done.map(drop)
     }

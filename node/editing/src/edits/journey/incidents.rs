@@ -98,9 +98,7 @@ impl Incident {
             Move::Disable { hold } => {
                 let disable = vec![write(policy_id(ENVIRONMENT), Operation::Enable(false))];
                 world
-                    .commit_with(disable, |origin| {
-                        hold.then(|| origin.set_hold()).unwrap_or_default()
-                    })
+                    .commit_with(disable, |origin| origin.hold = *hold)
                     .map(drop)
             }
             Move::ByHand(step) => world.take(ENVIRONMENT, step).map(drop),
@@ -212,7 +210,7 @@ fn import(world: &mut World, force: bool, is_on: bool) -> Option<()> {
             import
                 .base()
                 .into_iter()
-                .for_each(|base| origin.set_base(base))
+                .for_each(|base| origin.base = Some(base))
         })?;
     }
     Some(())

@@ -241,8 +241,8 @@ impl World {
                 version: change.version,
                 previous_version: change.previous,
                 origin: build!(api::Origin {
-                    from_files: change.origin.from_files(),
-                    agreed: change.origin.agreed()
+                    from_files: change.origin.from_files,
+                    agreed: change.origin.agreed.clone()
                 }),
                 before: before.clone(),
                 value: change
@@ -537,7 +537,7 @@ impl World {
             review
                 .base
                 .into_iter()
-                .for_each(|base| origin.set_base(base))
+                .for_each(|base| origin.base = Some(base))
         };
         self.commit_with(writes.collect(), base).unwrap();
         Some(Done {

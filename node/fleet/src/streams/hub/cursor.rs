@@ -165,11 +165,7 @@ pub(super) mod tests {
             operation: Operation::Put(json.into()),
             expected: Expected::Any,
         }];
-        let origin = Origin {
-            actor: "t".into(),
-            request: None,
-            reason: None,
-        };
+        let origin = Origin::new("t", None);
         let mut draft = Draft::on(machine);
         let Planned::Batched(item, _) = draft.plan_request(&Request {
             overrides_approval: false,

@@ -150,9 +150,9 @@ async fn disable(
     firings.truncate(AlertRecord::FIRINGS_MAX + 1);
     let reason = firings.first().map(|(_, alert)| reason(alert));
     let mut origin = Origin::new(&write::origin(call)?.actor, reason.as_deref());
-    origin.set_alerts(firings.into_iter().map(|(firing, _)| firing).collect());
+    origin.alerts = Some(firings.into_iter().map(|(firing, _)| firing).collect());
     if call.param("hold") == Some("true") {
-        origin.set_hold();
+        origin.hold = true;
     }
     let write = RequestedWrite::new(policy.clone(), Operation::Enable(false), Expected::Any);
     write::decide(call, Request::new(vec![write], origin), false).await?;

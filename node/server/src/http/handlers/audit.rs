@@ -199,7 +199,7 @@ impl Filter {
                 })
         };
         let mentions = |wanted: &String| {
-            let reason = change.origin.stated_reason().unwrap_or_default();
+            let reason = change.origin.reason.as_deref().unwrap_or_default();
             let keys = objects().map(ObjectId::key);
             keys.chain([&*change.origin.actor, reason])
                 .any(|text| text.to_lowercase().contains(wanted))

@@ -220,8 +220,8 @@ async fn unfinished(
             let Some(origin) = line.map(|line| line.change.origin) else {
                 continue;
             };
-            if let Some(is_last) = origin.ends_restore() {
-                return Ok(origin.base().filter(|_| !is_last).and_then(Version::new));
+            if let Some(is_last) = origin.ends_restore {
+                return Ok(origin.base.filter(|_| !is_last).and_then(Version::new));
             }
         }
         Ok(None)

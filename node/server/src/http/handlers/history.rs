@@ -226,13 +226,13 @@ pub(crate) fn origin(change: &Change) -> api::Origin {
     build!(api::Origin {
         updated_at: time(change.time_ms),
         updated_by: origin.actor.to_string(),
-        reason: origin.stated_reason().map(Into::into),
-        approved_by: origin.approval().map(|approval| approval.by),
-        is_override: origin.approval().map(|approval| approval.is_override),
-        from_files: origin.from_files(),
-        directory: origin.directory(),
-        backup_version: origin.backup_version(),
-        agreed: origin.agreed(),
+        reason: origin.reason.as_deref().map(Into::into),
+        approved_by: origin.approval.clone().map(|approval| approval.by),
+        is_override: origin.approval.clone().map(|approval| approval.is_override),
+        from_files: origin.from_files,
+        directory: origin.directory.clone(),
+        backup_version: origin.backup_version,
+        agreed: origin.agreed.clone(),
         request_id: origin.request.as_ref().map(|id| id.key.to_string())
     })
 }

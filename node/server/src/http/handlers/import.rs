@@ -156,7 +156,7 @@ async fn plan(call: &Call, import: Import) -> Result<(Decided, Plan), Problem> {
         let value = |change: &Change| serde_json::from_str(change.value.as_deref()?).ok();
         let changes = changes.iter().map(|change| {
             (
-                change.origin.stated_reason().unwrap_or_default(),
+                change.origin.reason.as_deref().unwrap_or_default(),
                 value(change).unwrap_or_default(),
             )
         });

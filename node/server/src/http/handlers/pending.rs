@@ -265,8 +265,8 @@ async fn creation(
     change.at_ms = scheduled_ms(call)?;
     let author = author(call)?;
     let origin = write::origin(call)?;
-    change.reason = origin.stated_reason().map(Into::into);
-    change.from_files = origin.from_files();
+    change.reason = origin.reason.as_deref().map(Into::into);
+    change.from_files = origin.from_files;
     change.needs_approval = call.param("approval") == Some("request");
     change.approved_by = write::is_override(call).then(|| author.actor.clone());
     change.authors.push(author);

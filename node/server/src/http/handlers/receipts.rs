@@ -357,7 +357,7 @@ pub(super) fn shown_change(change: &Change) -> api::LastChange {
         version: change.version,
         updated_at: time(change.time_ms),
         updated_by: change.origin.actor.to_string(),
-        reason: change.origin.stated_reason().map(Into::into),
+        reason: change.origin.reason.as_deref().map(Into::into),
     }
 }
 

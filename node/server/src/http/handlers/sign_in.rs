@@ -110,6 +110,7 @@ pub(crate) async fn finish(call: Call) -> Result<Answer, Problem> {
         actor: format!("token/{} ({name})", token.id()).into(),
         request: None,
         reason: Some("sign-in".into()),
+        ..Origin::default()
     };
     let version = match core
         .submit(Request::new(vec![write], origin), TIMEOUT_DEFAULT)

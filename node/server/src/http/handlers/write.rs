@@ -16,7 +16,7 @@ use pennon_evaluator::{Digest, Token, TokenRole, Version};
 use pennon_raft_store::command::{
     Expected, Kind, ObjectId, Origin, Outcome, Refusal, RequestId, WriteResult,
 };
-use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
+use pennon_raft_store::plan::{Approval, Operation, Request, RequestedWrite};
 use pennon_raft_store::values::{AppliedFile, StoredValue, Webhook};
 use tokio::time::Instant;
 use xxhash_rust::xxh3::Xxh3;
@@ -181,20 +181,19 @@ pub(super) async fn submit_now(
     let mut request = Request::new(writes, origin(call)?);
     request.onto = onto;
     if onto.is_some() {
-        request
-            .origin
-            .set_ends_restore(call.param("continues") != Some("true"));
+        request.origin.ends_restore = Some(call.param("continues") != Some("true"));
         if let Some(version) = call.version("backup_version")? {
-            request.origin.set_backup_version(version.get());
+            request.origin.backup_version = Some(version.get());
         }
     } else if let Some(name) = AppliedFile::directory_of(&written) {
-        request.origin.set_directory(name);
+        request.origin.directory = Some(name.to_owned());
     }
     request.overrides_approval = is_override(call);
     if request.overrides_approval {
-        request
-            .origin
-            .set_approval(request.origin.actor.to_string(), true);
+        request.origin.approval = Some(Approval {
+            by: request.origin.actor.to_string(),
+            is_override: true,
+        });
     }
     if call.is_dry_run() {
         let answer = Box::pin(preview::dry_run(call, request, in_list, notes)).await?;
@@ -490,14 +489,14 @@ pub(super) fn origin(call: &Call) -> Result<Origin, Problem> {
         origin.set_from_files(from_files.parse().map_err(invalid)?);
     }
     if call.param("hold") == Some("true") {
-        origin.set_hold();
+        origin.hold = true;
     }
     if let Some(base) = call.version("base")? {
-        origin.set_base(base.get());
+        origin.base = Some(base.get());
     }
     if let Some(marks) = call.param("agreed") {
         let marks: Result<_, _> = marks.split(',').map(str::parse).collect();
-        origin.set_agreed(marks.map_err(|_| {
+        origin.agreed = Some(marks.map_err(|_| {
             Problem::parameter("agreed", "must be 32-bit numbers, separated by commas")
         })?);
     }

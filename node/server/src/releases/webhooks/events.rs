@@ -145,7 +145,8 @@ fn is_direct_override(set: &[&Entry], lines: &[Entry]) -> bool {
             && last.is_some_and(|event| matches!(&*event.event, "step" | "applied"))
     };
     origin
-        .approval()
+        .approval
+        .clone()
         .is_some_and(|approval| approval.is_override)
         && !lines.iter().any(is_step)
 }
@@ -203,7 +204,10 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
         shown
     };
     let objects = Vec::from_iter(set.iter().take(OBJECTS_MAX).map(describe));
-    let reason = origin.stated_reason().filter(|_| set.len() == whole.len());
+    let reason = origin
+        .reason
+        .as_deref()
+        .filter(|_| set.len() == whole.len());
     let mut text = format!("{} {}d the {object}", origin.actor, operation(set[0]));
     text.extend(
         objects[0]["enabled"]
@@ -224,8 +228,8 @@ fn applied(whole: &[&Entry], webhook: &Webhook) -> Option<Event> {
             "version": version,
             "actor": origin.actor,
             "reason": reason,
-            "approved_by": origin.approval().map(|approval| approval.by),
-            "is_override": origin.approval().is_some_and(|approval| approval.is_override),
+            "approved_by": origin.approval.clone().map(|approval| approval.by),
+            "is_override": origin.approval.clone().is_some_and(|approval| approval.is_override),
             "objects": objects,
             "objects_total": set.len(),
         }),
@@ -377,7 +381,7 @@ fn token_changed(line: &Entry, webhook: &Webhook) -> Option<Event> {
     let environments = Vec::from_iter(environments.filter(|name| sees(webhook, name)));
     let is_whole = environments.len() == named.len();
     let name = token.and_then(Token::name).filter(|_| is_whole);
-    let reason = origin.stated_reason().filter(|_| is_whole);
+    let reason = origin.reason.as_deref().filter(|_| is_whole);
     let verb = match operation(line) {
         "create" => "created",
         "change" => "changed",

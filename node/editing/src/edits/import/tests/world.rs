@@ -95,11 +95,7 @@ impl World {
         if writes.is_empty() {
             return;
         }
-        let origin = Origin {
-            actor: "test".into(),
-            request: None,
-            reason: None,
-        };
+        let origin = Origin::new("test", None);
         let mut draft = Draft::on(&self.machine).at(1_000);
         match draft.plan_request(&Request::new(writes, origin)) {
             Planned::Batched(item, Outcome::Written { .. }) => {

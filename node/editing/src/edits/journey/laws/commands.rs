@@ -3,7 +3,7 @@
 use pennon_client::api;
 use pennon_evaluator::Op;
 use pennon_evaluator::document::{Clause, Prerequisite, is_enabled};
-use pennon_raft_store::command::{Expected, ObjectId, Origin};
+use pennon_raft_store::command::{Expected, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::Operation;
 use pennon_raft_store::values::{
@@ -218,10 +218,10 @@ impl Cluster {
             },
             Command::Enable => world.take(here, &Step::Switch(true)),
             Command::Disable => world.take(here, &Step::Switch(false)),
-            Command::Hold => world.commit_with(
-                vec![write(policy, Operation::Enable(false))],
-                Origin::set_hold,
-            ),
+            Command::Hold => world
+                .commit_with(vec![write(policy, Operation::Enable(false))], |origin| {
+                    origin.hold = true
+                }),
             Command::Delete => world.commit(vec![write(policy, Operation::Delete)]),
             Command::Put(variant) => {
                 let value =

@@ -1,5 +1,6 @@
 use pennon_evaluator::Version;
 use pennon_raft_store::command::{ClusterId, Origin};
+use pennon_raft_store::plan::Approval;
 
 use super::super::history::Continuity;
 use super::*;
@@ -17,11 +18,7 @@ fn line(object: ObjectId, value: Value) -> Entry {
         version: Version::new(9).unwrap(),
         previous: None,
         time_ms: 0,
-        origin: Origin {
-            actor: "ana".into(),
-            request: None,
-            reason: Some("as in production".into()),
-        },
+        origin: Origin::new("ana", Some("as in production")),
         value: Some(value.to_string().into()),
     };
     Entry {
@@ -109,7 +106,10 @@ fn another_environment_and_its_retention_are_not_shared_objects() {
 fn an_override_across_environments_shows_only_its_own_part() {
     let mut lines = [policy("production"), policy("staging")];
     for line in &mut lines {
-        line.change.origin.set_approval("ana".into(), true);
+        line.change.origin.approval = Some(Approval {
+            by: "ana".into(),
+            is_override: true,
+        });
     }
     assert_eq!(in_staging(&lines).len(), 2);
     let (_, event) = &of(&lines, &webhook(&["staging"]))[1];
