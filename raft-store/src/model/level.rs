@@ -252,8 +252,6 @@ pub const PLANNED_TESTS: u32 = 13;
 #[doc(hidden)]
 pub const RELAY_PATCHES: u32 = 13;
 
-pub(crate) const ALWAYS_CONFIRM: u32 = 14;
-pub(crate) const PREVIEWS: u32 = 15;
 // END TEMPORARY
 
 #[cfg(test)]
