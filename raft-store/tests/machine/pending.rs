@@ -54,6 +54,11 @@ fn store_as_layered(cluster: &mut Cluster, key: &str) {
     ] {
         change.as_object_mut().unwrap().shift_remove(field);
     }
+    // What it showed was computed for the current generation.
+    change["writes"][0]
+        .as_object_mut()
+        .unwrap()
+        .shift_remove("shown");
     let write = Write {
         object: ObjectId::pending(key),
         value: Some(change.to_string().into()),

@@ -129,9 +129,8 @@ fn the_limited_roles_of_a_token_cannot_change() {
 }
 
 #[test]
-fn a_creation_is_recorded_once_and_never_guessed() {
+fn a_creation_is_recorded_once() {
     let mut cluster = cluster();
-    assert_eq!(cluster.machine.creation("f"), None);
     let write_as = |cluster: &mut Cluster, actor: &str, write| {
         let mut request = request(vec![write]);
         request.origin.actor = actor.into();

@@ -12,9 +12,11 @@ use proptest::prelude::*;
 use crate::property::{ask, step};
 use crate::support::*;
 
+/// The objects that a restore compares.
 fn objects(machine: &Machine) -> BTreeMap<ObjectId, Arc<str>> {
     let all = machine.all_objects();
-    all.map(|(id, object)| (id.clone(), object.value.clone()))
+    all.filter(|(id, _)| !id.stored_kind().is_operational())
+        .map(|(id, object)| (id.clone(), object.value.clone()))
         .collect()
 }
 
@@ -55,7 +57,9 @@ proptest! {
             panic!("{outcome:?}")
         };
         prop_assert_eq!(objects(&cluster.machine), backup.clone());
-        prop_assert_eq!(results.len(), writes);
+        // The planner also clears the records of the kill switches that the restore lifts.
+        let asked = results.iter().filter(|one| !one.object.stored_kind().is_operational());
+        prop_assert_eq!(asked.count(), writes);
         prop_assert_eq!(restored > version, writes > 0);
         prop_assert!(differences(&cluster.machine, &backup).is_empty());
     }
