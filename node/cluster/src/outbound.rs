@@ -11,20 +11,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, HOST, PROXY_AUTHORIZATION, USER_AGENT};
+use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::{Client, connect::HttpConnector};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use pennon_client::{Connector, Endpoint, Io, TcpConnector};
+use http_body_util::{BodyExt, Limited};
+use reqwest::{Body, Client, redirect, retry};
+use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
-use tokio_rustls::TlsConnector;
 
-use self::proxy::{Proxies, Proxy};
+use self::proxy::Proxies;
 
 const AGENT: &str = concat!("pennon/", env!("CARGO_PKG_VERSION"));
 const EXCERPT_CHARS_MAX: usize = 300;
@@ -66,8 +61,7 @@ pub fn log_proxies() {
 
 #[derive(Clone)]
 pub struct Sender {
-    direct: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    tls: TlsConnector,
+    client: Client,
     network: Arc<Network>,
 }
 
@@ -77,20 +71,21 @@ impl Sender {
     }
 
     fn on(network: Arc<Network>, ca_file: Option<&PathBuf>) -> Result<Self, OutboundError> {
-        let tls = network.tls(ca_file)?;
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls.clone())
-            .https_or_http()
-            .enable_http1()
-            .build();
-        Ok(Self {
+        let shared = Arc::clone(&network);
+        // A custom proxy also keeps reqwest from reading the proxy variables by its own rules.
+        let proxy = reqwest::Proxy::custom(move |url| {
+            shared.proxies.choose(url).map(|proxy| proxy.url.clone())
+        });
+        let client = Client::builder()
+            .tls_backend_preconfigured(network.tls(ca_file)?)
+            .proxy(proxy)
+            .redirect(redirect::Policy::none())
+            .retry(retry::never())
+            .user_agent(AGENT)
             // Servers close idle connections after a few seconds, which would fail requests at random.
-            direct: Client::builder(TokioExecutor::new())
-                .pool_max_idle_per_host(0)
-                .build(connector),
-            tls: Arc::new(tls).into(),
-            network,
-        })
+            .pool_max_idle_per_host(0)
+            .build()?;
+        Ok(Self { client, network })
     }
 
     /// Sends a request, and reads at most `len_max` bytes of the response.
@@ -129,53 +124,23 @@ impl Sender {
     async fn begin(
         &self,
         request: Request<Bytes>,
-    ) -> Result<(Response<Incoming>, Vec<String>), OutboundError> {
-        let mut request = request.map(Full::new);
-        let agent = request.headers_mut().entry(USER_AGENT);
-        agent.or_insert(HeaderValue::from_static(AGENT));
+    ) -> Result<(Response<Body>, Vec<String>), OutboundError> {
+        let request = reqwest::Request::try_from(request)?;
         let mut secrets = credentials(request.headers());
-        let Some(proxy) = self.network.proxies.choose(request.uri()) else {
-            return Ok((self.direct.request(request).await?, secrets));
+        let proxy = self.network.proxies.choose(request.url());
+        // The URL of a webhook can be a credential, so errors must not repeat it.
+        let sent = self.client.execute(request).await;
+        let sent = sent.map_err(reqwest::Error::without_url);
+        let Some(proxy) = proxy else {
+            return Ok((sent?.into(), secrets));
         };
-        secrets.extend(proxy.authorization.as_ref().and_then(credential));
-        match self.through(proxy, request).await {
-            Ok(response) => Ok((response, secrets)),
-            Err(why) => Err(format!("through the proxy {proxy}: {}", explained(&*why)).into()),
+        secrets.extend(proxy.credential());
+        let failed = |reason: String| format!("through the proxy {proxy}: {reason}");
+        let response = sent.map_err(|error| failed(explained(&error)))?;
+        if response.status() == StatusCode::PROXY_AUTHENTICATION_REQUIRED {
+            return Err(failed(response.status().to_string()).into());
         }
-    }
-
-    /// Tunnels https. Plain http is forwarded instead, because most proxies allow `CONNECT` only to port 443.
-    async fn through(
-        &self,
-        proxy: &Proxy,
-        mut request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, OutboundError> {
-        let url = request.uri().clone();
-        let authority = url.authority().ok_or("the URL has no host")?.as_str();
-        let host = HeaderValue::try_from(authority)?;
-        request.headers_mut().entry(HOST).or_insert(host);
-        let io: Box<dyn Io> = if url.scheme_str() == Some("https") {
-            let path = url.query().map(|query| format!("{}?{query}", url.path()));
-            *request.uri_mut() = path.as_deref().unwrap_or(url.path()).parse()?;
-            let destination = Endpoint::parse(&format!("https://{authority}"))?;
-            let tunnel = proxy.tunnel.connect(&destination).await?;
-            let name = ServerName::try_from(proxy::host(&url))?;
-            Box::new(self.tls.connect(name, tunnel).await?)
-        } else {
-            if let Some(value) = proxy.authorization.clone() {
-                request.headers_mut().insert(PROXY_AUTHORIZATION, value);
-            }
-            TcpConnector.connect(&proxy.address).await?
-        };
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(io)).await?;
-        // It ends when the response is read or dropped.
-        tokio::spawn(connection);
-        let response = sender.send_request(request).await?;
-        match response.status() {
-            status @ StatusCode::PROXY_AUTHENTICATION_REQUIRED => Err(status.to_string().into()),
-            _ => Ok(response),
-        }
+        Ok((response.into(), secrets))
     }
 }
 

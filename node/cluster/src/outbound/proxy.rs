@@ -8,10 +8,10 @@ use std::net::IpAddr;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use http::{HeaderValue, Uri};
+use http::Uri;
 use hyper_util::client::proxy::matcher::Matcher;
-use pennon_client::{Endpoint, ProxyConnector};
 use percent_encoding::percent_decode_str;
+use reqwest::Url;
 
 const OWN_VARIABLE: &str = "PENNON_PROXY";
 const LOCAL_SUFFIXES: [&str; 3] = [".svc", ".local", ".internal"];
@@ -25,9 +25,8 @@ pub(crate) struct InvalidProxy(&'static str);
 
 pub(super) struct Proxy {
     variable: &'static str,
-    pub(super) address: Endpoint,
-    pub(super) authorization: Option<HeaderValue>,
-    pub(super) tunnel: ProxyConnector,
+    /// With the user and the password, if there are any.
+    pub(super) url: Url,
 }
 
 impl Proxy {
@@ -36,45 +35,44 @@ impl Proxy {
             true => value.to_owned(),
             false => format!("http://{value}"),
         };
-        let uri: Uri = url.parse().ok()?;
-        let authority = uri.authority()?.as_str();
-        let (user, address) = match authority.rsplit_once('@') {
-            Some((user, address)) => (Some(user), address),
-            None => (None, authority),
-        };
+        let url = Url::parse(&url).ok()?;
         // With a bare / ? or # in the password, its first part would pass for the port and be shown.
-        let is_whole = url.trim_end_matches('/').ends_with(authority)
-            && (uri.port().is_some() || Some(address) == uri.host());
-        if !is_whole {
+        let is_whole = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
+        if url.scheme() != "http" || !is_whole {
             return None;
         }
-        let authorization = user.and_then(|user| {
-            let pair = BASE64_STANDARD.encode(Vec::from_iter(percent_decode_str(user)));
-            let mut header = HeaderValue::try_from(format!("Basic {pair}")).ok()?;
-            header.set_sensitive(true);
-            Some(header)
-        });
-        let port = uri.port_u16().unwrap_or(80);
-        Some(Self {
-            variable,
-            address: Endpoint::parse(&format!("http://{}:{port}", uri.host()?)).ok()?,
-            authorization,
-            tunnel: ProxyConnector::new(&url).ok()?,
-        })
+        Some(Self { variable, url })
     }
 
-    fn serves(&self, host: &str) -> bool {
+    /// The user and the password as `Proxy-Authorization` carries them.
+    pub(super) fn credential(&self) -> Option<String> {
+        let user = self.url.username();
+        let password = self.url.password().unwrap_or_default();
+        if user.is_empty() && password.is_empty() {
+            return None;
+        }
+        let pair = format!("{user}:{password}");
+        let decoded = percent_decode_str(&pair).decode_utf8_lossy();
+        Some(BASE64_STANDARD.encode(decoded.as_bytes()))
+    }
+
+    fn address(&self) -> String {
+        let host = self.url.host_str().unwrap_or_default();
+        format!("{host}:{}", port(&self.url))
+    }
+
+    fn serves(&self, destination: &str) -> bool {
         if self.variable != OWN_VARIABLE {
-            return !is_local(host);
+            return !is_local(destination);
         }
         // Elsewhere the address means the proxy's own machine, which no allow-list has named.
-        !is_loopback(host) || is_loopback(self.address.host())
+        !is_loopback(destination) || is_loopback(&host(&self.url))
     }
 }
 
 impl fmt::Display for Proxy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({})", self.address.authority(), self.variable)
+        write!(f, "{} ({})", self.address(), self.variable)
     }
 }
 
@@ -141,8 +139,8 @@ impl Proxies {
         self.no_proxy.split([',', ';', ' '])
     }
 
-    pub(super) fn choose(&self, url: &Uri) -> Option<&Proxy> {
-        let proxy = match url.scheme_str()? {
+    pub(super) fn choose(&self, url: &Url) -> Option<&Proxy> {
+        let proxy = match url.scheme() {
             "https" => self.https.as_ref()?,
             "http" => self.http.as_ref()?,
             _ => return None,
@@ -151,7 +149,7 @@ impl Proxies {
     }
 
     /// The library matches domains, addresses and networks. This adds ports, `*.domain`, and `*` for addresses.
-    fn is_exempt(&self, url: &Uri) -> bool {
+    fn is_exempt(&self, url: &Url) -> bool {
         let port = format!(":{}", port(url));
         let entries = self.exemptions().map(|entry| match entry {
             "*" => "*,0.0.0.0/0,::/0",
@@ -161,22 +159,19 @@ impl Proxies {
         let matcher = Matcher::builder()
             .all("http://proxy.invalid")
             .no(Vec::from_iter(entries).join(","));
-        matcher.build().intercept(url).is_none()
+        let origin = url.origin().ascii_serialization().parse::<Uri>();
+        origin.is_ok_and(|origin| matcher.build().intercept(&origin).is_none())
     }
 }
 
 /// In lowercase, without brackets or a final dot.
-pub(super) fn host(url: &Uri) -> String {
-    let host = url.host().unwrap_or_default();
+fn host(url: &Url) -> String {
+    let host = url.host_str().unwrap_or_default();
     host.trim_matches(['[', ']', '.']).to_ascii_lowercase()
 }
 
-pub(super) fn port(url: &Uri) -> u16 {
-    match url.port_u16() {
-        Some(port) => port,
-        None if url.scheme_str() == Some("https") => 443,
-        None => 80,
-    }
+fn port(url: &Url) -> u16 {
+    url.port_or_known_default().unwrap_or(80)
 }
 
 fn is_loopback(host: &str) -> bool {
@@ -213,7 +208,7 @@ pub(super) mod tests {
     fn chosen(environment: &str, url: &str) -> Option<String> {
         let proxies = read(environment).unwrap();
         let proxy = proxies.choose(&url.parse().unwrap());
-        proxy.map(|proxy| proxy.address.authority().to_owned())
+        proxy.map(Proxy::address)
     }
 
     #[test]

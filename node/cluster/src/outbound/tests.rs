@@ -1,3 +1,4 @@
+use pennon_client::Io;
 use rustls::ServerConfig;
 use rustls::pki_types::PrivateKeyDer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -131,12 +132,31 @@ async fn https_is_tunnelled_and_verified_with_the_nodes_ca() {
 async fn a_refusal_names_the_proxy_but_not_its_password() {
     let (listener, address) = listen().await;
     let sender = sender(&format!("ALL_PROXY=ada:hunter2@{address}"), vec![]);
-    for url in ["http://hooks.test", "https://hooks.test"] {
+    for (url, reason) in [
+        ("http://hooks.test", "407 Proxy Authentication Required"),
+        ("https://hooks.test", "proxy authorization required"),
+    ] {
         let refusal = respond_once(&listener, "HTTP/1.1 407 No\r\ncontent-length: 0\r\n\r\n");
         let (response, _) = tokio::join!(sender.send(get(url), 9), refusal);
         let why = response.unwrap_err().to_string();
         assert!(why.contains(&format!("{address} (ALL_PROXY)")), "{why}");
-        assert!(why.contains("407") && !why.contains("hunter2"), "{why}");
+        assert!(why.contains(reason) && !why.contains("hunter2"), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn an_error_does_not_repeat_the_url() {
+    let (listener, address) = listen().await;
+    for (environment, host) in [
+        (String::new(), address.as_str()),
+        (format!("HTTP_PROXY={address}"), "hooks.test"),
+    ] {
+        let sender = sender(&environment, vec![]);
+        let sending = sender.send(get(&format!("http://{host}/s3cret?s3cret")), 9);
+        let (response, _) = tokio::join!(sending, respond_once(&listener, "not HTTP\r\n\r\n"));
+        let error = explained(&*response.unwrap_err());
+        assert!(error.contains("invalid HTTP"), "{error}");
+        assert!(!error.contains("s3cret"), "{error}");
     }
 }
 
