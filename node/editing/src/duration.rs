@@ -3,30 +3,18 @@
 use std::str::FromStr;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Span, SpanRelativeTo};
+use jiff::{Span, SpanRelativeTo};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// humantime panics if the parts of a duration add up to exactly 2^64 seconds, which takes more digits than these.
-const HUMANTIME_DIGITS_MAX: usize = 12;
-
-/// Parses `250ms`, `1.5h`, `1m 30s`, `30d`, `3months` or ISO 8601's `PT5S`. A day is 24 hours.
-///
-/// Each of the three parsers accepts released spellings that the others reject. They agree wherever two accept one.
+/// Parses `250ms`, `1.5h`, `1m 30s`, `30d` or ISO 8601's `PT5S`. A day is 24 hours; months and years are refused.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let with_days = || {
-        let span: Span = text.parse()?;
-        span.to_duration(SpanRelativeTo::days_are_24_hours())
-    };
-    let digits = text.bytes().filter(u8::is_ascii_digit).count();
-    let duration = match text.parse::<SignedDuration>().or_else(|_| with_days()) {
-        Ok(signed) => Duration::try_from(signed).ok(),
-        Err(_) if digits <= HUMANTIME_DIGITS_MAX => humantime::parse_duration(text).ok(),
-        Err(_) => None,
-    };
-    duration.ok_or_else(|| {
-        format!("invalid duration {text:?}; use a value such as 250ms, 5s, 2h or 30d")
-    })
+    let invalid = || format!("invalid duration {text:?}; use a value such as 250ms, 5s, 2h or 30d");
+    let span: Span = text.parse().map_err(|_| invalid())?;
+    let signed = span
+        .to_duration(SpanRelativeTo::days_are_24_hours())
+        .map_err(|_| invalid())?;
+    Duration::try_from(signed).map_err(|_| invalid())
 }
 
 /// The duration of a setting that also takes a bare number of seconds.
@@ -73,20 +61,17 @@ mod tests {
     }
 
     #[test]
-    fn every_released_spelling_is_accepted() {
+    fn short_long_and_iso_spellings_are_accepted() {
         const DAY: u64 = 86_400_000;
         for (text, ms) in [
             ("0s", 0),
             ("250ms", 250),
             ("1m 30s", 90_000),
-            ("30s 1m", 90_000),
             ("1.5h", 5_400_000),
             ("PT5S", 5_000),
             ("30d", 30 * DAY),
             ("P1DT12H", DAY + DAY / 2),
             ("2 weeks", 14 * DAY),
-            ("1M", 2_630_016_000),
-            ("4y", 1_461 * DAY),
             ("315360000000000ms", 3_650_000 * DAY),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
@@ -96,7 +81,9 @@ mod tests {
     #[test]
     fn other_text_is_refused() {
         let overflow = "18446744073709551615s 1000ms";
-        for text in ["", "5", "s", "-1s", "1d ago", "soon", overflow] {
+        for text in [
+            "", "5", "s", "-1s", "1d ago", "soon", "3months", "1y", overflow,
+        ] {
             assert!(parse(text).is_err(), "{text:?}");
         }
     }

@@ -380,22 +380,9 @@ fn end_of(chain: &[CertificateDer<'static>]) -> Option<Duration> {
 }
 
 fn expiry(certificate: &CertificateDer<'static>) -> Option<Duration> {
-    // At the end of time each is over. That is looked at before who signed it, so anybody will do for an authority.
-    let mut roots = RootCertStore::empty();
-    roots.add(certificate.clone()).ok()?;
-    let at = UnixTime::since_unix_epoch(Duration::MAX);
-    match verify(
-        std::slice::from_ref(certificate),
-        Arc::new(roots),
-        "a.invalid",
-        at,
-    ) {
-        Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
-            not_after,
-            ..
-        })) => Some(Duration::from_secs(not_after.as_secs())),
-        _ => None,
-    }
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+    let seconds = u64::try_from(parsed.validity().not_after.timestamp()).ok()?;
+    Some(Duration::from_secs(seconds))
 }
 
 /// From now on; nothing when it is over.

@@ -1,5 +1,9 @@
 //! The gzip content coding, for snapshots and bulk evaluations.
 
+use std::io::Write;
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use http::HeaderMap;
 use http::header::ACCEPT_ENCODING;
 
@@ -22,14 +26,11 @@ pub(crate) fn is_accepted(headers: &HeaderMap) -> bool {
 
 /// A body as one gzip member (RFC 1952), if it is long enough.
 pub(crate) fn compress(body: &[u8]) -> Option<Vec<u8>> {
-    const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
-    (body.len() >= LEN_MIN).then(|| {
-        let trailer = [crc32fast::hash(body), body.len() as u32].map(u32::to_le_bytes);
-        [
-            &HEADER,
-            &*miniz_oxide::deflate::compress_to_vec(body, 3),
-            trailer.as_flattened(),
-        ]
-        .concat()
-    })
+    if body.len() < LEN_MIN {
+        return None;
+    }
+    // Writing to memory does not fail. If it did, the caller would send the plain body.
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::new(3));
+    encoder.write_all(body).ok()?;
+    encoder.finish().ok()
 }
