@@ -38,12 +38,7 @@ pub enum Table<'a> {
 
 impl<'a> Table<'a> {
     /// `is_json` is detected from the content unless it is given.
-    pub fn open(
-        mut lines: Lines<'a>,
-        is_json: Option<bool>,
-        header: &Header<'_>,
-    ) -> io::Result<Self> {
-        lines.skip_fence()?;
+    pub fn open(lines: Lines<'a>, is_json: Option<bool>, header: &Header<'_>) -> io::Result<Self> {
         Ok(
             match is_json.unwrap_or_else(|| json::begins(&lines.start)) {
                 true => Self::Json(Json::new(lines)),

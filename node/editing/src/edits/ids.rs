@@ -292,21 +292,21 @@ mod tests {
             "sep=;\nname;id\n\"x;\ny\";=\"007\"\nz;auth0|b\n;\n",
             "007,\rauth0|b,",
             "Report\n\nname;id\nx;007\ny;auth0|b\nTotal;2",
-            "```csv\nid,n\n007,1\nauth0|b,2\n```",
-            "Beta users\nid\n007\nauth0|b",
             "[\"007\",\"auth0|b\"]",
             "[{\"id\": \"007\"}, {\"name\": \"x\"}, {\"id\": \"auth0|b\"}]",
             "{\"userId\":\"007\",\"plan\":1}\n{\"userId\":\"auth0|b\"}\n",
             "{\n  \"id\": \"007\"\n}\n{\n  \"id\": \"auth0|b\"\n}\n",
             "uid\n007\nauth0|b",
+            "\n\"\"\nuid\n007\nauth0|b",
+            "mysql> select id from t;\n+--+\n| id |\n+--+\n| 007 |\n| auth0|b |\n+--+\n2 rows in set\n",
+            "db=> select id from t;\n id\n----\n 007\n auth0|b\n(2 rows)\n",
+            "id\n007\nauth0|b\n(2 rows)\n",
             "id,note\n007,\"x\n| a |\n|---|\n\"\nauth0|b,y",
-            "Beta users\n\"\"\nuid\n007\nauth0|b",
             "shop_id\n007\nauth0|b",
             "Customer\n007\nauth0|b",
             "orgs\r\n007\r\nauth0|b",
             "name,memberId\nx,007\ny,auth0|b",
             "member_id,id\n1,007\n2,auth0|b",
-            "Member IDs\nid\n007\nauth0|b",
             "+---+\n| who |\n+---+\n| 007 |\n| auth0|b |\n+---+\n2 rows in set (0,00 sec)\n",
             "+---+\n| 007 |\n| auth0|b |\n+---+\n",
             "mysql> select n, uid from t;\n+--+--+\n| n | uid |\n+--+--+\n| a, b | 007 |\n| | auth0|b |\n+--+--+",
@@ -314,9 +314,6 @@ mod tests {
             "| n | id |\n| :-- | --: |\n| x | 007 |\n| y | auth0\\|b |",
             "|uid|\n|-|\n|007|\n|auth0\\|b|",
             "007\n---\nauth0|b",
-            "```\nuid\n007\nauth0|b\n```",
-            "The list:\r\n\r\n```json\r\n[\"007\",\r\n\"auth0|b\"]\r\n```\r\n",
-            "~~~\n{\"uid\":\"007\"}\n{\"uid\":\"auth0|b\"}\n~~~",
             "distinct_id\n007\nauth0|b",
             "id|plan\n007|a\n\"auth0|b\"|b",
         ] {
@@ -340,6 +337,45 @@ mod tests {
             ["[a]", "x"],
         ] {
             assert_eq!(read(&ids.join("\n"), None).unwrap(), ids);
+        }
+    }
+
+    #[test]
+    fn text_is_decoded_by_its_byte_order_mark() {
+        // Longer than the buffers of the decoder.
+        let ids = Vec::from_iter((0..3_000).map(|n| format!("ü😀{n}")));
+        let text = format!("\u{feff}{}", ids.join("\r\n"));
+        let little = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let big = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        for saved in [little, big, text.into_bytes()] {
+            let found = super::read(&saved[..], None, "add", &mut Vec::new());
+            assert_eq!(found.unwrap(), ids);
+        }
+    }
+
+    #[test]
+    fn invalid_text_is_refused_with_its_line() {
+        for (case, saved, line) in [
+            ("Latin-1", &b"a\nK\xf6ln"[..], 2),
+            ("Latin-1 after a mark", b"\xef\xbb\xbfa\nK\xf6ln", 2),
+            ("a NUL", b"a\nb\0", 2),
+            ("UTF-16LE without a mark", b"a\0\n\0b\0", 1),
+            ("UTF-16BE without a mark", b"\0a\0\n\0b", 1),
+            ("a lone high surrogate", b"\xff\xfea\0\n\0\0\xd8b\0", 2),
+            ("a lone low surrogate", b"\xfe\xff\0a\0\n\xdc\0", 2),
+            ("half a pair at the end", b"\xff\xfea\0\n\0\0\xd8", 2),
+            ("an odd length", b"\xff\xfea\0\n\0b", 2),
+            ("UTF-32", b"\xff\xfe\0\0a\0\0\0", 1),
+        ] {
+            let streamed = super::read(saved, None, "add", &mut Vec::new());
+            let whole = pennon_evaluator::decode_text(saved);
+            for error in [
+                streamed.unwrap_err().to_string(),
+                whole.unwrap_err().to_string(),
+            ] {
+                assert!(error.contains(&format!("line {line}")), "{case}: {error}");
+                assert!(error.contains("save it as UTF-8"), "{case}: {error}");
+            }
         }
     }
 

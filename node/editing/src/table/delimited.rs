@@ -6,7 +6,7 @@ use std::io::{self, Cursor, Read};
 use csv::StringRecord;
 use serde_json::Value;
 
-use super::lines::{Lines, ROW_BYTES_MAX, is_fence};
+use super::lines::{Lines, ROW_BYTES_MAX};
 use super::{Header, Row, cell, normalized};
 
 /// The header is looked for in so many lines.
@@ -238,8 +238,7 @@ impl<'a> Delimited<'a> {
         while self.csv.read_record(&mut record)? {
             let (line, _) = self.csv.get_mut().record.take().unwrap_or_default();
             let text = record.as_slice().trim();
-            if !text.is_empty() && !is_rule(text) && !is_fence(text) && record != self.header_record
-            {
+            if !text.is_empty() && !is_rule(text) && record != self.header_record {
                 return Ok(Some((line, record)));
             }
         }

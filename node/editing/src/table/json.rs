@@ -5,7 +5,7 @@ use std::io::{self, Read};
 use pennon_evaluator::StrictJson;
 use serde_json::Value;
 
-use super::lines::{Lines, ROW_BYTES_MAX, is_fence};
+use super::lines::{Lines, ROW_BYTES_MAX};
 
 /// Bounds the memory of one row.
 const ROW_VALUES_MAX: usize = 200_000;
@@ -52,7 +52,7 @@ impl<'a> Json<'a> {
                 return Ok(None);
             };
             let text = text.trim_start_matches('\u{feff}').trim();
-            if !text.is_empty() && !is_fence(text) {
+            if !text.is_empty() {
                 return Ok(Some((line, parse(text))));
             }
         }
@@ -83,7 +83,6 @@ impl<'a> Json<'a> {
                         (byte != b'"' || is_escaped, byte == b'\\' && !is_escaped)
                 }
                 _ if byte.is_ascii_whitespace() && item.is_empty() => continue,
-                b'`' | b'~' if *depth == 0 => continue,
                 b'[' if *depth == 0 => {
                     *depth = 1;
                     continue;

@@ -41,6 +41,8 @@ pub(super) struct Entry<'a> {
 pub(super) enum LineError {
     #[error("longer than 1 MiB; write one evaluation per line")]
     TooLong,
+    #[error("invalid text encoding; save it as UTF-8")]
+    Encoding,
     #[error("not a JSON object; write one evaluation per line")]
     NoObject,
     #[error("{}", .0.to_string().replace(" at line 1 column", " at column"))]
@@ -60,12 +62,13 @@ impl<'a> Entry<'a> {
         vendor: Option<Vendor>,
         now_ms: u64,
     ) -> Result<Option<Self>, LineError> {
+        let line = str::from_utf8(line).map_err(|_| LineError::Encoding)?;
         // Concatenated files have byte order marks in the middle.
-        let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
-        let fields: Fields<'a> = match line.trim_ascii_start().first() {
+        let line = line.strip_prefix('\u{feff}').unwrap_or(line);
+        let fields: Fields<'a> = match line.trim_ascii_start().bytes().next() {
             None => return Ok(None),
             _ if line.len() > LINE_BYTES_MAX => return Err(LineError::TooLong),
-            Some(b'{') => serde_json::from_slice(line.trim_ascii_end())?,
+            Some(b'{') => serde_json::from_str(line.trim_ascii_end())?,
             Some(_) => return Err(LineError::NoObject),
         };
         let context = match vendor {

@@ -256,7 +256,7 @@ fn an_invalid_line_is_named_and_the_rest_is_compared() {
             br#"{"flag": "on", "value": true}"#.to_vec(),
             "missing field `context`",
         ),
-        (b"{\"flag\": \"\xff\"}".to_vec(), "invalid unicode"),
+        (b"{\"flag\": \"\xff\"}".to_vec(), "save it as UTF-8"),
         (
             changed("context", json!({"targetingKey": true})),
             "targetingKey: must be a string",

@@ -23,8 +23,13 @@ pub(crate) fn compact(body: &[u8]) -> Result<String, Problem> {
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     // A file may be sent as it was saved. The parser locates bytes that do not decode.
     let decoded = decode_text(body);
-    serde_json::from_slice(decoded.as_deref().map_or(body, str::as_bytes))
-        .map_err(|why| Problem::malformed(&why.to_string(), why.line(), why.column()))
+    serde_json::from_slice(decoded.as_deref().map_or(body, str::as_bytes)).map_err(|error| {
+        let reason = match &decoded {
+            Ok(_) => error.to_string(),
+            Err(encoding) => encoding.to_string(),
+        };
+        Problem::malformed(&reason, error.line(), error.column())
+    })
 }
 
 /// About how many values a JSON text has. It is counted without building anything, whether or not the text is valid.

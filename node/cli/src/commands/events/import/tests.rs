@@ -275,7 +275,7 @@ fn encodings_and_compression_give_the_same_events() {
     for file in [
         marked.clone().into_bytes(),
         marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
         text.replace('\n', "").into_bytes(),
         [gzip(&text[..9]), gzip(&text[9..])].concat(),
     ] {
