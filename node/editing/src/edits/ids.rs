@@ -341,6 +341,29 @@ mod tests {
     }
 
     #[test]
+    fn the_last_id_of_a_list_is_no_total() {
+        for last in ["total", "Sum", "Gesamt:", "(front row)", "no rows in set"] {
+            for start in ["acme\n", "id\nacme\n", "id,\nacme,\n"] {
+                let text = format!("{start}{last}\n");
+                assert_eq!(read(&text, None).unwrap(), ["acme", last], "{text:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_the_first_line_of_a_list_can_be_its_header() {
+        for id in ["key", "id", "uid", "shop_id"] {
+            let ids = ["Acme Corp", "a=b", id, "initech"];
+            assert_eq!(read(&ids.join("\n"), None).unwrap(), ids);
+        }
+    }
+
+    #[test]
+    fn an_id_can_equal_the_header_of_its_list() {
+        assert_eq!(read("key\nacme\nkey\n", None).unwrap(), ["acme", "key"]);
+    }
+
+    #[test]
     fn text_is_decoded_by_its_byte_order_mark() {
         // Longer than the buffers of the decoder.
         let ids = Vec::from_iter((0..3_000).map(|n| format!("ü😀{n}")));

@@ -138,8 +138,8 @@ fn find_header(
         let cells = names(line, found.unwrap_or(b','));
         let is_title = |above: &&str| match cells.len() {
             _ if is_rule(above) => true,
-            // A list of ids can have the id "key".
-            1 => names(above, b',').is_empty() || above.trim().contains([' ', '=']),
+            // In a list of one column, any text above would be an id, and so would this line.
+            1 => names(above, b',').is_empty(),
             len => names(above, found.unwrap_or(b',')).len() < len,
         };
         let is_header = cells.iter().any(|name| is_known(name)) && lines[..at].iter().all(is_title);
@@ -230,6 +230,11 @@ impl<'a> Delimited<'a> {
         Ok(table)
     }
 
+    /// Only such a table has totals or repeats its header. In a list, those lines cannot be told from ids.
+    fn has_several_columns(&self) -> bool {
+        self.header.iter().filter(|name| !name.is_empty()).count() > 1
+    }
+
     fn read(&mut self) -> io::Result<Option<(u64, StringRecord)>> {
         if let Some(ahead) = self.ahead.take() {
             return Ok(Some(ahead));
@@ -238,7 +243,8 @@ impl<'a> Delimited<'a> {
         while self.csv.read_record(&mut record)? {
             let (line, _) = self.csv.get_mut().record.take().unwrap_or_default();
             let text = record.as_slice().trim();
-            if !text.is_empty() && !is_rule(text) && record != self.header_record {
+            let repeats_header = self.has_several_columns() && record == self.header_record;
+            if !text.is_empty() && !is_rule(text) && !repeats_header {
                 return Ok(Some((line, record)));
             }
         }
@@ -250,7 +256,9 @@ impl<'a> Delimited<'a> {
         let Some((line, record)) = self.read()? else {
             return Ok(None);
         };
-        if is_footer(&record) {
+        let first = first_value(&record);
+        let is_total = self.has_several_columns() && TOTALS.contains(&first.trim_end_matches(':'));
+        if is_total || is_row_count(&first) {
             self.ahead = self.read()?;
             if self.ahead.is_none() {
                 self.skipped
@@ -304,18 +312,21 @@ impl<'a> Delimited<'a> {
     }
 }
 
-/// Whether a record reads like a spreadsheet's total, psql's `(2 rows)` or mysql's `2 rows in set`.
-fn is_footer(record: &StringRecord) -> bool {
-    let first = normalized(
-        record
-            .iter()
-            .find(|cell| !cell.trim().is_empty())
-            .unwrap_or_default(),
-    );
-    TOTALS.contains(&first.trim_end_matches(':'))
-        || first.starts_with('(') && first.contains("_row") && first.ends_with(')')
-        || first.contains("_row_in_set")
-        || first.contains("_rows_in_set")
+/// The first cell that is not empty, normalized.
+fn first_value(record: &StringRecord) -> String {
+    let first = record.iter().find(|cell| !cell.trim().is_empty());
+    normalized(first.unwrap_or_default())
+}
+
+/// Whether a normalized cell is psql's `(2 rows)` or MySQL's `2 rows in set (0.00 sec)`.
+fn is_row_count(cell: &str) -> bool {
+    let words: Vec<&str> = cell.split('_').collect();
+    let count = match words[..] {
+        [count, "row)" | "rows)"] => count.strip_prefix('('),
+        [count, "row" | "rows", "in", "set" | "set,", ..] => Some(count),
+        _ => None,
+    };
+    count.is_some_and(|count| count.parse::<u64>().is_ok())
 }
 
 fn describe(number: u64, line: &str) -> String {
