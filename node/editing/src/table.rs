@@ -11,6 +11,7 @@ use std::io;
 use serde_json::Value;
 
 pub use self::delimited::Delimited;
+pub(crate) use self::delimited::HEAD_LINES_MAX;
 use self::json::Json;
 pub use self::lines::Lines;
 

@@ -9,7 +9,7 @@ use pennon_evaluator::{Limits, MemberEdit};
 use serde_json::{Value, json};
 
 use super::{EditError, invalid, note};
-use crate::table::{Delimited, Header, Lines, Table, cell, keys};
+use crate::table::{Delimited, HEAD_LINES_MAX, Header, Lines, Table, cell, keys};
 
 /// Column names, without case or punctuation, that are taken for a header.
 const ID_HEADERS: [&str; 11] = [
@@ -111,7 +111,10 @@ pub fn read(
         }
         Table::Csv(mut table) => {
             match table.header.is_empty() {
-                true => ids.add_list(&mut table)?,
+                true => {
+                    ids.add_list(&mut table)?;
+                    notes.extend(late_header(&ids));
+                }
                 false => ids.add_column(&mut table)?,
             }
             if table.has_open_quote() {
@@ -129,6 +132,18 @@ pub fn read(
     }
     notes.extend(damaged(&ids.all));
     Ok(ids.all)
+}
+
+/// A title above the header makes ids of both, which the user must be told.
+fn late_header(ids: &Ids) -> Option<Warning> {
+    let name = ids
+        .all
+        .iter()
+        .take(HEAD_LINES_MAX)
+        .find(|id| ids.is_wanted(id))?;
+    Some(note(format!(
+        "{name:?} and the lines above it were read as ids, because only the first line can be a header"
+    )))
 }
 
 /// One warning for each way in which a tool seems to have changed ids.
@@ -356,6 +371,15 @@ mod tests {
             let ids = ["Acme Corp", "a=b", id, "initech"];
             assert_eq!(read(&ids.join("\n"), None).unwrap(), ids);
         }
+    }
+
+    #[test]
+    fn a_header_below_a_title_is_named_in_a_note() {
+        let mut notes = Vec::new();
+        super::read(&b"Beta users\nuser_id\n7"[..], None, "add", &mut notes).unwrap();
+        assert_eq!(notes.len(), 1);
+        let expected = "\"user_id\" and the lines above it were read as ids";
+        assert!(notes[0].message.starts_with(expected), "{notes:?}");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::lines::{Lines, ROW_BYTES_MAX};
 use super::{Header, Row, cell, normalized};
 
 /// The header is looked for in so many lines.
-const HEAD_LINES_MAX: usize = 12;
+pub(crate) const HEAD_LINES_MAX: usize = 12;
 /// The name of an unnamed first column, as pandas and R write it.
 const INDEX: &str = "(index)";
 const TOTALS: [&str; 6] = ["total", "totals", "grand_total", "sum", "summe", "gesamt"];
