@@ -27,6 +27,10 @@ test('preview, import and import again', async ({ page, ui, cluster }) => {
   await upload(ui, Buffer.from('{"flags": '));
   await ui.click('Preview');
   await expect(page.getByRole('alert')).toContainText('line 1');
+  // Without a byte order mark, UTF-16 is not guessed.
+  await upload(ui, utf16({ city: flag('a') }).subarray(2));
+  await ui.click('Preview');
+  await expect(page.getByRole('alert')).toContainText('save it as UTF-8');
 
   const refused = { sum: flag('a', { '+': [{ var: 'x' }, 1] }), '<img src=x>': flag('a') };
   await upload(ui, utf16({ city: flag('a'), theme: flag('a'), ...refused }));

@@ -10,6 +10,7 @@ export const path = process.getBuiltinModule?.('node:path') ?? (require('node:pa
 export const perfHooks =
   process.getBuiltinModule?.('node:perf_hooks') ?? (require('node:perf_hooks') as never);
 export const tls = process.getBuiltinModule?.('node:tls') ?? (require('node:tls') as never);
+export const util = process.getBuiltinModule?.('node:util') ?? (require('node:util') as never);
 export const crypto =
   process.getBuiltinModule?.('node:crypto') ?? (require('node:crypto') as never);
 

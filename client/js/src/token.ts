@@ -1,10 +1,22 @@
 import type { Log } from './log.js';
-import { fs, path as paths } from './node.js';
+import { fs, path as paths, util } from './node.js';
 
-/** Reads UTF-8, or the UTF-16 that PowerShell writes. */
+const ENCODINGS_BY_MARK: Record<string, string> = { fffe: 'utf-16le', feff: 'utf-16be' };
+
+/** Reads UTF-8, or UTF-16 if a byte order mark says so. The result has no mark. */
 export function readText(path: string): string {
   const bytes = fs.readFileSync(path);
-  return bytes.toString(bytes[0] === 0xff ? 'utf16le' : 'utf8');
+  const encoding = ENCODINGS_BY_MARK[bytes.toString('hex', 0, 2)] ?? 'utf-8';
+  const message = `${path} has an invalid text encoding; save it as UTF-8`;
+  let text: string;
+  try {
+    text = new util.TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    throw new TypeError(message);
+  }
+  // A NUL means UTF-16 without a mark, UTF-32 or binary data.
+  if (text.includes('\0')) throw new TypeError(message);
+  return text;
 }
 
 /** A token that can be rotated while the client runs. */

@@ -1,5 +1,6 @@
 """The connected client and its life cycle."""
 
+import codecs
 import os
 import sys
 import time
@@ -219,9 +220,18 @@ def _default_service() -> str:
 
 
 def _read_text(path: Path) -> str:
+    """Reads UTF-8, or UTF-16 if a byte order mark says so. The result has no mark."""
     data = path.read_bytes()
-    is_utf16 = data[:2] in (b"\xff\xfe", b"\xfe\xff")
-    return data.decode("utf-16" if is_utf16 else "utf-8")
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    message = f"{path} has an invalid text encoding; save it as UTF-8"
+    try:
+        text = data.decode("utf-16" if is_utf16 else "utf-8-sig")
+    except UnicodeDecodeError as error:
+        raise ValueError(message) from error
+    # A NUL means UTF-16 without a mark, UTF-32 or binary data.
+    if "\0" in text:
+        raise ValueError(message)
+    return text
 
 
 def _until(condition: Callable[[], bool], timeout: float) -> bool:

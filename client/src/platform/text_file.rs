@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-/// Reads a token or other text file in UTF-8 or UTF-16, with or without a byte order mark.
+/// Reads a token or other text file in UTF-8, or in UTF-16 if a byte order mark says so.
 ///
 /// # Errors
 /// The file cannot be read or has another encoding.

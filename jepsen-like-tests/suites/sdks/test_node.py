@@ -1,6 +1,7 @@
 """Runs the tests that are particular to the JavaScript client."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,12 @@ def test_host_values(cluster: Cluster) -> None:
     vectors = {"HOST_VALUES": str(ROOT / "client/conformance/host-values.json")}
     environ = cluster.client_environ() | vectors
     run("node", WORK / "sdks/values.test.mjs", env=environ, timeout=120)
+
+
+def test_text_files(tmp_path: Path) -> None:
+    cases = ROOT / "client/conformance/text-files.json"
+    environ = os.environ | {"TEXT_FILES": str(cases)}
+    run("node", WORK / "sdks/text-files.test.mjs", env=environ, cwd=tmp_path)
 
 
 def run_script(cluster: Cluster, body: str, code: int = 0) -> str:

@@ -6,6 +6,7 @@ import os
 import subprocess
 import sys
 import urllib.request
+from pathlib import Path
 
 import pennon
 import pytest
@@ -14,10 +15,13 @@ from openfeature.evaluation_context import EvaluationContext
 from openfeature.event import ProviderEvent
 from openfeature.exception import ProviderNotReadyError
 from openfeature.track import TrackingEventDetails
+from pennon._client import _read_text
 from pennon.openfeature import PennonProvider
 from pennon.testing import TestClient
 from rig.documents import OFF, put, when
-from rig.processes import WORK, free_addresses, until
+from rig.processes import ROOT, WORK, free_addresses, until
+
+TEXT_FILES = json.loads((ROOT / "client/conformance/text-files.json").read_text())
 
 
 def run(cluster, program):
@@ -194,6 +198,19 @@ def test_flush_reports_and_logs_dropped_events(cluster, caplog):
 def test_an_invalid_option_is_named(options):
     with pytest.raises(ValueError, match=next(iter(options)).replace("_", ".")):
         pennon.Client(f"http://{free_addresses(1)[0]}", environment="e", **options)
+
+
+@pytest.mark.parametrize("case", TEXT_FILES["cases"], ids=lambda case: case["why"])
+def test_only_the_byte_order_mark_chooses_the_encoding(
+    case: dict[str, str], tmp_path: Path
+) -> None:
+    file = tmp_path / "token"
+    file.write_bytes(bytes.fromhex(case["hex"]))
+    if case["text"] is None:
+        with pytest.raises(ValueError, match="save it as UTF-8"):
+            _read_text(file)
+    else:
+        assert _read_text(file) == case["text"]
 
 
 def test_a_token_can_come_from_a_pipe(cluster):

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -38,26 +39,34 @@ func Read(path string, limit int64) ([]byte, error) {
 	return data, nil
 }
 
-// Decode converts UTF-8 or UTF-16, with or without a byte order mark, to UTF-8 without one.
+var errEncoding = errors.New("invalid text encoding; save it as UTF-8")
+
+// Decode converts text to UTF-8 without a byte order mark. The text is UTF-8 unless its mark says UTF-16.
 func Decode(data []byte) ([]byte, error) {
-	if len(data) >= 2 {
-		switch first, second := data[0], data[1]; {
-		case first == 0xff && second == 0xfe, first != 0 && second == 0:
-			data = fromUTF16(data, binary.LittleEndian)
-		case first == 0xfe && second == 0xff, first == 0 && second != 0:
-			data = fromUTF16(data, binary.BigEndian)
-		}
+	var text []byte
+	var isValid bool
+	switch {
+	case bytes.HasPrefix(data, []byte("\xff\xfe")):
+		text, isValid = fromUTF16(data[2:], binary.LittleEndian)
+	case bytes.HasPrefix(data, []byte("\xfe\xff")):
+		text, isValid = fromUTF16(data[2:], binary.BigEndian)
+	default:
+		text = bytes.TrimPrefix(data, []byte("\ufeff"))
+		isValid = utf8.Valid(text)
 	}
-	if !utf8.Valid(data) {
-		return nil, errors.New("the text is not UTF-8 or UTF-16")
+	// A NUL means UTF-16 without a mark, UTF-32 or binary data.
+	if !isValid || bytes.IndexByte(text, 0) >= 0 {
+		return nil, errEncoding
 	}
-	return bytes.TrimPrefix(data, []byte("\ufeff")), nil
+	return text, nil
 }
 
-func fromUTF16(data []byte, order binary.ByteOrder) []byte {
+func fromUTF16(data []byte, order binary.ByteOrder) (text []byte, isValid bool) {
 	units := make([]uint16, len(data)/2)
 	for i := range units {
 		units[i] = order.Uint16(data[2*i:])
 	}
-	return []byte(string(utf16.Decode(units)))
+	runes := utf16.Decode(units)
+	// utf16.Decode silently replaces a lone surrogate, which then encodes differently.
+	return []byte(string(runes)), len(data)%2 == 0 && slices.Equal(utf16.Encode(runes), units)
 }

@@ -8,6 +8,7 @@ import { button, choices, field, form, option, select, submit } from '../ui/cont
 import { keptForm } from '../ui/draft.js';
 import { badge, card, heading, hint, notice, pagedTable, row } from '../ui/layout.js';
 import { firstProject, lackNotice, lackedCreator, projectField } from '../ui/rights.js';
+import { readText } from '../ui/text-file.js';
 /** @import { ImportChange, ImportReport, ImportedObject } from '../openapi.js' */
 /** @import { Json, Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
@@ -30,19 +31,6 @@ const TONES = { exact: 'yes', approximated: 'warn', pruned: '' };
 
 /** On screen, only a kill switch is "held". @param {string} status */
 const statusWord = (status) => (status === 'held' ? 'blocked' : status);
-
-/** Decodes UTF-8 or UTF-16, as the CLI does. @param {File} file */
-async function readText(file) {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  let encoding = 'utf-8';
-  if (bytes[0] === 0xff || bytes[1] === 0) encoding = 'utf-16le';
-  if (bytes[0] === 0xfe || bytes[0] === 0) encoding = 'utf-16be';
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    throw new Error(`${file.name} has an invalid text encoding; save it as UTF-8.`);
-  }
-}
 
 /** `3 flags: 2 exact, 1 refused`. @type {(results: ImportedObject[], kind: string) => string} */
 const tally = (results, kind) => {

@@ -34,6 +34,7 @@ import { suggesting } from '../ui/picker.js';
 import { proceed, review } from '../ui/review.js';
 import { firstProject, lackNotice, lackedCreator, lackedRole, projectField } from '../ui/rights.js';
 import { changeList } from './history.js';
+import { readText } from '../ui/text-file.js';
 /** @import { MembersEdit, SegmentPolicy, SegmentRule, TargetingPolicy } from '../openapi.js' */
 /** @import { Page } from '../store.js' */
 /** @import { Kept } from '../ui/draft.js' */
@@ -82,24 +83,12 @@ export async function segmentsPage(page) {
   ];
 }
 
-/** @param {File} file */
-async function decode(file) {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  try {
-    return new TextDecoder({ 255: 'utf-16le', 254: 'utf-16be' }[bytes[0]] ?? 'utf-8', {
-      fatal: true,
-    }).decode(bytes);
-  } catch {
-    throw new Error(`${file.name} is not UTF-8 or UTF-16 text. Save it as "CSV UTF-8".`);
-  }
-}
-
 /** Offers the names in the first row. They are only suggestions, because the node reads the table. @param {Kept<MembersEdit>} kept */
 function columnField({ values: edit, upload }) {
   let uploaded = '';
   const readFile = async () => {
     // Saving reports a file that cannot be decoded.
-    uploaded = upload.files?.[0] ? await decode(upload.files[0]).catch(() => '') : '';
+    uploaded = upload.files?.[0] ? await readText(upload.files[0]).catch(() => '') : '';
   };
   upload.onchange = readFile;
   readFile();
@@ -142,7 +131,7 @@ async function membersForm(page, key) {
     if (isNew && segments.has(segment))
       throw new Error(`The segment ${segment} already exists. Open it to add members.`);
     if (file && edit.text) throw new Error('Paste subject keys or choose a file, not both.');
-    const text = file ? await decode(file) : edit.text;
+    const text = file ? await readText(file) : edit.text;
     const empty = {
       draft: {
         object: { kind: 'segment', environment: page.env, key: segment },

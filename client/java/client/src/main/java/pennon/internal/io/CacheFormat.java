@@ -1,5 +1,6 @@
 package pennon.internal.io;
 
+import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.security.MessageDigest;
@@ -101,14 +102,19 @@ public record CacheFormat(String environment, String application) {
   /** Reads a cache file or the body of {@code GET …/snapshot}. */
   public Event.Restored bootstrap(byte[] bytes) {
     try {
-      if (head(bytes).startsWith(MAGIC) || head(bytes).startsWith(BINARY_MAGIC)) {
+      if (head(bytes).startsWith(BINARY_MAGIC)) {
         return decode(bytes);
       }
-      if (Messages.ofPoll(Messages.parse(bytes), environment) instanceof Message.Full full) {
+      // PowerShell saves a download as UTF-16, and some editors add a byte order mark.
+      byte[] text = Texts.utf8(TextFiles.decode(bytes));
+      if (head(text).startsWith(MAGIC)) {
+        return decode(text);
+      }
+      if (Messages.ofPoll(Messages.parse(text), environment) instanceof Message.Full full) {
         return new Event.Restored(full.load(), null, BOUND_DEFAULT);
       }
       throw new InvalidDataException("expected a full snapshot; request it without since");
-    } catch (InvalidDataException e) {
+    } catch (InvalidDataException | IOException e) {
       throw new IllegalArgumentException("invalid bootstrap bytes: " + e.getMessage(), e);
     }
   }

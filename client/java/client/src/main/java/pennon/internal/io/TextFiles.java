@@ -2,15 +2,20 @@ package pennon.internal.io;
 
 import java.io.IOException;
 import java.io.InputStream;
+import java.nio.ByteBuffer;
+import java.nio.charset.CharacterCodingException;
 import java.nio.charset.Charset;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.AccessDeniedException;
 import java.nio.file.Files;
 import java.nio.file.NoSuchFileException;
 import java.nio.file.Path;
+import java.util.HexFormat;
 
 /** Reads files as editors and shells save them. */
 public final class TextFiles {
+  private static final String INVALID_ENCODING = "invalid text encoding; save it as UTF-8";
+
   private TextFiles() {}
 
   public static byte[] read(Path file, int bytesMax) throws IOException {
@@ -23,15 +28,25 @@ public final class TextFiles {
     }
   }
 
-  /** UTF-8 or UTF-16, with or without a byte order mark. */
-  public static String decode(byte[] bytes) {
-    Charset charset = StandardCharsets.UTF_8;
-    if (bytes.length >= 2 && (bytes[0] == (byte) 0xff || bytes[1] == 0)) {
-      charset = StandardCharsets.UTF_16LE;
-    } else if (bytes.length >= 2 && (bytes[0] == (byte) 0xfe || bytes[0] == 0)) {
-      charset = StandardCharsets.UTF_16BE;
+  /** Decodes UTF-8, or UTF-16 if a byte order mark says so. The result has no mark. */
+  public static String decode(byte[] bytes) throws IOException {
+    Charset charset =
+        switch (HexFormat.of().formatHex(bytes, 0, Math.min(bytes.length, 2))) {
+          case "fffe" -> StandardCharsets.UTF_16LE;
+          case "feff" -> StandardCharsets.UTF_16BE;
+          default -> StandardCharsets.UTF_8;
+        };
+    String text;
+    try {
+      // Unlike the constructor of String, a decoder reports invalid bytes.
+      text = charset.newDecoder().decode(ByteBuffer.wrap(bytes)).toString();
+    } catch (CharacterCodingException e) {
+      throw new IOException(INVALID_ENCODING, e);
     }
-    String text = new String(bytes, charset);
+    // A NUL means UTF-16 without a mark, UTF-32 or binary data.
+    if (text.indexOf('\0') >= 0) {
+      throw new IOException(INVALID_ENCODING);
+    }
     return text.startsWith("\uFEFF") ? text.substring(1) : text;
   }
 

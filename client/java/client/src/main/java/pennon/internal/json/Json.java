@@ -1,6 +1,5 @@
 package pennon.internal.json;
 
-import java.nio.charset.Charset;
 import java.nio.charset.StandardCharsets;
 import java.util.Collection;
 import java.util.HexFormat;
@@ -33,20 +32,7 @@ public final class Json {
    * snapshot is never in memory as a tree.
    */
   public static Object read(byte[] bytes, Map<String, Converter> converters) {
-    // PowerShell saves bootstrap data as UTF-16, and some editors add a byte order mark.
-    String head = HexFormat.of().formatHex(bytes, 0, Math.min(bytes.length, 3));
-    Charset utf16 = null;
-    if (head.startsWith("fffe") || head.startsWith("00", 2)) {
-      utf16 = StandardCharsets.UTF_16LE;
-    } else if (head.startsWith("feff") || head.startsWith("00")) {
-      utf16 = StandardCharsets.UTF_16BE;
-    }
-    if (utf16 == null) {
-      return new Parser(bytes, head.equals("efbbbf") ? 3 : 0, converters).document();
-    }
-    String text = new String(bytes, utf16);
-    int start = text.startsWith("\uFEFF") ? 3 : 0;
-    return new Parser(text.getBytes(StandardCharsets.UTF_8), start, converters).document();
+    return new Parser(bytes, converters).document();
   }
 
   /** Writes UTF-8. A {@code byte[]} in the value is JSON that is already encoded. */

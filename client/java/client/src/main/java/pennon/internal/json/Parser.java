@@ -21,10 +21,9 @@ final class Parser {
   private final Map<String, Json.Converter> converters;
   private int at;
 
-  Parser(byte[] input, int start, Map<String, Json.Converter> converters) {
+  Parser(byte[] input, Map<String, Json.Converter> converters) {
     this.input = input;
     this.converters = converters;
-    at = start;
   }
 
   Object document() {

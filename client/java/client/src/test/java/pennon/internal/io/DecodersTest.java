@@ -8,7 +8,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.nio.ByteBuffer;
-import java.nio.charset.Charset;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
 import java.util.ArrayList;
@@ -76,17 +75,11 @@ class DecodersTest {
   }
 
   @Test
-  void aStateKeepsItsSourceInEveryEncoding() {
+  void aStateKeepsItsSource() {
     Map<String, Object> flag = Kit.flag("zoë", 1, "");
     String json = "{\"states\": [ " + new String(Json.write(flag), StandardCharsets.UTF_8) + " ]}";
-    for (Charset charset :
-        List.of(StandardCharsets.UTF_8, StandardCharsets.UTF_16LE, StandardCharsets.UTF_16BE)) {
-      for (String mark : List.of("", "\uFEFF")) {
-        State state =
-            Messages.parse((mark + json).getBytes(charset)).list("states", State.class).get(0);
-        assertEquals(flag, Json.read(state.json()), charset + mark);
-      }
-    }
+    State state = Messages.parse(Texts.utf8(json)).list("states", State.class).get(0);
+    assertEquals(flag, Json.read(state.json()));
   }
 
   @Test
