@@ -149,7 +149,7 @@ func TestAnInvalidMessageKeepsTheSnapshot(t *testing.T) {
 }
 
 type upload struct {
-	Events []struct{ ID, Unit string }
+	Events []struct{ ID, Unit, At string }
 }
 
 func (e exchange) events() (u upload) {
@@ -190,30 +190,25 @@ func TestAnUploadIsRetriedUnderTheSameIDs(t *testing.T) {
 	expect(t, log.count("no such metric"), 1)
 }
 
-func TestOlderNodesGetExposuresWithoutUnits(t *testing.T) {
+func TestAnExposureFromTheFutureIsSentAgainWithoutItsTime(t *testing.T) {
 	rollout := object{
 		"bucket_by": "org", "algorithm": "murmur3-v1", "salt": "", "experiment": object{"key": "x"},
 		"weights": []any{object{"variant": "on", "weight": 1}},
 	}
-	for release, refuse := range map[string]func(exchange){
-		"0.1.0": func(e exchange) { e.reply(http.StatusNotFound, nil) },
-		"0.2.0": func(e exchange) { e.settle("unknown field `unit`", "rejected") },
-	} {
-		t.Run(release, func(t *testing.T) {
-			c, node, _ := startScripted(t, Config{})
-			node.next("stream").serve(1, object{"rules": []any{object{"id": "r", "when": []any{}, "serve": object{"rollout": rollout}}}})
-			await(t, c, 1)
-			c.IsEnabled("f", Subject{"ada", object{"org": 7}})
-			flushed := flushAside(c)
-			first := node.next("events")
-			expect(t, first.events().Events[0].Unit, "7")
-			refuse(first)
-			second := node.next("exposures")
-			expect(t, second.events().Events[0].Unit, "")
-			second.settle("", "accepted")
-			expect(t, <-flushed, 0)
-		})
-	}
+	c, node, _ := startScripted(t, Config{})
+	node.next("stream").serve(1, object{"rules": []any{object{"id": "r", "when": []any{}, "serve": object{"rollout": rollout}}}})
+	await(t, c, 1)
+	c.IsEnabled("f", Subject{"ada", object{"org": 7}})
+	flushed := flushAside(c)
+	first := node.next("events")
+	event := first.events().Events[0]
+	expect(t, event.At != "", true)
+	first.reply(http.StatusOK, object{"results": []object{{"id": event.ID, "outcome": "rejected", "code": "future-time"}}})
+	second := node.next("events")
+	again := second.events().Events[0]
+	expect(t, []string{again.ID, again.Unit, again.At}, []string{event.ID, "7", ""})
+	second.settle("", "accepted")
+	expect(t, <-flushed, 0)
 }
 
 func TestEveryLossIsCountedAndLogged(t *testing.T) {

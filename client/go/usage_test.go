@@ -193,13 +193,13 @@ type usageReport struct {
 }
 
 // startReporting reads "f" three times before the node sends a snapshot, so that the first report has all three.
-func startReporting(t *testing.T, config Config, level string) (*Client, scriptedNode) {
+func startReporting(t *testing.T, config Config) (*Client, scriptedNode) {
 	c, node, _ := startScripted(t, config)
 	for range 3 {
 		c.IsEnabled("f", ada)
 	}
 	stream := node.next("stream")
-	stream.w.Header().Set("Pennon-Usage", level)
+	stream.w.Header().Set("Pennon-Usage", "2")
 	stream.serve(1, nil)
 	await(t, c, 1)
 	return c, node
@@ -221,7 +221,7 @@ func TestTheGoodbyeFollowsTheOutcomeOfTheLastReport(t *testing.T) {
 	} {
 		t.Run(fmt.Sprint(one.status, " ", one.version), func(t *testing.T) {
 			t.Parallel()
-			c, node := startReporting(t, Config{}, "2")
+			c, node := startReporting(t, Config{})
 			first := node.next("usage")
 			go c.Close() // It must not cancel the request.
 			first.w.Header().Set("Pennon-Version", one.version)
@@ -233,12 +233,11 @@ func TestTheGoodbyeFollowsTheOutcomeOfTheLastReport(t *testing.T) {
 	}
 }
 
-func TestAnOlderNodeGetsOnlyKeys(t *testing.T) {
+func TestAReportNamesItsServiceHostAndVersion(t *testing.T) {
 	t.Setenv("OTEL_SERVICE_NAME", "café shop")
-	_, node := startReporting(t, Config{Host: "a+b"}, "1")
+	_, node := startReporting(t, Config{Host: "a+b"})
 	report := node.next("usage")
 	report.reply(http.StatusOK, nil)
-	expect(t, string(report.body), `{"flags":["f"]}`)
 	expect(t, []string{report.Header.Get("Pennon-Service"), report.Header.Get("Pennon-Host")}, []string{"caf%C3%A9%20shop", "a%2Bb"})
 	version := strings.TrimPrefix(report.UserAgent(), "pennon-go/")
 	expect(t, strings.Contains(string(kit.Read(t, kit.Path("Cargo.toml"))), "\nversion = \""+version+"\"\n"), true)

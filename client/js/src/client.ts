@@ -171,19 +171,14 @@ export class Client extends BaseClient {
    * Waits until the queued events are sent, and returns how many were lost since the last flush. Rejects after the timeout or,
    * without one, after five seconds without progress. With `onDemand` it also sends the counts; a failed report is no error.
    */
-  flush<Result extends Flushed & void = Flushed & void>(timeoutMs?: number): Promise<Result>;
-  // Release 0.2.0 returned `Promise<void>`. `& void` keeps its callers valid, and the overloads its mocks: TypeScript erases
-  // `Result` when it compares them, and mocking libraries read the last one, which no call selects.
-  // eslint-disable-next-line @typescript-eslint/no-explicit-any
-  flush(timeoutMs?: number): Promise<any>;
-  async flush(timeoutMs?: number): Promise<Flushed & void> {
+  async flush(timeoutMs?: number): Promise<Flushed> {
     const [unsent] = await Promise.all([
       this.#upload(timeoutMs ?? STALL_MS, timeoutMs ?? Infinity),
       this.#flushCounts(timeoutMs ?? STALL_MS),
     ]);
     if (unsent > 0)
       throw new Error(`${unsent} events were not sent within ${timeoutMs ?? STALL_MS} ms`);
-    return this.#core.takeLost() as Flushed & void;
+    return this.#core.takeLost();
   }
 
   /** Disconnects, sends the remaining events and counts, and writes the cache. The first stale read after that logs a warning. */

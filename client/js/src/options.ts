@@ -19,7 +19,7 @@ export const COMMON_OPTIONS: readonly (keyof CommonOptions)[] = [
   'logger',
 ];
 
-/** Only warns, because release 0.2.0 accepted any name. */
+/** Only warns, so that a misspelt option does not stop an application. */
 export function reportUnknown(options: object, known: readonly string[], log: Log): void {
   for (const name of Object.keys(options)) {
     if (!known.includes(name))

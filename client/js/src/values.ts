@@ -81,7 +81,7 @@ export function flatten(
     const isUsable =
       form === null ||
       (isRecord(form) ? nest(form, isExtra) : name !== undefined && addLeaf(flat, name, form));
-    // Release 0.2.0 read the properties of an object that has a form of its own, and rules may name them.
+    // Stored rules may name the properties of an object that has a form of its own, so those are attributes too.
     if (
       form !== value &&
       typeof form !== 'number' &&

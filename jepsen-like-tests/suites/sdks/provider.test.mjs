@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createContext, runInContext } from 'node:vm';
 import { Client } from 'pennon';
-import { PennonRenderProvider, PennonWebProvider, renderClient } from 'pennon/web';
+import { PennonWebProvider, renderClient } from 'pennon/web';
 import {
   api,
   BROWSER_TOKEN,
@@ -421,12 +421,6 @@ test('a server gets a client per request, and no provider', async () => {
     new PennonWebProvider({ url: NODE_URL, environment: 'production' }).initialize(),
     /use renderClient/,
   );
-});
-
-test('the released render provider still works', async () => {
-  await server.waitFor((await putFlag(FLAG, FOR_ADA)).version);
-  const provider = new PennonRenderProvider(() => JSON.parse(server.browserFlags('ada')));
-  assert.equal(provider.resolveBooleanEvaluation(FLAG, false).value, true);
 });
 
 test('a page returns from the back/forward cache with current values', async (t) => {

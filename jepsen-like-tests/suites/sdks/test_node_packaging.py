@@ -82,8 +82,6 @@ def test_typescript_finds_every_subpath(project: Path, module: str) -> None:
 
         new PennonWebProvider({ url: 'http://127.0.0.1:1', environment: 'production' });
         const client: Client = new TestClient({ id: 7n });
-        // As written for release 0.2.0.
-        const flushed: Promise<void> = client.flush();
         // @ts-expect-error The option is misspelt.
         const edge = new EdgeClient('http://127.0.0.1:1', { environment: 'production', tokn: '' });
         // @ts-expect-error A boolean is not a subject key.
@@ -111,14 +109,21 @@ def test_the_providers_work_with_the_oldest_supported_sdks(tmp_path: Path) -> No
         const web = require('@openfeature/web-sdk').OpenFeature;
         const { PennonProvider } = require('pennon/openfeature');
         const { TestClient } = require('pennon/testing');
-        const { PennonRenderProvider } = require('pennon/web');
+        const { PennonWebProvider } = require('pennon/web');
 
         const flags = new TestClient({ a: true });
-        web.setProvider(new PennonRenderProvider(() => JSON.parse(flags.browserFlags('u'))));
-        server.setProviderAndWait(new PennonProvider(flags)).then(async () => {
+        // A worker whose network is down, with the flags that its server rendered.
+        globalThis.importScripts = () => {};
+        globalThis.fetch = () => Promise.reject(new Error('offline'));
+        const initial = JSON.parse(flags.browserFlags('u'));
+        const options = { url: 'http://127.0.0.1:1', environment: 'production', initial, pollIntervalMs: 60000 };
+        web.setContext({ targetingKey: 'u' }).then(async () => {
+          await web.setProviderAndWait(new PennonWebProvider(options));
+          await server.setProviderAndWait(new PennonProvider(flags));
           const sdk = server.getClient();
           sdk.track('purchase', { targetingKey: 'u' });
           console.log(await sdk.getBooleanValue('a', false), web.getClient().getBooleanValue('a', false), flags.outcomes.length);
           await server.close();
+          await web.close();
         });""")
     assert run("node", "app.cjs", cwd=tmp_path, timeout=120).stdout == "true true 1\n"

@@ -153,7 +153,7 @@ test('attributes of real libraries match rules', () => {
   );
 });
 
-test('rules on the properties of an object with its own form match as in release 0.2.0', () => {
+test('rules on the properties of an object with its own form match', () => {
   assert.ok(
     real.isEnabled('nested', 'u', {
       org: new (class {

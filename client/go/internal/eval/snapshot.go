@@ -116,7 +116,7 @@ func (s *Snapshot) EachFlag(visit func(*Node)) {
 	}
 }
 
-// HasSubstitutes reports whether a node simplified a flag for an older client.
+// HasSubstitutes reports whether a flag is a substitute, which stored caches and bootstrap data can hold.
 func (s *Snapshot) HasSubstitutes() bool {
 	return slices.ContainsFunc(s.nodes(), func(n *Node) bool { return n.isSubstitute })
 }

@@ -9,6 +9,8 @@ import (
 const (
 	batchLenMax  = 1000
 	batchSizeMax = 512 << 10
+
+	codeFutureTime = "future-time"
 )
 
 // numbered is an event with the id under which it is sent, however often, so that nodes store it once.
@@ -37,30 +39,19 @@ func (n *numbered) hasContext() bool {
 	return n.Exposure != nil && (n.Unit != "" || len(n.Attributes) > 0)
 }
 
-func (n *numbered) removeContext() {
-	n.Unit, n.Attributes = "", nil
-	n.encode()
-}
-
-// amend removes what a node rejected, and reports whether the exposure should be sent again without it.
+// amend removes the time of an exposure that a node rejected for it, and reports whether it should be sent again.
 func (n *numbered) amend(code string) bool {
-	switch {
-	case !n.hasContext():
-		return false
-	case code == codeUnknownField: // a node of release 0.2.0
-		n.removeContext()
-	case code == codeFutureTime && n.At != "":
-		n.At = ""
-		n.encode()
-	default:
+	if !n.hasContext() || code != codeFutureTime || n.At == "" {
 		return false
 	}
+	n.At = ""
+	n.encode()
 	return true
 }
 
 type batch []*numbered
 
-// collection is "exposures", which every release accepts, unless the batch needs "events".
+// collection is "exposures", unless the batch needs "events".
 func (b batch) collection() string {
 	if slices.ContainsFunc(b, func(n *numbered) bool { return n.Exposure == nil || n.hasContext() }) {
 		return "events"

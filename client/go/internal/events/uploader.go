@@ -182,7 +182,7 @@ func (u *Uploader) upload(ctx context.Context) time.Duration {
 	switch {
 	case ctx.Err() != nil:
 	case err.Status == http.StatusNotFound || err.Status == http.StatusMethodNotAllowed:
-		u.fallBack()
+		u.tryNextNode()
 	case err.Status == http.StatusBadRequest || err.Status == http.StatusRequestEntityTooLarge || err.Status == http.StatusUnprocessableEntity:
 		u.warnOfRejection(err.Error())
 		u.lose(lostRejected, len(u.batch))
@@ -207,19 +207,15 @@ func (u *Uploader) backOff(err *wire.Error) time.Duration {
 	return pause + rand.N(pause/2)
 }
 
-// fallBack tries the next node. If none has the collection, it keeps what an older release may still accept.
-func (u *Uploader) fallBack() {
+// tryNextNode follows a 404 or 405. If every node gave one, the batch is lost.
+func (u *Uploader) tryNextNode() {
 	u.endpoint = (u.endpoint + 1) % u.endpoints
 	if u.notFound++; u.notFound < u.endpoints {
 		return
 	}
 	u.notFound = 0
-	before, isLastResort := len(u.batch), u.batch.collection() == "exposures"
-	u.batch = slices.DeleteFunc(u.batch, func(n *numbered) bool { return isLastResort || n.Exposure == nil })
-	for _, exposure := range u.batch {
-		exposure.removeContext()
-	}
-	u.lose(lostUndelivered, before-len(u.batch))
+	u.lose(lostUndelivered, len(u.batch))
+	u.batch = nil
 }
 
 type result struct {
@@ -243,7 +239,7 @@ func (u *Uploader) settle(response []byte) error {
 			sent++
 		case found.Outcome != "rejected":
 			return false
-		case n.amend(found.rejectionCode()):
+		case n.amend(found.Code):
 			amended++
 			return false
 		default:

@@ -353,11 +353,8 @@ func (d *Driver) logBlocked(held *session.Held) {
 		return
 	}
 	remedy := "upgrade this client"
-	switch {
-	case held.ClusterID == "":
+	if held.ClusterID == "" {
 		remedy = "fetch the bootstrap data with the header Pennon-Encodings: tables, or upgrade this client"
-	case d.transport.LacksTables.Load():
-		remedy = "upgrade the nodes to 0.3.0 or later"
 	}
 	const namesMax = 20
 	d.shared.Logger.Error("flags need an upgrade and return their defaults", "count", len(held.Blocked),

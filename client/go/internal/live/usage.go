@@ -70,7 +70,7 @@ func (r *reporter) report(ctx context.Context, endpoint int, scope usage.Scope) 
 	held := r.shared.Held.Load()
 	r.shared.Counts.Collect(r.pending)
 	r.pending.Limit(func(flag string) bool { return held != nil && held.Flag(flag) != nil })
-	if r.transport.UsageLevel.Load() == 0 {
+	if !r.transport.AcceptsUsage.Load() {
 		return true
 	}
 	for _, report := range r.pending.Due(scope) {

@@ -337,7 +337,7 @@ func (s *Session) shouldPreload(now time.Duration) bool {
 }
 
 func (s *Session) canResume() bool {
-	// An upgraded node must send blocked flags again, and an older client's cache can have substitutes.
+	// An upgraded node must send blocked flags again, and a stored cache can have substitutes.
 	return !s.wantsFull && s.held.ClusterID != "" && len(s.held.Blocked) == 0 && (s.hasUpdated || !s.held.HasSubstitutes())
 }
 

@@ -35,9 +35,7 @@ func (t *Transport) Subscribe(ctx context.Context, effect session.Effect, needsU
 	})
 	response, err := t.do(ctx, &t.single, t.subscription(effect, needsUpgrade))
 	if err == nil {
-		level, _ := strconv.ParseUint(response.Header.Get(headerUsage), 10, 64) // Without the header, the node accepts no usage.
-		t.UsageLevel.Store(level)
-		t.LacksTables.Store(!strings.Contains(response.Header.Get(headerEncodings), "tables"))
+		t.AcceptsUsage.Store(response.Header.Get(headerUsage) != "")
 		if effect.Kind == session.Poll {
 			err = t.readPoll(response, tell)
 		} else {

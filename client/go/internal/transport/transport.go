@@ -52,9 +52,8 @@ type Settings struct {
 // Transport is safe for concurrent use. It follows no redirects, so a token goes only to the configured endpoints.
 type Transport struct {
 	Settings
-	// UsageLevel and LacksTables describe the node that last answered a stream or poll.
-	UsageLevel  atomic.Uint64
-	LacksTables atomic.Bool
+	// AcceptsUsage describes the node that last answered a stream or poll.
+	AcceptsUsage atomic.Bool
 
 	instance string
 	// single opens a connection for each request, so that it reports each step and is never retried unnoticed.

@@ -31,17 +31,9 @@ func (t *Transport) usageHeader() http.Header {
 
 func percentEncode(text string) string { return strings.ReplaceAll(url.QueryEscape(text), "+", "%20") }
 
-// ReportUsage sends the counts, or only their flag keys if the node accepts no more.
+// ReportUsage sends the counts.
 func (t *Transport) ReportUsage(ctx context.Context, endpoint int, report usage.Report) (usage.Outcome, *wire.Error) {
-	success := usage.Counted
 	body := map[string]any{"flags": []string{}, "client": t.ClientID, "counts": report.Counts, "lost": report.Lost, "closing": report.Closing}
-	if t.UsageLevel.Load() < usageLevelCounts {
-		keys := report.FlagKeys()
-		if len(keys) == 0 {
-			return usage.KeysOnly, nil
-		}
-		success, body = usage.KeysOnly, map[string]any{"flags": keys}
-	}
 	var connected atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	// An idle connection may be dead, which would make the report uncertain.
@@ -49,7 +41,7 @@ func (t *Transport) ReportUsage(ctx context.Context, endpoint int, report usage.
 	switch {
 	case err == nil:
 		response.Body.Close()
-		return success, nil
+		return usage.Counted, nil
 	case !connected.Load() || countedNothing(err):
 		return usage.NotCounted, err
 	}

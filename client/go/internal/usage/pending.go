@@ -1,7 +1,5 @@
 package usage
 
-import "slices"
-
 const entriesMax = 2000 // per request
 
 // Key names what an entry counts. Name is a variant or an attribute.
@@ -32,18 +30,6 @@ type Report struct {
 	Closing bool
 }
 
-// FlagKeys is what a node gets that accepts no counts.
-func (r Report) FlagKeys() []string {
-	keys := []string{}
-	for _, entry := range r.Counts {
-		if entry.Result != Bulk {
-			keys = append(keys, entry.Flag)
-		}
-	}
-	slices.Sort(keys)
-	return slices.Compact(keys)
-}
-
 // Scope says what is due.
 type Scope uint8
 
@@ -57,12 +43,11 @@ const (
 // Outcome is what became of a report.
 type Outcome uint8
 
-// With KeysOnly, a node got the keys but accepts no counts.
+// An Uncertain report may have been counted.
 const (
 	Counted Outcome = iota
 	NotCounted
 	Uncertain
-	KeysOnly
 )
 
 // Pending is the counts that no node has. It belongs to one goroutine.
@@ -129,10 +114,8 @@ func (p *Pending) Settle(report Report, outcome Outcome) {
 		p.lost -= report.Lost
 	}
 	for _, entry := range report.Counts {
-		if outcome != Counted {
-			p.lost += entry.reads()
-		}
 		if outcome == Uncertain {
+			p.lost += entry.reads()
 			// Repeating the count could double it, but the node must still learn that the flag is in use.
 			p.counts[entry.Key] = 0
 		} else {

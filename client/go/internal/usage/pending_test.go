@@ -24,16 +24,6 @@ func TestEarlyReportsRepeatNoResult(t *testing.T) {
 	expectDue(t, p, Everything, Report{Counts: []Entry{{on, 2}}})
 }
 
-func TestReadsThatAnOlderNodeGotStayLostForANewerOne(t *testing.T) {
-	p := NewPending()
-	p.add(on, Problem{MissingAttribute, "email"}, 3)
-	p.Settle(p.Due(Everything)[0], KeysOnly)
-	p.Settle(p.Due(Everything)[0], KeysOnly)
-	expectDue(t, p, Everything, Report{Counts: []Entry{}, Lost: 3})
-	p.Settle(p.Due(Everything)[0], Counted)
-	expectDue(t, p, Everything)
-}
-
 func TestOnlyTheLastPartOfAGoodbyeCloses(t *testing.T) {
 	p := NewPending()
 	for n := range entriesMax + 1 {

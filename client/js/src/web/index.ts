@@ -4,6 +4,7 @@ import {
   ErrorCode,
   type EvaluationContext,
   OpenFeatureEventEmitter,
+  type JsonValue,
   type Provider,
   ProviderEvents,
   type ResolutionDetails,
@@ -22,11 +23,10 @@ import {
   type FlagResult,
   type InitialFlags,
   isForEveryone,
-  Resolver,
   type ValueType,
 } from './values.js';
 
-export { PennonRenderProvider, renderClient } from './render.js';
+export { renderClient } from './render.js';
 export type { InitialFlags, WebStorage };
 
 export interface WebOptions {
@@ -64,7 +64,9 @@ interface LastValues {
 const isHidden = (): boolean => Boolean(globalThis.document?.hidden);
 
 /** Follows the flags of one context, and reports what the page reads and tracks. */
-export class PennonWebProvider extends Resolver implements Provider {
+export class PennonWebProvider implements Provider {
+  readonly metadata = { name: 'pennon' };
+  readonly runsOn = 'client';
   readonly events = new OpenFeatureEventEmitter();
   readonly #nodes: Nodes;
   readonly #reports: Reports;
@@ -101,7 +103,6 @@ export class PennonWebProvider extends Resolver implements Provider {
   readonly #seen = new Set<string>();
 
   constructor(private readonly options: WebOptions) {
-    super();
     const { url, environment, token, storage, pollIntervalMs } = options;
     if (typeof url !== 'string' && !url?.length) throw new TypeError('the option url is required');
     if (!environment) throw new TypeError('the option environment is required');
@@ -215,7 +216,26 @@ export class PennonWebProvider extends Resolver implements Provider {
     else warn(`not recorded: the value of ${metric} is not a finite number`);
   }
 
-  protected resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
+  resolveBooleanEvaluation(flag: string, defaultValue: boolean): ResolutionDetails<boolean> {
+    return this.#resolve('boolean', flag, defaultValue);
+  }
+
+  resolveStringEvaluation(flag: string, defaultValue: string): ResolutionDetails<string> {
+    return this.#resolve('string', flag, defaultValue);
+  }
+
+  resolveNumberEvaluation(flag: string, defaultValue: number): ResolutionDetails<number> {
+    return this.#resolve('number', flag, defaultValue);
+  }
+
+  resolveObjectEvaluation<T extends JsonValue>(
+    flag: string,
+    defaultValue: T,
+  ): ResolutionDetails<T> {
+    return this.#resolve('object', flag, defaultValue);
+  }
+
+  #resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
     const held = this.#flags.get(flag);
     if (!held && !this.#isComplete)
       return failure(ErrorCode.PROVIDER_NOT_READY, flag, defaultValue);

@@ -5,12 +5,11 @@ import {
   ErrorCode,
   type EvaluationDetails,
   type FlagValue,
-  type Provider,
   ProviderStatus,
   type ResolutionDetails,
 } from '@openfeature/web-sdk';
 import { warn } from './nodes.js';
-import { detailsOf, failure, type InitialFlags, Resolver, type ValueType } from './values.js';
+import { detailsOf, failure, type InitialFlags, type ValueType } from './values.js';
 
 function read<T>(
   initial: InitialFlags | null | undefined,
@@ -62,16 +61,4 @@ export function renderClient(initial: InitialFlags | null | undefined): Client {
     setLogger: () => client,
   };
   return client;
-}
-
-/** @deprecated Use `renderClient`. A provider is global, so it can give a visitor the flags of a concurrent request. */
-export class PennonRenderProvider extends Resolver implements Provider {
-  /** `current` is called at each read, and must ask an `AsyncLocalStorage`. */
-  constructor(private readonly current: () => InitialFlags | null | undefined) {
-    super();
-  }
-
-  protected resolve<T>(type: ValueType, flag: string, defaultValue: T): ResolutionDetails<T> {
-    return read(this.current(), type, flag, defaultValue);
-  }
 }

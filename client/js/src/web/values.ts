@@ -25,37 +25,6 @@ export interface InitialFlags {
 
 export type ValueType = 'boolean' | 'string' | 'number' | 'object';
 
-/** What is the same for both providers. */
-export abstract class Resolver {
-  readonly metadata = { name: 'pennon' };
-  readonly runsOn = 'client';
-
-  protected abstract resolve<T>(
-    type: ValueType,
-    flag: string,
-    defaultValue: T,
-  ): ResolutionDetails<T>;
-
-  resolveBooleanEvaluation(flag: string, defaultValue: boolean): ResolutionDetails<boolean> {
-    return this.resolve('boolean', flag, defaultValue);
-  }
-
-  resolveStringEvaluation(flag: string, defaultValue: string): ResolutionDetails<string> {
-    return this.resolve('string', flag, defaultValue);
-  }
-
-  resolveNumberEvaluation(flag: string, defaultValue: number): ResolutionDetails<number> {
-    return this.resolve('number', flag, defaultValue);
-  }
-
-  resolveObjectEvaluation<T extends JsonValue>(
-    flag: string,
-    defaultValue: T,
-  ): ResolutionDetails<T> {
-    return this.resolve('object', flag, defaultValue);
-  }
-}
-
 export function failure<T>(
   errorCode: ErrorCode,
   flag: string,

@@ -152,7 +152,7 @@ class CountsTest {
     Pending.Report report = goodbye(flags, pending);
     assertEquals(100, report.counts().size());
     assertEquals(900, report.lost());
-    assertEquals(5 + 61, report.flagKeys().get(0).length());
+    assertEquals(5 + 61, report.counts().get(0).get("flag").toString().length());
     assertEquals(256, logs.count("was not found"));
   }
 

@@ -38,7 +38,6 @@ class UsageReportsTest {
   private final List<HttpServer> nodes = new ArrayList<>();
   private final List<Fields> reports = new CopyOnWriteArrayList<>();
   private volatile Headers lastHeaders;
-  private volatile String level = "2";
   private volatile int firstStatus = 200;
   private volatile boolean isProblem;
   private volatile int boundMillis = 600_000;
@@ -68,7 +67,7 @@ class UsageReportsTest {
       lastHeaders = exchange.getRequestHeaders();
       reports.add(Fields.of(Json.read(exchange.getRequestBody().readAllBytes())));
     }
-    headers.set("Pennon-Usage", level);
+    headers.set("Pennon-Usage", "2");
     headers.set("Pennon-Cluster", "c");
     headers.set("Pennon-Staleness-Bound-Ms", Integer.toString(boundMillis));
     headers.set("Pennon-Staleness-Ms", "0");
@@ -150,13 +149,10 @@ class UsageReportsTest {
   }
 
   @Test
-  void anOlderNodeGetsOnlyKeys() throws Exception {
-    level = "1";
+  void aReportNamesItsServiceHostAndVersion() throws Exception {
     try (Client client = connect(startNode())) {
       client.isEnabled("f", "ada");
     }
-    assertEquals(
-        List.of(Map.of("flags", List.of("f"))), reports.stream().map(Fields::map).toList());
     assertEquals("caf%C3%A9%20shop", lastHeaders.getFirst("Pennon-Service"));
     assertEquals("a%2Bb", lastHeaders.getFirst("Pennon-Host"));
     String version = lastHeaders.getFirst("User-Agent").replace("pennon-java/", "");

@@ -102,7 +102,7 @@ public final class Snapshot {
     return Collections.unmodifiableSortedMap(graph.blocked);
   }
 
-  /** Whether a node made this snapshot for a client of an older state format. */
+  /** Whether a flag is a substitute, which stored caches and bootstrap data can hold. */
   public boolean hasSubstitutes() {
     return graph.flags.values().stream()
         .anyMatch(node -> node.flag != null && node.flag.isSubstitute());

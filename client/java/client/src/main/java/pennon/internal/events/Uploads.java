@@ -10,7 +10,6 @@ import java.util.List;
 import java.util.Map;
 import java.util.Objects;
 import java.util.function.DoubleSupplier;
-import java.util.function.Predicate;
 import pennon.Exposure;
 import pennon.OutcomeEvent;
 import pennon.internal.json.Fields;
@@ -22,7 +21,6 @@ import pennon.internal.session.Failure;
  * keeps its id until a node says what became of it, and a batch that may have arrived never grows.
  */
 public final class Uploads {
-  private static final String UNKNOWN_FIELD = "unknown-field";
   private static final String FUTURE_TIME = "future-time";
   static final int BATCH_EVENTS_MAX = 1_000;
 
@@ -138,7 +136,7 @@ public final class Uploads {
   /** What to send now, or null. Report the result before the next call. */
   public Upload next(long now) {
     if (firstTriedAt >= 0 && now - firstTriedAt > HOLD_MAX) {
-      drop(Losses.Cause.UNDELIVERED, event -> true);
+      drop(Losses.Cause.UNDELIVERED);
     }
     isHurried &= !batch.isEmpty();
     if (now < wakeAt()) {
@@ -147,7 +145,6 @@ public final class Uploads {
     long triedFor = firstTriedAt < 0 ? -1 : now - firstTriedAt;
     firstTriedAt = firstTriedAt < 0 ? now : firstTriedAt;
     lastTriedAt = now;
-    // Every release accepts plain exposures on `exposures`.
     boolean isPlain =
         batch.values().stream().noneMatch(event -> isOutcome(event) || hasContext(event));
     return new Upload(
@@ -182,7 +179,7 @@ public final class Uploads {
       sent++;
     } else if (!"rejected".equals(outcome)) {
       return false;
-    } else if (amend(event, rejectionCode(result))) {
+    } else if (amend(event, result.get("code"))) {
       return true;
     } else {
       losses.rejectedBecause(String.valueOf(result.get("detail")));
@@ -193,31 +190,16 @@ public final class Uploads {
     return true;
   }
 
-  /** Removes what a node rejected, if the exposure is useful without it. */
-  private static boolean amend(Map<String, Object> event, String code) {
-    if (code.equals(UNKNOWN_FIELD)) {
-      return removeContext(event);
-    }
-    return hasContext(event) && code.equals(FUTURE_TIME) && event.remove("at") != null;
-  }
-
-  /** Falls back to the wording of nodes up to release 0.3.0, which send no code. */
-  private static String rejectionCode(Fields result) {
-    if (result.get("code") instanceof String code) {
-      return code;
-    }
-    String detail = String.valueOf(result.get("detail"));
-    if (detail.startsWith("unknown field")) {
-      return UNKNOWN_FIELD;
-    }
-    return detail.startsWith("at is in the future") ? FUTURE_TIME : "";
+  /** Removes the time of an exposure that a node rejected for it. True if it can be sent again. */
+  private static boolean amend(Map<String, Object> event, Object code) {
+    return hasContext(event) && FUTURE_TIME.equals(code) && event.remove("at") != null;
   }
 
   public void onFailure(Failure failure, long now) {
     switch (failure.status()) {
       case 400, 413, 422 -> {
         losses.rejectedBecause(failure.message());
-        drop(Losses.Cause.REJECTED, event -> true);
+        drop(Losses.Cause.REJECTED);
       }
       case 404, 405 -> onUnknownRoute();
       default -> {
@@ -236,26 +218,17 @@ public final class Uploads {
       return;
     }
     unknown = 0;
-    // A release without `events` may still accept the plain exposures.
-    boolean isChanged = batch.values().stream().anyMatch(Uploads::isOutcome);
-    drop(Losses.Cause.UNDELIVERED, Uploads::isOutcome);
-    for (Map<String, Object> event : batch.values()) {
-      isChanged |= removeContext(event);
-    }
-    if (!isChanged) {
-      drop(Losses.Cause.UNDELIVERED, event -> true);
-    }
+    drop(Losses.Cause.UNDELIVERED);
   }
 
   public void abandon() {
-    drop(Losses.Cause.CLOSED, event -> true);
+    drop(Losses.Cause.CLOSED);
   }
 
-  private void drop(Losses.Cause cause, Predicate<Map<String, Object>> which) {
-    int before = batch.size();
-    batch.values().removeIf(which);
-    losses.add(cause, before - batch.size());
-    settled += before - batch.size();
+  private void drop(Losses.Cause cause) {
+    losses.add(cause, batch.size());
+    settled += batch.size();
+    batch.clear();
     clearIfEmpty();
   }
 
@@ -279,9 +252,5 @@ public final class Uploads {
 
   private static boolean hasContext(Map<String, Object> event) {
     return event.containsKey("unit") || event.containsKey("attributes");
-  }
-
-  private static boolean removeContext(Map<String, Object> event) {
-    return event.keySet().removeAll(List.of("unit", "attributes"));
   }
 }

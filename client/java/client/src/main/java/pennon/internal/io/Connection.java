@@ -78,7 +78,7 @@ final class Connection {
   private boolean isStopped;
 
   /** Null unless the node that last responded accepts usage reports. */
-  private volatile UsageReporter.Target usageTarget;
+  private volatile Integer usageEndpoint;
 
   Connection(
       Config config,
@@ -197,8 +197,8 @@ final class Connection {
     return config.session().endpoints().indexOf(current.link().endpoint());
   }
 
-  UsageReporter.Target usageTarget() {
-    return usageTarget;
+  Integer usageEndpoint() {
+    return usageEndpoint;
   }
 
   boolean hasFlag(String key) {
@@ -402,8 +402,7 @@ final class Connection {
   }
 
   private void learn(Effect.Connect connect, HttpHeaders headers) {
-    long level = Http.number(headers, "Pennon-Usage");
-    usageTarget = level > 0 ? new UsageReporter.Target(connect.endpoint(), level) : null;
+    usageEndpoint = headers.firstValue("Pennon-Usage").isPresent() ? connect.endpoint() : null;
   }
 
   private void acknowledge(Effect.Acknowledge acknowledge) {

@@ -20,7 +20,7 @@ import pennon.internal.usage.Pending;
 
 /** Builds every HTTP request of a client. */
 final class Requests {
-  static final int USAGE_LEVEL = 2;
+  private static final int USAGE_LEVEL = 2;
 
   private static final String STATE_FORMAT = "3";
   private static final String USER_AGENT = "pennon-java/0.8.0";
@@ -70,15 +70,13 @@ final class Requests {
     return post(identified(receipt.endpoint(), "receipts", blocked), body);
   }
 
-  HttpRequest usage(int endpoint, Pending.Report report, boolean isKeysOnly, Runnable beforeWrite) {
+  HttpRequest usage(int endpoint, Pending.Report report, Runnable beforeWrite) {
     Map<String, Object> json = new HashMap<>();
-    json.put("flags", isKeysOnly ? report.flagKeys() : List.of());
-    if (!isKeysOnly) {
-      json.put("client", config.clientId());
-      json.put("counts", report.counts());
-      json.put("lost", report.lost());
-      json.put("closing", report.closing());
-    }
+    json.put("flags", List.of());
+    json.put("client", config.clientId());
+    json.put("counts", report.counts());
+    json.put("lost", report.lost());
+    json.put("closing", report.closing());
     HttpRequest.BodyPublisher body = HttpRequest.BodyPublishers.ofByteArray(Json.write(json));
     return withUsage(identified(endpoint, "usage", null))
         .header("Content-Type", "application/json")

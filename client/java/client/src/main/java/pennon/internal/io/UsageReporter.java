@@ -21,9 +21,6 @@ final class UsageReporter {
 
   private static final Set<Integer> NOT_COUNTED_STATUSES = Set.of(401, 403, 404, 408, 429);
 
-  /** The node that last answered a stream or poll, and its header Pennon-Usage. */
-  record Target(int endpoint, long level) {}
-
   /** Makes a request and waits for the response. */
   interface Send {
     Fetch.Response send(HttpRequest request, long timeout) throws InterruptedException;
@@ -51,30 +48,30 @@ final class UsageReporter {
       return;
     }
     collect();
-    Target target = connection.usageTarget();
-    if (target == null) {
+    Integer endpoint = connection.usageEndpoint();
+    if (endpoint == null) {
       dueAt = clock.now() + SECOND;
       return;
     }
     interval = Math.min(Math.max(interval * 2, SECOND), INTERVAL_MAX);
     dueAt = clock.now() + interval;
     report(
-        target,
+        endpoint,
         interval < INTERVAL_MAX ? Pending.Scope.UNREPORTED : Pending.Scope.EVERYTHING,
         Long.MAX_VALUE);
   }
 
   synchronized void reportAll() throws InterruptedException {
-    Target target = connection.usageTarget();
-    if (target != null) {
+    Integer endpoint = connection.usageEndpoint();
+    if (endpoint != null) {
       collect();
-      report(target, Pending.Scope.EVERYTHING, Long.MAX_VALUE);
+      report(endpoint, Pending.Scope.EVERYTHING, Long.MAX_VALUE);
     }
   }
 
   /** Tries the last endpoint first, and then the others. */
   synchronized void sayGoodbye(int endpoints) throws InterruptedException {
-    Target last = connection.usageTarget();
+    Integer last = connection.usageEndpoint();
     if (last == null) {
       return;
     }
@@ -83,8 +80,7 @@ final class UsageReporter {
     dueAt = clock.now() + INTERVAL_MAX;
     long deadline = clock.now() + GOODBYE_MAX;
     for (int n = 0; n < endpoints && clock.now() < deadline; n++) {
-      Target target = new Target((last.endpoint + n) % endpoints, last.level);
-      if (report(target, Pending.Scope.GOODBYE, deadline)) {
+      if (report((last + n) % endpoints, Pending.Scope.GOODBYE, deadline)) {
         return;
       }
     }
@@ -96,13 +92,13 @@ final class UsageReporter {
   }
 
   /** False if a request failed. */
-  private boolean report(Target target, Pending.Scope scope, long deadline)
+  private boolean report(int endpoint, Pending.Scope scope, long deadline)
       throws InterruptedException {
     for (Pending.Report report : pending.due(scope)) {
       // An interrupted request may have arrived.
       Delivery delivery = Delivery.UNCERTAIN;
       try {
-        delivery = deliver(target, report, Math.min(REQUEST_MAX, deadline - clock.now()));
+        delivery = deliver(endpoint, report, Math.min(REQUEST_MAX, deadline - clock.now()));
       } finally {
         pending.settle(report, delivery);
       }
@@ -113,19 +109,13 @@ final class UsageReporter {
     return true;
   }
 
-  private Delivery deliver(Target target, Pending.Report report, long timeout)
+  private Delivery deliver(int endpoint, Pending.Report report, long timeout)
       throws InterruptedException {
-    boolean isKeysOnly = target.level < Requests.USAGE_LEVEL;
-    if (isKeysOnly && report.flagKeys().isEmpty()) {
-      return Delivery.KEYS_ONLY;
-    }
     AtomicBoolean isConnected = new AtomicBoolean();
     Fetch.Response response =
-        send.send(
-            requests.usage(target.endpoint, report, isKeysOnly, () -> isConnected.set(true)),
-            timeout);
+        send.send(requests.usage(endpoint, report, () -> isConnected.set(true)), timeout);
     if (response.failure() == null) {
-      return isKeysOnly ? Delivery.KEYS_ONLY : Delivery.COUNTED;
+      return Delivery.COUNTED;
     }
     boolean isRefused =
         NOT_COUNTED_STATUSES.contains(response.status())

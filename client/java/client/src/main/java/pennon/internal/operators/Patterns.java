@@ -14,7 +14,7 @@ final class Patterns extends Operator {
   Patterns(Fields clause) {
     if (!clause.has("automata")) {
       throw new InvalidDataException(
-          "a matches clause has no pattern tables, which nodes send from release 0.3.0");
+          "a matches clause has no pattern tables; request them with Pennon-Encodings: tables");
     }
     for (Fields automaton : clause.objects("automata")) {
       automata.add(new Automaton(automaton));

@@ -29,9 +29,7 @@ public final class Pending {
   public enum Delivery {
     COUNTED,
     NOT_COUNTED,
-    UNCERTAIN,
-    /** A node got the keys, but accepts no counts. */
-    KEYS_ONLY
+    UNCERTAIN
   }
 
   /** The name is a variant, an attribute or null. */
@@ -54,15 +52,6 @@ public final class Pending {
   public record Report(List<Entry> entries, long lost, boolean closing) {
     public List<Map<String, Object>> counts() {
       return entries.stream().map(Entry::json).toList();
-    }
-
-    /** What a node gets that accepts no counts. */
-    public List<String> flagKeys() {
-      return entries.stream()
-          .filter(entry -> entry.key.result != Result.BULK)
-          .map(entry -> entry.key.flag)
-          .distinct()
-          .toList();
     }
   }
 
@@ -130,10 +119,8 @@ public final class Pending {
       lost -= report.lost;
     }
     for (Entry entry : report.entries) {
-      if (delivery != Delivery.COUNTED) {
-        lost += entry.reads();
-      }
       if (delivery == Delivery.UNCERTAIN) {
+        lost += entry.reads();
         // Repeating the count could double it, but the node must learn that the flag is in use.
         counts.put(entry.key, 0L);
       } else {

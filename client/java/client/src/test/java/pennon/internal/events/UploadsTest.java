@@ -101,24 +101,14 @@ class UploadsTest {
   }
 
   @Test
-  void anOlderNodeGetsAnExposureWithoutItsUnit() {
-    expose("org-7");
-    assertEquals("events", uploads.next(SECOND).collection());
-    uploads.onResults(List.of(result("id-1", "rejected", "unknown field `unit`")), SECOND);
-    Uploads.Upload again = uploads.next(SECOND);
-    assertEquals("exposures", again.collection());
-    assertFalse(events(again).get(0).has("unit"));
-  }
-
-  @Test
-  void theCodeOfARejectionTakesPrecedenceOverItsWording() {
+  void onlyAnExposureFromTheFutureIsSentAgain() {
     expose("org-7");
     expose("org-8");
     uploads.next(SECOND);
     Map<String, Object> amendable =
-        Map.of("id", "id-1", "outcome", "rejected", "code", "unknown-field", "detail", "reworded");
+        Map.of("id", "id-1", "outcome", "rejected", "code", "future-time", "detail", "any");
     Map<String, Object> other =
-        Map.of("id", "id-2", "outcome", "rejected", "code", "later", "detail", "unknown field");
+        Map.of("id", "id-2", "outcome", "rejected", "code", "unknown-field", "detail", "any");
     uploads.onResults(List.of(new Fields(amendable), new Fields(other)), SECOND);
     assertEquals(
         List.of("id-1"),

@@ -118,7 +118,9 @@ class SessionTest {
     long growth = usedHeap() - warm;
     assertTrue(growth < 1 << 20, "the heap grew by " + growth + " bytes");
     assertEquals(11_000, session.held().version());
-    assertEquals(List.of("f"), pending.due(Pending.Scope.EVERYTHING).get(0).flagKeys());
+    Pending.Report report = pending.due(Pending.Scope.EVERYTHING).get(0);
+    assertEquals(
+        List.of("f"), report.counts().stream().map(entry -> entry.get("flag")).distinct().toList());
   }
 
   private static long usedHeap() {

@@ -26,16 +26,6 @@ class PendingTest {
   }
 
   @Test
-  void readsThatAnOlderNodeGotStayLostForANewerOne() {
-    pending.add(ON, new Counter.Problem(Result.MISSING_ATTRIBUTE, "email"), 3);
-    pending.settle(pending.due(EVERYTHING).get(0), Delivery.KEYS_ONLY);
-    pending.settle(pending.due(EVERYTHING).get(0), Delivery.KEYS_ONLY);
-    assertEquals(List.of(new Report(List.of(), 3, false)), pending.due(EVERYTHING));
-    pending.settle(pending.due(EVERYTHING).get(0), Delivery.COUNTED);
-    assertEquals(List.of(), pending.due(EVERYTHING));
-  }
-
-  @Test
   void onlyTheLastPartOfAGoodbyeCloses() {
     for (int n = 0; n < 2_001; n++) {
       pending.add(new Pending.Key("f" + n, Result.VARIANT, "on"), null, 1);
