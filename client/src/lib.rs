@@ -104,8 +104,6 @@ pub use net::endpoint::{Connecting, Connector, ENDPOINTS_MAX, Endpoint, Io, TcpC
 pub use net::proxy::ProxyConnector;
 #[doc(hidden)]
 pub use pennon_client_core::broken;
-#[doc(hidden)]
-pub use pennon_client_core::compat;
 use pennon_client_core::{error, session};
 pub use pennon_evaluator::{
     Attribute, AttributeValue, Code, Detail, Fault, FlagKey, Freshness, IntoAttribute,

@@ -14,8 +14,6 @@ use pennon_evaluator::wire::{HEADER_NODE, HEADER_VERSION};
 use pennon_evaluator::{Code, Version};
 use serde_json::{Map, Value};
 
-use crate::compat;
-
 /// What went wrong, where, and what that means for the caller.
 #[derive(Clone)]
 pub struct Error {
@@ -85,11 +83,9 @@ impl Problem {
 
     /// Returns its `code`, or that of its type if this release does not know the narrower one.
     pub fn code(&self) -> Option<Code> {
-        let problem_type = Code::parse(&self.slug);
-        match self.field("code").and_then(Value::as_str) {
-            Some(code) => Code::parse(code).or(problem_type),
-            None => Some(compat::problem_code(problem_type?, &self.detail)),
-        }
+        let code = self.field("code").and_then(Value::as_str);
+        code.and_then(Code::parse)
+            .or_else(|| Code::parse(&self.slug))
     }
 
     /// Returns its `title`, empty when it has none.
@@ -456,10 +452,10 @@ mod tests {
     }
 
     #[test]
-    fn a_code_takes_precedence_over_the_wording() {
+    fn a_problem_without_a_known_code_has_that_of_its_type() {
         for (sent, expected) in [
-            (None, Code::UnknownPath),
-            (Some("not-found"), Code::NotFound),
+            (Some("unknown-path"), Code::UnknownPath),
+            (None, Code::NotFound),
             (Some("added-later"), Code::NotFound),
         ] {
             let body = serde_json::json!({"type": "/problems/not-found", "detail": "unknown path", "code": sent});

@@ -8,14 +8,11 @@
 
 pub mod broken;
 pub mod cache;
-#[doc(hidden)]
-pub mod compat;
 pub mod error;
 pub mod evaluation;
 pub mod exposures;
 pub mod platform;
 pub mod probes;
-#[doc(hidden)]
 pub mod proposals;
 pub mod reporter;
 pub mod request;
@@ -26,7 +23,6 @@ pub mod snapshot;
 #[cfg(test)]
 #[path = "../../tests/client/common/states.rs"]
 mod states;
-#[doc(hidden)]
 pub mod stopped;
 pub mod testing;
 pub mod usage;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::header::USER_AGENT;
 use http::{HeaderMap, HeaderValue};
-use pennon_evaluator::wire::{HEADER_ENCODINGS, HEADER_USAGE};
+use pennon_evaluator::wire::HEADER_ENCODINGS;
 use serde::Serialize;
 use serde_json::json;
 
@@ -42,7 +42,6 @@ impl Origin {
         let mut headers = HeaderMap::new();
         for (name, value) in [
             (USER_AGENT.as_str(), Some(agent)),
-            (HEADER_USAGE, Some("2".to_owned())),
             ("pennon-service", service.map(encoded)),
             ("pennon-host", host.map(encoded)),
         ] {
@@ -62,7 +61,6 @@ impl Origin {
     }
 
     /// Asks for the proposals of live reviews. The host must pass them to `Session::on_frame`.
-    #[doc(hidden)]
     pub fn live_review(mut self, takes_part: bool) -> Origin {
         if takes_part {
             self.0.insert(
@@ -100,15 +98,6 @@ impl Delivery {
     }
 }
 
-/// What the current node accepts.
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Accepted {
-    #[default]
-    Nothing,
-    Keys,
-    Counts,
-}
-
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
@@ -138,7 +127,8 @@ struct Entry {
 
 #[derive(Default)]
 pub struct Reporter {
-    accepted: Accepted,
+    /// Whether the last stream or poll that succeeded offered to take reports.
+    is_accepted: bool,
     phase: Phase,
     /// Counts that wait for their time.
     waiting: BTreeMap<Key, u64>,
@@ -162,17 +152,13 @@ pub struct Reporter {
 impl Reporter {
     /// Takes the `Pennon-Usage` header of a stream or poll that succeeded.
     pub fn learn(&mut self, header: Option<&HeaderValue>) {
-        self.accepted = match header {
-            None => Accepted::Nothing,
-            Some(level) if level == "1" => Accepted::Keys,
-            Some(_) => Accepted::Counts,
-        };
+        self.is_accepted = header.is_some();
     }
 
     /// Makes counts due by the timer: new results early on, then all of them every minute.
     pub fn tick(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
         self.collect_proposals(counts, now);
-        if self.phase != Phase::Open || self.accepted == Accepted::Nothing || now < self.next_at {
+        if self.phase != Phase::Open || !self.is_accepted || now < self.next_at {
             return;
         }
         self.interval = (self.interval * 2).clamp(INTERVAL_MIN, INTERVAL_MAX);
@@ -181,7 +167,6 @@ impl Reporter {
     }
 
     /// When `tick` is due for a live review.
-    #[doc(hidden)]
     pub fn wake_at(&self) -> Option<Duration> {
         self.load_at.or(self.proposals_at)
     }
@@ -209,13 +194,7 @@ impl Reporter {
     pub fn flush(&mut self, counts: &Counts, held: Option<&Held>, now: Duration) {
         let takes_all = now >= self.next_at;
         if takes_all {
-            let takes_counts = self.accepted == Accepted::Counts;
-            self.next_at = now
-                + if takes_counts {
-                    INTERVAL_ON_DEMAND
-                } else {
-                    INTERVAL_MAX
-                };
+            self.next_at = now + INTERVAL_ON_DEMAND;
         }
         self.collect(counts, held, takes_all);
     }
@@ -229,7 +208,7 @@ impl Reporter {
 
     /// Makes all counts due, and the goodbye.
     pub fn close(&mut self, counts: &Counts, held: Option<&Held>, endpoints: usize) {
-        if self.accepted == Accepted::Nothing {
+        if !self.is_accepted {
             self.phase = Phase::Closed;
         } else if self.phase == Phase::Open {
             self.phase = Phase::Closing {
@@ -289,7 +268,7 @@ impl Reporter {
     /// The next request, and how many endpoints after the session's it is for. `settle` must follow.
     pub fn next(&mut self, requests: Requests<'_>) -> Option<(usize, Outgoing)> {
         let (offset, is_closing) = match self.phase {
-            _ if self.in_flight.is_some() || self.accepted == Accepted::Nothing => return None,
+            _ if self.in_flight.is_some() || !self.is_accepted => return None,
             Phase::Open => (0, false),
             Phase::Closing { failures, .. } => (failures, true),
             Phase::Closed => return None,
@@ -304,44 +283,26 @@ impl Reporter {
         }
         let is_goodbye = is_closing && self.due.len() <= ENTRIES_MAX;
         let entries = std::iter::from_fn(|| self.due.pop_first()).take(ENTRIES_MAX);
-        let mut report = Report {
-            entries: entries.map(|(key, count)| Entry { key, count }).collect(),
-            lost: 0,
+        let entries = Vec::from_iter(entries.map(|(key, count)| Entry { key, count }));
+        let is_gap_due = std::mem::take(&mut self.is_gap_due);
+        if entries.is_empty() && !is_goodbye && !is_gap_due {
+            return None;
+        }
+        let report = Report {
+            entries,
+            lost: std::mem::take(&mut self.lost),
             is_closing,
             is_goodbye,
         };
-        let is_gap_due = std::mem::take(&mut self.is_gap_due);
-        let request = match self.accepted {
-            Accepted::Counts if report.entries.is_empty() && !is_goodbye && !is_gap_due => None,
-            Accepted::Counts => {
-                report.lost = std::mem::take(&mut self.lost);
-                Some(requests.usage_counts(json!({
-                    "flags": [],
-                    "client": requests.client_id,
-                    "lost": report.lost,
-                    "closing": is_goodbye,
-                    "counts": report.entries,
-                })))
-            }
-            _ => requests.usage(&self.keep_only_keys(&mut report)).pop(),
-        };
-        match request {
-            Some(_) => self.in_flight = Some(report),
-            None if is_goodbye => self.phase = Phase::Closed,
-            None => {}
-        }
-        request.map(|request| (offset, request))
-    }
-
-    /// For an older node. The reads become a gap, which a newer node will be told of.
-    fn keep_only_keys(&mut self, report: &mut Report) -> Vec<String> {
-        let mut flags = Vec::new();
-        for Entry { key, count } in &mut report.entries {
-            self.lose(key, std::mem::take(count));
-            flags.extend((key.result != ReadResult::Bulk).then(|| key.flag.to_string()));
-        }
-        flags.dedup();
-        flags
+        let request = requests.usage_counts(json!({
+            "flags": [],
+            "client": requests.client_id,
+            "lost": report.lost,
+            "closing": is_goodbye,
+            "counts": report.entries,
+        }));
+        self.in_flight = Some(report);
+        Some((offset, request))
     }
 
     /// Takes the outcome of the request in flight.

@@ -18,8 +18,6 @@ use crate::exposures::uploads::Upload;
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// For how long the same events have been sent.
 const TRIED_FOR: HeaderName = HeaderName::from_static("pennon-tried-for");
-/// So many of the longest flag keys fit into a usage report.
-const USAGE_FLAGS_MAX: usize = 4_000;
 
 /// What stays as it is in a path segment: a key may hold `/` and `:`, which mean something else
 /// there.
@@ -105,15 +103,6 @@ impl Requests<'_> {
         post(self.environment, "receipts", self.headers(), body)
     }
 
-    /// Reports the flags that were evaluated, to a node that takes no counts.
-    pub fn usage(&self, flags: &[String]) -> Vec<Outgoing> {
-        let report = |flags: &[String]| {
-            let body = json!({ "flags": flags }).to_string();
-            post(self.environment, "usage", headers(self.token), body)
-        };
-        flags.chunks(USAGE_FLAGS_MAX).map(report).collect()
-    }
-
     /// Reports evaluation counts.
     pub(crate) fn usage_counts(&self, report: serde_json::Value) -> Outgoing {
         post(
@@ -145,7 +134,7 @@ impl Requests<'_> {
     fn headers(&self) -> HeaderMap {
         let mut headers = headers(self.token);
         headers.insert(HEADER_CLIENT_INSTANCE, self.instance.into());
-        headers.insert(HEADER_USAGE, HeaderValue::from_static("1"));
+        headers.insert(HEADER_USAGE, HeaderValue::from_static("2"));
         headers.insert(
             HEADER_ENCODINGS,
             HeaderValue::from_static("patch, deflate, visibility"),

@@ -10,10 +10,9 @@ use pennon_evaluator::wire::{
 };
 use pennon_evaluator::{EnvironmentKey, Version};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
 use crate::error::Error;
-use crate::exposures::uploads::{self, CodedAnswer, Outcome};
+use crate::exposures::uploads::{self, Outcome};
 use crate::session::{Attempt, Event, Meta, Polled};
 use crate::snapshot::readable::{self, Answer};
 
@@ -103,7 +102,6 @@ pub fn pull_with(
 }
 
 /// As [`pull_with`], for every frame that is no event. A proposal gives a tick, because it starts a timer.
-#[doc(hidden)]
 pub fn pull_frames(
     attempt: Attempt,
     decoder: &mut FrameDecoder,
@@ -184,29 +182,11 @@ fn said(headers: &HeaderMap) -> Result<(Meta, u64), Error> {
 
 /// Reads the successful response to an upload.
 pub fn outcomes(body: &[u8]) -> Result<Vec<Outcome>, Error> {
-    results(body)
-}
-
-/// The same with the codes of the rejected events.
-pub fn upload_answer(body: &[u8]) -> Result<CodedAnswer, Error> {
     #[derive(Deserialize)]
-    struct Coded {
-        id: String,
-        code: Option<String>,
+    struct Outcomes {
+        results: Vec<Outcome>,
     }
-    let coded = results::<Coded>(body)?.into_iter();
-    Ok(CodedAnswer {
-        answer: uploads::Answer::Outcomes(outcomes(body)?),
-        codes: coded.filter_map(|one| Some((one.id, one.code?))).collect(),
-    })
-}
-
-fn results<T: DeserializeOwned>(body: &[u8]) -> Result<Vec<T>, Error> {
-    #[derive(Deserialize)]
-    struct Outcomes<T> {
-        results: Vec<T>,
-    }
-    let outcomes: Outcomes<T> = serde_json::from_slice(body)
+    let outcomes: Outcomes = serde_json::from_slice(body)
         .map_err(|e| Error::protocol(format!("invalid response to an exposure upload: {e}")))?;
     Ok(outcomes.results)
 }

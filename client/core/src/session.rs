@@ -321,7 +321,6 @@ impl Session {
     }
 
     /// Takes a frame that is no event. A proposal goes only to the counts, and changes nothing that is held. (I15)
-    #[doc(hidden)]
     pub fn on_frame(&mut self, attempt: Attempt, frame: Frame, counts: &Counts, now: Duration) {
         match frame {
             Frame::Visibility(visibility) => self.on_visibility(attempt, Some(visibility)),
@@ -724,7 +723,7 @@ impl Session {
         let held = self.held.as_ref();
         let since = held.map(|held| held.snapshot.version());
         let since = since.filter(|_| !self.full_wanted && self.is_known()); // I6
-        // An older client's cache can hold substitutes for flags that this one reads.
+        // A stored cache can hold substitutes for flags that this client reads.
         let is_partial = |held: &Arc<Held>| {
             held.snapshot
                 .to_config_snapshot()

@@ -592,9 +592,9 @@ impl Connection {
                 Some(Event::Receipt { receipt, outcome })
             }
             Purpose::Upload(upload) => {
-                let read = |_| response::upload_answer(body).map_err(Refusal::no_answer);
+                let read = |_| response::outcomes(body).map_err(Refusal::no_answer);
                 let answer = match status.and_then(read) {
-                    Ok(answer) => answer,
+                    Ok(outcomes) => Answer::Outcomes(outcomes),
                     Err(refusal) => {
                         let at = &self.addresses[exchange.endpoint];
                         let message = format!("exposure upload failed: {} [{at}]", refusal.error);
@@ -603,11 +603,10 @@ impl Connection {
                             retry_after: refusal.retry_after,
                             unsent: refusal.is_unsent() || !exchange.is_written,
                         };
-                        refusal.final_upload_answer().unwrap_or(later).into()
+                        refusal.final_upload_answer().unwrap_or(later)
                     }
                 };
-                self.uploads
-                    .landed_with_codes(upload, answer, HostClock.now());
+                self.uploads.landed(upload, answer, HostClock.now());
                 None
             }
             Purpose::Usage { .. } => {

@@ -181,13 +181,7 @@ impl<P: Page> Pages<P> {
             request.set("limit", self.page_len);
         }
         request.set("min_version", place.version);
-        let page = match self.admin.send::<P>(&request).await {
-            // Nodes before 0.3.0 do not know the parameter, which only saves bytes.
-            Err(error) if rejects_values(&error) && request.set("values", None::<&str>) => {
-                self.admin.send(&request).await?
-            }
-            page => page?,
-        };
+        let page = self.admin.send::<P>(&request).await?;
         let next = match page.next() {
             None => Next::Done,
             Some(next) => Next::At(next.to_owned()),
@@ -263,11 +257,6 @@ impl<T: DeserializeOwned> Responses<T> {
         self.0.place = place;
         Ok(Some(page.map(|_| typed)))
     }
-}
-
-fn rejects_values(error: &Error) -> bool {
-    let faults = error.problem().and_then(|problem| problem.field("faults"));
-    faults.is_some_and(|faults| faults[0]["parameter"] == "values")
 }
 
 async fn join<T: DeserializeOwned>(

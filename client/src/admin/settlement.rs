@@ -1,7 +1,7 @@
 //! The wait of [`Admin::with_ack_settled`].
 //!
-//! A node before 0.7.0 rejects a write that has `ack=settled`, and a kill switch must not depend on which node it
-//! reaches. So the write is sent without it, and a read of the receipts follows, on any node that can wait.
+//! The wait can take as long as the staleness bound, which would leave a write no time for its retries. So the write is
+//! sent without `ack`, and a read of the receipts follows with a timeout of its own, on any node that responds.
 
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl Admin {
     ///
     /// The wait has the whole [timeout](Admin::with_timeout) again after the commit. It can take as long as the
     /// environment's staleness bound, so keep the timeout a few seconds above that. The response's `delivery` has the
-    /// result, and the write stays applied either way. One of the URLs must be a node of release 0.7.0 or later.
+    /// result, and the write stays applied either way.
     ///
     /// ```no_run
     /// # async fn example(admin: pennon_client::admin::Admin) -> Result<(), pennon_client::Error> {
@@ -104,19 +104,20 @@ impl Admin {
                 Err(_) => Some(Error::timed_out("the response took too long")),
             };
             if let Some(error) = &failure {
-                // Unlike an outage, a refusal lasts. But a load balancer may choose an upgraded node next time.
+                // Unlike an outage, a refusal lasts. But it may come from a relay, which lacks the route.
                 refusals += u32::from(matches!(error.status(), Some(400..=404)));
                 endpoint = (endpoint + 1) % self.pool.len();
             }
             let next = Instant::now().max(began + INTERVAL_MIN);
             if next >= deadline || refusals >= self.limits.attempts_max {
-                return last_receipt.unwrap_or_else(|| unconfirmed(&explain(failure)));
+                let reason = failure.map_or("no node responded".into(), |error| error.to_string());
+                return last_receipt.unwrap_or_else(|| unconfirmed(&reason));
             }
             sleep_until(next).await;
         }
     }
 
-    /// One request to one node. The pool would take an older node's refusal as final.
+    /// One request to one node. The pool would take a relay's refusal as final.
     async fn read_receipts(&self, at: usize, target: &str) -> Result<WriteDelivery, Error> {
         let endpoint = self.pool.endpoint(at);
         let endpoint = endpoint.ok_or_else(|| Error::unreachable("there is no such endpoint"))?;
@@ -143,17 +144,6 @@ fn receipts_path(write_path: &str) -> String {
     match rest.and_then(|rest| rest.split_once('/')) {
         Some((environment, _)) => format!("/v1/environments/{environment}/receipts"),
         None => "/v1/receipts".into(),
-    }
-}
-
-fn explain(failure: Option<Error>) -> String {
-    match failure {
-        // An older node knows neither the parameter nor the route for all environments.
-        Some(error) if matches!(error.status(), Some(400 | 404)) => {
-            format!("the wait needs a node of release 0.7.0 or later; {error}")
-        }
-        Some(error) => error.to_string(),
-        None => "no node responded".into(),
     }
 }
 

@@ -7,16 +7,13 @@
 
 use http::{HeaderMap, Method};
 use pennon_evaluator::wire::HEADER_STATE_FORMAT;
-use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, Version};
+use pennon_evaluator::{ConfigSnapshot, EnvironmentKey, STATE_FORMAT_MAX, Version};
 
 use super::Admin;
 use super::attempts::Repeat;
 use crate::error::Error;
 use crate::net::http1::segment;
 use crate::snapshot::readable;
-
-/// The oldest state format in which every flag evaluates correctly. Clients since 0.2.0 read it.
-const STATE_FORMAT_EXACT: u8 = 2;
 
 /// All states of an environment, or of what an application needs of it, at one version.
 #[derive(Clone, Debug)]
@@ -67,9 +64,6 @@ impl Admin {
     /// Reads the newest snapshot of an environment; of an application only the flags it needs, with what
     /// they use. It is checked as a client checks it.
     ///
-    /// It is in state format 2, which clients since 0.2.0 read. Every flag evaluates correctly, but exposures
-    /// carry no breakdowns. See [`Admin::snapshot_in_format`].
-    ///
     /// # Errors
     /// `is_not_found()` when there is no such environment or application, `is_not_fresh_enough()` when no
     /// node is within the staleness bound, `is_settings()` when there cannot be such an environment; one
@@ -98,12 +92,11 @@ impl Admin {
         environment: &str,
         application: Option<&str>,
     ) -> Result<EnvironmentSnapshot, Error> {
-        self.snapshot_in_format(environment, application, STATE_FORMAT_EXACT)
+        self.snapshot_in_format(environment, application, STATE_FORMAT_MAX)
             .await
     }
 
-    /// As [`Admin::snapshot`], for clients that read this state format. Format 3 adds breakdowns and needs clients
-    /// of 0.3.0. Format 1 suits clients of 0.1.0, but enabled flags that need format 2 appear archived.
+    /// The same as [`Admin::snapshot`]. It sends `format` as `Pennon-State-Format`, which nodes of this release ignore.
     ///
     /// # Errors
     /// As [`Admin::snapshot`].
@@ -128,7 +121,7 @@ impl Admin {
         version: Version,
     ) -> Result<EnvironmentSnapshot, Error> {
         let which = format!("s/{version}");
-        let snapshot = self.snapshot_of(environment, &which, application, STATE_FORMAT_EXACT);
+        let snapshot = self.snapshot_of(environment, &which, application, STATE_FORMAT_MAX);
         let snapshot = snapshot.await?;
         match snapshot.version() == version {
             true => Ok(snapshot),

@@ -34,7 +34,7 @@ api_types! {
         owner?: String,
         /// Its removal date.
         remove_by?: String,
-        /// When it was added to the cluster. Unknown for a flag from before feature level 10.
+        /// When it was added to the cluster. Absent if the cluster did not record that.
         created_at?: String,
         /// By whom, as in the history.
         created_by?: String,

@@ -55,7 +55,7 @@ api_types! {
         updated_by: String,
         /// The reason, if one was given.
         reason?: String,
-        /// Who approved it, or overrode the requirement. Recorded since release 0.3.0.
+        /// Who approved it, or overrode the requirement.
         approved_by?: String,
         /// With `approved_by`: whether it was an admin's override.
         is_override?: bool,

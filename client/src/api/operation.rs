@@ -46,7 +46,7 @@ pub trait Operation: Into<Request> + AsMut<Request> {
 
 /// Checks an operation and shows its effects, without changing anything.
 ///
-/// A node refuses it for an operation that has no dry run, and so do nodes before release 0.3.0. A restore and an import
+/// A node refuses it for an operation that has no dry run. A restore and an import
 /// have dry runs of their own.
 #[derive(Clone, Debug)]
 #[must_use = "nothing is sent before Admin::call"]
@@ -109,7 +109,7 @@ pub trait WriteOperation: Operation {
         self
     }
 
-    /// Says whether the write applies files from version control. Nodes before 0.4.0 ignore it.
+    /// Says whether the write applies files from version control.
     #[must_use]
     fn applies_files(self, applies: bool) -> Self {
         let value = HeaderValue::from_static(if applies { "true" } else { "false" });

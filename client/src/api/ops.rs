@@ -362,9 +362,7 @@ macro_rules! with_trial {
         impl $name {
             /// Records no exposure, and does not count the flag as used.
             pub fn trial(self) -> Self {
-                // Nodes before 0.3.0 know only the first header.
-                self.header(HeaderName::from_static("pennon-record"), HeaderValue::from_static("false"))
-                    .header(HeaderName::from_static("pennon-trial"), HeaderValue::from_static("true"))
+                self.header(HeaderName::from_static("pennon-trial"), HeaderValue::from_static("true"))
             }
         }
     )*};

@@ -5,7 +5,7 @@ api_types! {
     struct UsageReport {
         /// Flag keys. Unknown ones are ignored.
         flags: Vec<String>,
-        /// In place of `flags`, if the stream or poll had `Pennon-Usage: 2`.
+        /// In place of `flags`.
         counts?: Vec<UsageCount>,
         /// How many reads may be missing from this report and earlier ones.
         lost?: u64,
@@ -135,7 +135,7 @@ api_types! {
         owner?: String,
         /// Its removal date.
         remove_by?: String,
-        /// When it was added to the cluster. Unknown for a flag from before feature level 10.
+        /// When it was added to the cluster. Absent if the cluster did not record that.
         created_at?: String,
         /// By whom, as in the history.
         created_by?: String,

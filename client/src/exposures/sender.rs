@@ -18,7 +18,7 @@ use pennon_client_core::{request, response};
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-use super::uploads::{Answer, CodedAnswer, Upload, UploadId, Uploads};
+use super::uploads::{Answer, Upload, UploadId, Uploads};
 use super::{Exposures, LossLog, Queue, Recorder};
 use crate::error::Error;
 use crate::net::endpoint::{Connector, Endpoint};
@@ -46,7 +46,7 @@ pub(crate) struct Destination {
     pub(crate) token: Option<HeaderValue>,
 }
 
-type Sending = Pin<Box<dyn Future<Output = (Option<Open>, Result<CodedAnswer, Unsettled>)> + Send>>;
+type Sending = Pin<Box<dyn Future<Output = (Option<Open>, Result<Answer, Unsettled>)> + Send>>;
 
 /// Why nothing is known of the events.
 struct Unsettled {
@@ -88,7 +88,7 @@ pub(crate) struct Sender {
     destination: Destination,
     sending: Option<(UploadId, Sending)>,
     /// The answer to the last upload, until the next turn.
-    answered: Option<(UploadId, CodedAnswer)>,
+    answered: Option<(UploadId, Answer)>,
     kept: Option<Open>,
     /// When the last upload was sent.
     sent: Duration,
@@ -172,7 +172,7 @@ impl Sender {
     }
 
     /// Says what went wrong, the first time.
-    fn told(&mut self, answer: Result<CodedAnswer, Unsettled>) -> CodedAnswer {
+    fn told(&mut self, answer: Result<Answer, Unsettled>) -> Answer {
         let failed_before = std::mem::replace(&mut self.failing, answer.is_err());
         answer.unwrap_or_else(|Unsettled { refusal, unsent }| {
             self.denied |= refusal.error.is_denied();
@@ -183,7 +183,6 @@ impl Sender {
                 retry_after: refusal.retry_after,
                 unsent,
             }
-            .into()
         })
     }
 
@@ -195,7 +194,7 @@ impl Sender {
             self.uploads.connected();
         }
         if let Some((upload, answer)) = self.answered.take() {
-            self.uploads.landed_with_codes(upload, answer, now);
+            self.uploads.landed(upload, answer, now);
         }
         while self.uploads.have_room()
             && let Some(event) = self.waiting.try_recv()
@@ -293,7 +292,7 @@ async fn deliver(
     connector: Arc<dyn Connector>,
     endpoint: Endpoint,
     outgoing: Outgoing,
-) -> (Option<Open>, Result<CodedAnswer, Unsettled>) {
+) -> (Option<Open>, Result<Answer, Unsettled>) {
     let kept = kept.map(|kept| kept.connection);
     let mut connection = match kept.filter(Connection::is_usable) {
         Some(kept) => kept,
@@ -318,7 +317,7 @@ async fn ask(
     connection: &mut Connection,
     endpoint: &Endpoint,
     outgoing: &Outgoing,
-) -> Result<CodedAnswer, Unsettled> {
+) -> Result<Answer, Unsettled> {
     let answer = connection.send(outgoing, endpoint).await;
     let answer = answer.map_err(|why| match why {
         NoAnswer::NotSent(error) => Unsettled::unsent(error),
@@ -331,23 +330,21 @@ async fn ask(
     }
     let body = http1::read_body(answer.into_body(), ANSWER_LEN_MAX).await;
     let body = body.map_err(Unsettled::lost)?;
-    let coded = response::upload_answer(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
-    if let Answer::Outcomes(outcomes) = &coded.answer
-        && let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref())
-    {
+    let outcomes = response::outcomes(&body).map_err(|e| Unsettled::lost(e.at(endpoint)))?;
+    if let Some(why) = outcomes.iter().find_map(|one| one.detail.as_ref()) {
         emit!(warn, "a node rejected an event: {why}");
     }
-    Ok(coded)
+    Ok(Answer::Outcomes(outcomes))
 }
 
 /// What it means that exposures were not taken.
-fn meaning(unsettled: Unsettled) -> Result<CodedAnswer, Unsettled> {
+fn meaning(unsettled: Unsettled) -> Result<Answer, Unsettled> {
     let answer = unsettled.refusal.final_upload_answer();
     if answer == Some(Answer::Refused) {
         let why = &unsettled.refusal.error;
         emit!(warn, "exposures were rejected and dropped: {why}");
     }
-    answer.map(Into::into).ok_or(unsettled)
+    answer.ok_or(unsettled)
 }
 
 #[cfg(test)]

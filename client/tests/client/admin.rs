@@ -7,7 +7,7 @@ use crate::common::net::{Door, Net, Request, Requests};
 use crate::common::states::{environment, snapshot, version};
 use http::{HeaderMap, Method};
 use pennon_client::admin::{Ack, Admin, AuditFilter, Change, Collection, Expected, Resource};
-use pennon_client::api::{Approval, ObjectName, PreviewRequest, WriteOperation, ops};
+use pennon_client::api::{Approval, PreviewRequest, WriteOperation, ops};
 use pennon_client::{Error, Freshness, Subject};
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -845,20 +845,4 @@ async fn pages_are_joined_up_to_a_count_with_their_items_unchanged() {
     assert_eq!(list.items.len(), 2);
     let expected = json!({"items": [item("a"), item("b")], "version": 7, "next": "b"});
     assert_eq!(list.json(), expected);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_node_is_asked_for_a_history_with_all_values() {
-    let (net, mut requests) = Net::new();
-    let admin = admin(&net, &["n1:1"]);
-    let list = ops::ListHistory::new(&ObjectName::new("flag", None, "dark")).values("small");
-    let history = during(admin.call_all(list), async || {
-        let request = next(&mut requests).await;
-        assert_eq!(request.query["values"], "small");
-        request.json(400, &[], r#"{"faults":[{"parameter":"values"}]}"#);
-        let request = next(&mut requests).await;
-        assert!(request.query.is_empty());
-        request.json(200, &[], r#"{"items":[],"version":7}"#);
-    });
-    assert_eq!(history.await.unwrap().version, version(7));
 }

@@ -322,7 +322,7 @@ async fn all_flags_records_no_exposures_and_marks_no_flag_as_used() {
     let client = builder(&net).start().unwrap();
     let user = Subject::new("ada");
     assert!(client.all_flags(&user).is_empty());
-    let headers = [("content-type", MEDIA_TYPE_FRAMES), ("pennon-usage", "1")];
+    let headers = [("content-type", MEDIA_TYPE_FRAMES), ("pennon-usage", "2")];
     let request = requests.recv().await.unwrap();
     let stream = request.stream_with(http::StatusCode::OK, &headers);
     stream.send(&hello("A", Intent::Full, 5));
@@ -335,10 +335,17 @@ async fn all_flags_records_no_exposures_and_marks_no_flag_as_used() {
     assert_eq!(Vec::from_iter(variants), expected);
     assert_eq!(client.status().exposures.recorded, 0);
     assert!(client.is_enabled("plain", &user));
-    assert_eq!(
-        requests.recv().await.unwrap().body,
-        r#"{"flags":["plain"]}"#
-    );
+    // The reads of all flags count as `bulk`, and may come in a report of their own.
+    let mut used = Vec::new();
+    while used.is_empty() {
+        let request = requests.recv().await.unwrap();
+        let report: serde_json::Value = serde_json::from_slice(&request.body).unwrap();
+        let counts = report["counts"].as_array().unwrap().iter();
+        let reads = counts.filter(|entry| entry["result"] != "bulk");
+        used.extend(reads.map(|entry| entry["flag"].clone()));
+        request.json(204, &[], "");
+    }
+    assert_eq!(used, ["plain"]);
 
     client.record_exposure(&all["trial"], &user);
     assert_eq!(client.status().exposures.recorded, 1);

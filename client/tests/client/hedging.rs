@@ -127,7 +127,7 @@ async fn an_attempt_that_is_never_answered_leaves_doubt() {
 
 #[tokio::test(start_paused = true)]
 async fn a_repeat_awaits_the_attempt_with_the_warnings() {
-    // Nodes before 0.7.0 mark no answer.
+    // Only an attempt that reached a node before the write was applied there is marked.
     for (headers, first_body, second_body) in [
         (FINAL, WARNED, WRITTEN),
         (UNMARKED, WARNED, WRITTEN),

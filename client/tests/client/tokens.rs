@@ -37,7 +37,7 @@ fn deny(request: Request) {
 }
 
 async fn serve(client: &Client, request: Request) -> Stream {
-    let headers = [("content-type", MEDIA_TYPE_FRAMES), ("pennon-usage", "1")];
+    let headers = [("content-type", MEDIA_TYPE_FRAMES), ("pennon-usage", "2")];
     let stream = request.stream_with(http::StatusCode::OK, &headers);
     stream.send(&hello("A", Intent::Full, 5));
     stream.send(&snapshot_message(0, 5));
@@ -114,8 +114,18 @@ async fn the_last_upload_of_a_dropped_client_picks_up_a_new_token() {
     client.track("purchase", &Subject::new("ada"), None);
     rotate(&file);
     drop(client);
-    deny(expect(&mut requests, "/events", "old").await);
-    expect(&mut requests, "/events", "new").await;
+    let mut next_upload = async || loop {
+        let request = requests.recv().await.unwrap();
+        if request.path.ends_with("/events") {
+            return request;
+        }
+        // The goodbye goes out beside the upload.
+        request.json(204, &[], "");
+    };
+    let first = next_upload().await;
+    assert_eq!(first.headers["authorization"], "Bearer old");
+    deny(first);
+    assert_eq!(next_upload().await.headers["authorization"], "Bearer new");
 }
 
 #[cfg(feature = "openfeature")]

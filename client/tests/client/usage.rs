@@ -304,14 +304,13 @@ async fn a_report_is_repeated_only_if_the_node_counted_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_node_gets_only_keys_and_no_goodbye() {
+async fn a_cluster_that_keeps_no_counts_yet_gets_them_too() {
     let (net, mut requests) = Net::new();
     let client = connect(net.client(), &mut requests, "1").await;
-    client.is_enabled("by-email", &Subject::new("ada"));
-    let report = requests.recv().await.unwrap();
-    assert_eq!(report.body, r#"{"flags":["by-email"]}"#);
-    report.json(204, &[], "");
-    assert_eq!(close(client, &mut requests).await.goodbyes, 0);
+    client.is_enabled("switch", &Subject::new("ada"));
+    let received = close(client, &mut requests).await;
+    assert_eq!(received.counts["switch variant on"], 1);
+    assert_eq!((received.lost, received.goodbyes), (0, 1));
 }
 
 #[tokio::test(start_paused = true)]

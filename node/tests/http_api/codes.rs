@@ -1,8 +1,5 @@
-//! The codes of rejections, and the words that clients, CLIs and consoles up to release 0.3.0 match instead.
-//!
-//! Never change these words. `degraded` freezes those that need a lost quorum, and `cli_binary/encryption` those of TLS.
+//! The codes of rejections, and their wording. The CLI replaces some of these words with its own.
 
-use pennon_client::{Code, Problem, compat};
 use serde_json::{Value, json};
 
 use crate::projects::teams;
@@ -16,18 +13,9 @@ fn detail(body: &Value) -> &str {
 }
 
 #[track_caller]
-fn assert_says(reply: &Reply, code: &str, words: &str) {
+pub(crate) fn assert_says(reply: &Reply, code: &str, words: &str) {
     assert_eq!(reply.json["code"], code, "{}", reply.text);
     assert!(detail(&reply.json).contains(words), "{}", reply.text);
-}
-
-/// Also checks that the client finds the same code in the response of an older node, which has only the words.
-#[track_caller]
-pub(crate) fn assert_frozen(reply: &Reply, code: &str, words: &str) {
-    assert_says(reply, code, words);
-    let older = json!({"type": reply.json["type"], "detail": reply.json["detail"]});
-    let problem = Problem::parse(older.to_string().as_bytes()).unwrap();
-    assert_eq!(problem.code().map(Code::as_str), Some(code));
 }
 
 fn exposure(field: &str, value: &str) -> Value {
@@ -74,13 +62,13 @@ async fn only_a_rejected_event_has_a_code() {
 #[tokio::test(start_paused = true)]
 async fn an_invalid_request_keeps_its_words() {
     let (_node, api) = furnished().await;
-    assert_frozen(&api.get("/v1/none").await, "unknown-path", "unknown path");
+    assert_says(&api.get("/v1/none").await, "unknown-path", "unknown path");
     let members =
         json!({"environment": "prod", "segment": "beta", "action": "add", "text": "a,b\nc,d"});
     let reply = api.post(PREVIEW, json!({"members": members})).await;
-    assert_frozen(&reply, "ambiguous-column", "name the one column");
+    assert_says(&reply, "ambiguous-column", "name the one column");
     let reply = api.post("/v1/changes", json!([1, 2])).await;
-    assert_frozen(&reply, "validation", "; see faults)");
+    assert_says(&reply, "validation", "; see faults)");
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,11 +82,11 @@ async fn a_conflict_keeps_its_words() {
             Some(flag()),
         )
         .await;
-    assert_frozen(&reply, "version-conflict", "review its current value");
+    assert_says(&reply, "version-conflict", "review its current value");
     let reply = api
         .send("DELETE", "/v1/flags/a", &[("if-match", "*")], None)
         .await;
-    assert_frozen(
+    assert_says(
         &reply,
         "reference-in-use",
         ", or in the same change set (POST /v1/changes)",
@@ -134,7 +122,7 @@ async fn a_promotion_over_a_shared_segment_keeps_its_words() {
     api.create(&format!("{test}/policies/a"), policy).await;
     let promote = json!({"flag": "f", "from": "prod", "to": "test"});
     let reply = api.post(PREVIEW, json!({"promote": promote})).await;
-    assert_frozen(&reply, "segment-differs", "keep or overwrite");
+    assert_says(&reply, "segment-differs", "keep or overwrite");
 }
 
 #[tokio::test(start_paused = true)]
@@ -150,9 +138,8 @@ async fn a_missing_project_role_names_its_object() {
         let reply = editor
             .send("DELETE", &path, &[("if-match", "*")], None)
             .await;
-        assert_frozen(&reply, code, words);
+        assert_says(&reply, code, words);
         assert_eq!(reply.json["object"]["key"], key);
-        assert_eq!(compat::forbidden_segment(detail(&reply.json)), Some(key));
     }
 }
 
@@ -161,16 +148,14 @@ async fn a_forbidden_route_describes_the_caller() {
     let (_node, api) = furnished().await;
     let (_, editor) = teams(&api).await;
     let reply = editor.get("/v1/tokens").await;
-    assert_frozen(&reply, "forbidden", ", and this needs");
-    assert_eq!(
-        reply.json["caller"].as_str(),
-        compat::caller(detail(&reply.json))
-    );
+    assert_says(&reply, "forbidden", ", and this needs");
+    let caller = reply.json["caller"].as_str().unwrap();
+    assert!(detail(&reply.json).starts_with(&format!("{caller}, and this needs")));
 }
 
 #[tokio::test(start_paused = true)]
 async fn signing_out_without_a_sign_in_keeps_its_words() {
     let (_node, api) = furnished().await;
     let reply = api.send("DELETE", "/v1/session", &[], None).await;
-    assert_frozen(&reply, "not-signed-in", "no sign-in");
+    assert_says(&reply, "not-signed-in", "no sign-in");
 }

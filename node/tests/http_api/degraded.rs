@@ -7,7 +7,7 @@ use pennon_node::net::MemoryNetwork;
 use pennon_node::server::{Node, NodeOptions};
 use serde_json::json;
 
-use crate::codes::assert_frozen;
+use crate::codes::assert_says;
 use crate::support::{Api, PATIENCE, flag, options, serving, start};
 
 fn member(name: &str) -> NodeOptions {
@@ -141,7 +141,7 @@ async fn a_leader_without_a_quorum_refuses_what_it_cannot_prove() {
     put("?timeout=300ms").await.problem(504, "outcome-unknown");
     let refused = api.get("/v1/flags/a?wait=100ms").await;
     let refused = refused.problem(503, "no-quorum");
-    assert_frozen(&refused, "read-without-quorum", "=stale");
+    assert_says(&refused, "read-without-quorum", "=stale");
     api.get("/v1/flags/a?consistency=stale").await.ok();
     let refused = until(
         api,
@@ -150,7 +150,7 @@ async fn a_leader_without_a_quorum_refuses_what_it_cannot_prove() {
     )
     .await;
     let refused = refused.problem(503, "not-fresh-enough");
-    assert_frozen(&refused, "past-staleness-bound", "=stale");
+    assert_says(&refused, "past-staleness-bound", "=stale");
     assert!(
         refused.json["staleness_ms"].as_u64() > Some(1_000),
         "{}",

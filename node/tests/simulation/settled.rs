@@ -3,8 +3,6 @@
 use pennon_client::admin::{Ack, Admin};
 use pennon_client::api::{Expected as Precondition, ObjectName, Operation, WriteDelivery, ops};
 use pennon_client::{Client, ClientBuilder, Polling, Subject};
-use pennon_node::net::Listen;
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::time::Instant;
 
 use super::*;
@@ -64,25 +62,6 @@ fn silence(cluster: &Cluster, host: &str, others: &[&str]) {
         cluster.network.hole(host, other, true);
         cluster.network.hole(other, host, true);
     }
-}
-
-/// Passes requests to n0, but refuses the word as a node of 0.6.0 does.
-fn start_older_node(cluster: &Cluster) {
-    let mut listener = cluster.network.listen("older:7400");
-    let network = cluster.network.at("older");
-    tokio::spawn(async move {
-        while let Ok((io, _)) = listener.accept().await {
-            let mut node = network.connect(&api(0)).await.unwrap();
-            tokio::spawn(async move {
-                let mut io = BufReader::new(io);
-                let mut line = String::new();
-                io.read_line(&mut line).await?;
-                let line = line.replace("ack=settled", "ack=unknown");
-                node.write_all(line.as_bytes()).await?;
-                tokio::io::copy_bidirectional(&mut io, &mut node).await
-            });
-        }
-    });
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,26 +230,6 @@ async fn the_wait_moves_on_when_its_node_hangs() {
         silence(&cluster, "operator", &["n0"]);
     };
     tokio::join!(assert_awaited(&cluster, &web), hang);
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_node_takes_the_write_and_a_newer_one_waits() {
-    let (cluster, ..) = Cluster::upgraded().await;
-    start_older_node(&cluster);
-    let web = client(&cluster, "n1").await;
-    cluster.network.cut("web", true);
-    let receipt = disable(admin(&cluster, &["older", "n2"]).with_ack_settled()).await;
-    assert!(receipt.complete && !is_fresh_and_on(&web), "{receipt:?}");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_older_node_alone_takes_the_write_and_confirms_nothing() {
-    let (cluster, _, core) = Cluster::upgraded().await;
-    start_older_node(&cluster);
-    let before = core.view().version();
-    let receipt = disable(admin(&cluster, &["older"]).with_ack_settled()).await;
-    assert!(!receipt.complete && core.view().version() > before);
-    assert!(receipt.unconfirmed.unwrap().contains("0.7.0"));
 }
 
 #[tokio::test(start_paused = true)]

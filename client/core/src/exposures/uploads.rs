@@ -26,7 +26,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::{Event, Queued};
-use crate::compat;
 
 /// The most events of a batch; nodes take a thousand.
 pub(super) const BATCH_LEN_MAX: usize = 1_000;
@@ -56,7 +55,7 @@ pub struct Upload {
     pub tried: Option<Duration>,
     /// JSON, as nodes take it.
     pub body: String,
-    /// `exposures`, which every release accepts, or `events` if the batch has outcomes, units or attributes.
+    /// `exposures`, or `events` if the batch has outcomes, units or attributes.
     pub collection: &'static str,
 }
 
@@ -72,23 +71,8 @@ pub enum Answer {
     },
     /// The request was refused for what is in it, which no batch of ours should be.
     Refused,
-    /// The node knows nothing of exposures.
+    /// The endpoint responded with 404 or 405.
     Unknown,
-}
-
-/// An [`Answer`] with the codes of its rejections, for which the released [`Outcome`] has no field.
-#[derive(Debug)]
-pub struct CodedAnswer {
-    pub answer: Answer,
-    /// By event id. Empty from nodes up to release 0.3.0.
-    pub(crate) codes: BTreeMap<String, String>,
-}
-
-impl From<Answer> for CodedAnswer {
-    fn from(answer: Answer) -> Self {
-        let codes = BTreeMap::new();
-        Self { answer, codes }
-    }
 }
 
 /// What became of one event.
@@ -96,6 +80,8 @@ impl From<Answer> for CodedAnswer {
 pub struct Outcome {
     pub id: String,
     pub outcome: Fate,
+    /// The [`Code`] of a rejection.
+    pub code: Option<String>,
     pub detail: Option<String>,
 }
 
@@ -145,31 +131,17 @@ struct Numbered {
 }
 
 impl Numbered {
-    /// Removes what a node rejected, if the exposure is useful without it. True if it should be sent again.
+    /// Removes the time of an exposure that a node rejected for it. True if the exposure should be sent again.
     fn amend(&mut self, rejection: Option<Code>) -> bool {
-        if !self.has_context {
+        // `exposures` would use the node's time for a clock that is ahead, but `events` does so only without `at`.
+        if !self.has_context || rejection != Some(Code::FutureTime) {
             return false;
         }
-        // A node of release 0.2.0. Nothing is remembered, so that units are sent from the moment it is upgraded.
-        if rejection == Some(Code::UnknownField) {
-            return self.remove_context();
-        }
-        // `exposures` would use the node's time for a clock that is ahead, but `events` does so only without `at`.
-        rejection == Some(Code::FutureTime) && self.remove(&["at"])
-    }
-
-    fn remove_context(&mut self) -> bool {
-        std::mem::take(&mut self.has_context) && self.remove(&["unit", "attributes"])
-    }
-
-    /// True if it had any of these fields.
-    fn remove(&mut self, names: &[&str]) -> bool {
+        // `Uploads::add` wrote this object, so it parses.
         let mut fields: Map<String, Value> = serde_json::from_str(&self.json).unwrap_or_default();
-        let before = fields.len();
-        fields.retain(|name, _| !names.contains(&name.as_str()));
-        let is_changed = fields.len() < before;
+        let had_time = fields.remove("at").is_some();
         self.json = Value::from(fields).to_string();
-        is_changed
+        had_time
     }
 }
 
@@ -371,19 +343,13 @@ impl Uploads {
 
     /// Takes the answer to an upload. That of one that was given up changes nothing.
     pub fn landed(&mut self, upload: UploadId, answer: Answer, now: Duration) {
-        self.landed_with_codes(upload, answer.into(), now);
-    }
-
-    /// The same for the result of [`crate::response::upload_answer`].
-    pub fn landed_with_codes(&mut self, upload: UploadId, answer: CodedAnswer, now: Duration) {
-        let CodedAnswer { answer, codes } = answer;
         let since = match self.phase {
             Phase::Sending { id, since } if id == upload => since,
             _ => return,
         };
         self.phase = Phase::Resting;
         match answer {
-            Answer::Outcomes(outcomes) if self.settle(&outcomes, &codes) => {
+            Answer::Outcomes(outcomes) if self.settle(&outcomes) => {
                 (self.failures, self.unknown) = (0, 0);
             }
             Answer::Outcomes(_) => self.pause(None, now),
@@ -403,25 +369,17 @@ impl Uploads {
                 self.unknown += 1;
                 self.endpoint = (self.endpoint + 1) % self.endpoints.max(1);
                 if self.unknown >= self.endpoints {
-                    // A release without `events` may still accept the plain exposures.
-                    let outcomes = self.batch.extract_if(.., |one| one.is_outcome).count();
-                    self.settled.dropped += outcomes as u64;
-                    let mut is_changed = outcomes > 0;
-                    for event in &mut self.batch {
-                        is_changed |= event.remove_context();
-                    }
-                    (self.off, self.unknown) = (!is_changed, 0);
-                    if self.off || self.batch.is_empty() {
-                        self.settled.dropped += self.batch.len() as u64;
-                        self.clear();
-                    }
+                    self.off = true;
+                    self.unknown = 0;
+                    self.settled.dropped += self.batch.len() as u64;
+                    self.clear();
                 }
             }
         }
     }
 
     /// Takes out what has an outcome, or amends it; says whether that was anything.
-    fn settle(&mut self, outcomes: &[Outcome], codes: &BTreeMap<String, String>) -> bool {
+    fn settle(&mut self, outcomes: &[Outcome]) -> bool {
         let by_id: BTreeMap<&str, &Outcome> =
             outcomes.iter().map(|one| (one.id.as_str(), one)).collect();
         let before = self.batch.len();
@@ -431,10 +389,7 @@ impl Uploads {
             let Some(found) = by_id.get(event.id.as_str()) else {
                 return true; // I10
             };
-            let code = match codes.get(&found.id) {
-                Some(code) => Code::parse(code),
-                None => found.detail.as_deref().and_then(compat::event_code),
-            };
+            let code = found.code.as_deref().and_then(Code::parse);
             match found.outcome {
                 Fate::Accepted | Fate::Duplicate => settled.sent += 1,
                 Fate::Rejected if event.amend(code) => {

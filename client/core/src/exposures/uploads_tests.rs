@@ -43,6 +43,7 @@ fn outcomes(ids: &[String], outcome: Fate) -> Answer {
     let of = |id: &String| Outcome {
         id: id.clone(),
         outcome,
+        code: None,
         detail: None,
     };
     Answer::Outcomes(ids.iter().map(of).collect())
@@ -224,7 +225,7 @@ fn nodes_are_told_for_how_long_a_batch_was_tried_that_may_have_arrived() {
     let last = send(&mut uploads, &mut now);
     assert_eq!(last.tried, Some(now - began));
     uploads.landed(last.id, LATER, now);
-    // Older nodes do not hear it, so it is not tried for ever.
+    // It is not tried for ever.
     now += HOLD_TIME_MAX / 2;
     assert_eq!(uploads.next(now), None);
     assert_eq!((uploads.settled().dropped, uploads.are_empty()), (2, true));
@@ -233,7 +234,7 @@ fn nodes_are_told_for_how_long_a_batch_was_tried_that_may_have_arrived() {
 }
 
 #[test]
-fn a_cluster_without_outcomes_still_gets_the_exposures() {
+fn a_batch_with_an_outcome_goes_to_the_events_route() {
     let mut uploads = Uploads::new(1, rand::SeedableRng::seed_from_u64(1));
     add(&mut uploads, 1, ms(0));
     let outcome = OutcomeEvent {
@@ -255,9 +256,6 @@ fn a_cluster_without_outcomes_still_gets_the_exposures() {
         "{}",
         both.body
     );
-    uploads.landed(both.id, Answer::Unknown, GATHER_TIME);
-    assert_eq!(uploads.next(GATHER_TIME).unwrap().collection, "exposures");
-    assert_eq!((uploads.settled().dropped, uploads.are_off()), (1, false));
 }
 
 /// One exposure with a unit and an attribute, and one without.
@@ -275,7 +273,7 @@ fn with_context() -> Uploads {
 }
 
 /// Rejects the first event of an upload, and accepts the others.
-fn reject_first(upload: &Upload, detail: &str) -> Answer {
+fn reject_first(upload: &Upload, code: &str) -> Answer {
     let outcome = |(n, id)| Outcome {
         id,
         outcome: if n == 0 {
@@ -283,7 +281,8 @@ fn reject_first(upload: &Upload, detail: &str) -> Answer {
         } else {
             Fate::Accepted
         },
-        detail: (n == 0).then(|| detail.to_owned()),
+        code: (n == 0).then(|| code.to_owned()),
+        detail: None,
     };
     Answer::Outcomes(ids(upload).into_iter().enumerate().map(outcome).collect())
 }
@@ -296,76 +295,29 @@ fn shape(upload: &Upload) -> (&'static str, Vec<&'static str>) {
 }
 
 #[test]
-fn a_rejected_exposure_is_sent_again_without_the_fields_that_the_node_cannot_take() {
-    for (detail, collection, kept) in [
-        (
-            "unknown field `unit`, expected one of `id`, `type`",
-            "exposures",
-            vec!["at"],
-        ),
-        (
-            "unknown field `attributes`, expected one of `id`",
-            "exposures",
-            vec!["at"],
-        ),
-        (
-            "at is in the future; check the sender's clock",
-            "events",
-            vec!["unit", "attributes"],
-        ),
-    ] {
-        let (mut uploads, mut now) = (with_context(), ms(0));
-        let first = send(&mut uploads, &mut now);
-        assert_eq!(shape(&first), ("events", vec!["unit", "attributes", "at"]));
-        uploads.landed(first.id, reject_first(&first, detail), now);
-        let second = uploads.next(now).expect(detail);
-        assert_eq!(shape(&second), (collection, kept));
-        assert_eq!(ids(&second), ids(&first)[..1]);
-        // There is nothing more to leave out.
-        uploads.landed(second.id, reject_first(&second, detail), now);
-        let Settled { sent, rejected, .. } = uploads.settled();
-        assert_eq!((sent, rejected, uploads.are_empty()), (1, 1, true));
-    }
-}
-
-#[test]
-fn the_code_of_a_rejection_takes_precedence_over_its_wording() {
-    for (code, detail, kept) in [
-        ("unknown-field", "reworded", Some(vec!["at"])),
-        ("future-time", "reworded", Some(vec!["unit", "attributes"])),
-        ("added-later", "unknown field", None),
-    ] {
-        let (mut uploads, mut now) = (with_context(), ms(0));
-        let first = send(&mut uploads, &mut now);
-        let body = serde_json::json!({"results": [
-            {"id": ids(&first)[0], "outcome": "rejected", "code": code, "detail": detail},
-            {"id": ids(&first)[1], "outcome": "accepted"},
-        ]});
-        let answer = crate::response::upload_answer(body.to_string().as_bytes()).unwrap();
-        uploads.landed_with_codes(first.id, answer, now);
-        assert_eq!(
-            uploads.next(now).map(|again| shape(&again).1),
-            kept,
-            "{code}"
-        );
-    }
+fn an_exposure_from_the_future_is_sent_again_without_its_time() {
+    let (mut uploads, mut now) = (with_context(), ms(0));
+    let first = send(&mut uploads, &mut now);
+    assert_eq!(shape(&first), ("events", vec!["unit", "attributes", "at"]));
+    let body = serde_json::json!({"results": [
+        {"id": ids(&first)[0], "outcome": "rejected", "code": "future-time", "detail": "any"},
+        {"id": ids(&first)[1], "outcome": "accepted"},
+    ]});
+    let outcomes = crate::response::outcomes(body.to_string().as_bytes()).unwrap();
+    uploads.landed(first.id, Answer::Outcomes(outcomes), now);
+    let second = uploads.next(now).unwrap();
+    assert_eq!(shape(&second), ("events", vec!["unit", "attributes"]));
+    assert_eq!(ids(&second), ids(&first)[..1]);
+    // There is nothing more to leave out.
+    uploads.landed(second.id, reject_first(&second, "future-time"), now);
+    let Settled { sent, rejected, .. } = uploads.settled();
+    assert_eq!((sent, rejected, uploads.are_empty()), (1, 1, true));
 }
 
 #[test]
 fn any_other_rejection_of_an_exposure_with_a_unit_is_final() {
     let (mut uploads, mut now) = (with_context(), ms(0));
     let first = send(&mut uploads, &mut now);
-    uploads.landed(first.id, reject_first(&first, "limit exceeded"), now);
+    uploads.landed(first.id, reject_first(&first, "unknown-field"), now);
     assert_eq!((uploads.settled().rejected, uploads.are_empty()), (1, true));
-}
-
-#[test]
-fn a_release_without_the_events_route_gets_exposures_without_units() {
-    let (mut uploads, mut now) = (with_context(), ms(0));
-    let first = send(&mut uploads, &mut now);
-    uploads.landed(first.id, Answer::Unknown, now);
-    assert!(!uploads.are_off());
-    let second = send(&mut uploads, &mut now);
-    assert_eq!(shape(&second), ("exposures", vec!["at"]));
-    assert_eq!((ids(&second), uploads.settled().count()), (ids(&first), 0));
 }

@@ -329,12 +329,12 @@ fn is_success(attempt: Attempt) -> bool {
 /// Whether no other attempt can bring a better answer.
 fn is_final(repeat: Repeat, attempt: Attempt, answer: &RawAnswer) -> bool {
     match (repeat, attempt) {
-        // Another 404 may come from a relay or an older node that lacks the route.
+        // Another 404 may come from a relay that lacks the route.
         (Repeat::Safe, Attempt::Answered(StatusCode::NOT_FOUND)) => {
             Problem::parse(&answer.body).is_some_and(|problem| problem.slug() == "not-found")
         }
         (Repeat::Safe, _) => is_success(attempt),
-        // Only the node knows whether the log decided it. One before 0.7.0 does not say.
+        // Only the node knows whether the log decided it.
         (Repeat::Keyed | Repeat::Never, _) => answer.headers.contains_key(HEADER_FINAL),
     }
 }
