@@ -55,49 +55,26 @@ impl References for NoReferences {
     }
 }
 
-/// Compiles a flag. `changed_at` is the version of the write that makes this state.
-///
-/// # Errors
-/// Every fault found.
-///
-/// ```
-/// use pennon_evaluator::{FlagConfig, Limits, NoReferences, TargetingPolicy, Version, compile_flag};
-/// let v = |n| Version::new(n).unwrap();
-/// let text = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
-/// let config = FlagConfig::parse(&"new-ui".parse().unwrap(), text).unwrap();
-/// let compile = |policy| {
-///     let policy = TargetingPolicy::parse(policy).unwrap();
-///     compile_flag(&config, v(1), &policy, v(2), v(2), &NoReferences, &Limits::default())
-/// };
-/// assert!(compile(r#"{"enabled":true,"default":{"variant":"on"}}"#).is_ok());
-///
-/// let faults = compile(r#"{"enabled":true,"default":{"variant":"onn"}}"#).unwrap_err();
-/// assert_eq!(faults[0].pointer, "/default/variant");
-/// ```
-pub fn compile_flag(
-    config: &FlagConfig,
-    config_at: Version,
-    policy: &TargetingPolicy,
-    policy_at: Version,
-    changed_at: Version,
-    refs: &dyn References,
-    limits: &Limits,
-) -> Result<EvaluationState, Vec<Fault>> {
-    flag_state(
-        config,
-        policy,
-        None,
-        [config_at, policy_at, changed_at],
-        refs,
-        limits,
-    )
-}
-
 impl Extended<TargetingPolicy> {
-    /// As [`compile_flag`], with the versions of the definition, the policy and the change.
+    /// Compiles a flag. `versions` are those of the definition, the policy and the write that makes this state.
     ///
     /// # Errors
     /// Every fault of the policy.
+    ///
+    /// ```
+    /// use pennon_evaluator::{Extended, FlagConfig, Limits, NoReferences, TargetingPolicy, Version};
+    /// let v = |n| Version::new(n).unwrap();
+    /// let text = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
+    /// let config = Extended::<FlagConfig>::parse(&"new-ui".parse().unwrap(), text).unwrap();
+    /// let compile = |policy| {
+    ///     let policy = Extended::<TargetingPolicy>::parse(policy).unwrap();
+    ///     policy.compile(&config, [v(1), v(2), v(2)], &NoReferences, &Limits::default())
+    /// };
+    /// assert!(compile(r#"{"enabled":true,"default":{"variant":"on"}}"#).is_ok());
+    ///
+    /// let faults = compile(r#"{"enabled":true,"default":{"variant":"onn"}}"#).unwrap_err();
+    /// assert_eq!(faults[0].pointer, "/default/variant");
+    /// ```
     pub fn compile(
         &self,
         config: &Extended<FlagConfig>,
@@ -116,7 +93,7 @@ impl Extended<TargetingPolicy> {
         let base = flag_state(
             overridden.as_ref().unwrap_or(&config.base),
             &self.base,
-            Some(&options),
+            &options,
             versions,
             refs,
             limits,
@@ -126,10 +103,22 @@ impl Extended<TargetingPolicy> {
 }
 
 impl Extended<SegmentPolicy> {
-    /// As [`compile_segment`], with the versions of the segment and the change.
+    /// Compiles a segment. `versions` are those of the segment and of the write that makes this state.
     ///
     /// # Errors
     /// Every fault of the segment.
+    ///
+    /// ```
+    /// use pennon_evaluator::{Extended, Limits, NoReferences, SegmentPolicy, Version};
+    /// let v = Version::new(3).unwrap();
+    /// let key = "beta".parse().unwrap();
+    /// let policy = Extended::<SegmentPolicy>::parse(r#"{"included":["alice"]}"#).unwrap();
+    /// assert!(policy.compile(&key, [v; 2], &NoReferences, &Limits::default()).is_ok());
+    ///
+    /// let policy = Extended::<SegmentPolicy>::parse(r#"{"rules":[{"when":[{"op":"in_segment","values":["x"]}]}]}"#);
+    /// let faults = policy.unwrap().compile(&key, [v; 2], &NoReferences, &Limits::default());
+    /// assert_eq!(faults.unwrap_err()[0].pointer, "/rules/0/when/0/values/0");
+    /// ```
     pub fn compile(
         &self,
         key: &SegmentKey,
@@ -137,7 +126,7 @@ impl Extended<SegmentPolicy> {
         refs: &dyn References,
         limits: &Limits,
     ) -> Result<Extended<EvaluationState>, Vec<Fault>> {
-        let base = segment_state(key, &self.base, true, versions, refs, limits)?;
+        let base = segment_state(key, &self.base, versions, refs, limits)?;
         finish_extended(Extended {
             base,
             options: self.options.clone(),
@@ -157,14 +146,14 @@ fn finish_extended(
 fn flag_state(
     config: &FlagConfig,
     policy: &TargetingPolicy,
-    options: Option<&extended::Options>,
+    options: &extended::Options,
     [config_at, policy_at, changed_at]: [Version; 3],
     refs: &dyn References,
     limits: &Limits,
 ) -> Result<EvaluationState, Vec<Fault>> {
     let mut faults = Faults::default();
     config.check(options, &mut faults);
-    for (rule, rollout) in options.iter().flat_map(|options| &options.rollouts) {
+    for (rule, rollout) in &options.rollouts {
         if let Some(name) = rollout
             .missing_variant
             .as_ref()
@@ -187,7 +176,7 @@ fn flag_state(
             .map(String::as_str)
             .zip(0..)
             .collect(),
-        shared: Compiler::new(faults, &segments, refs, limits, options.is_some()),
+        shared: Compiler::new(faults, &segments, refs, limits),
     };
     let root = At::ROOT;
     let state = FlagState {
@@ -220,44 +209,16 @@ fn flag_state(
     finish(EvaluationState::Flag(state), faults)
 }
 
-/// Compiles a segment. `changed_at` is the version of the write that makes this state.
-///
-/// # Errors
-/// Every fault found.
-///
-/// ```
-/// use pennon_evaluator::{Limits, NoReferences, SegmentPolicy, Version, compile_segment};
-/// let v = Version::new(3).unwrap();
-/// let key = "beta".parse().unwrap();
-/// let policy = SegmentPolicy::parse(r#"{"included":["alice"]}"#).unwrap();
-/// assert!(compile_segment(&key, &policy, v, v, &NoReferences, &Limits::default()).is_ok());
-///
-/// let policy = SegmentPolicy::parse(r#"{"rules":[{"when":[{"op":"in_segment","values":["x"]}]}]}"#);
-/// let faults = compile_segment(&key, &policy.unwrap(), v, v, &NoReferences, &Limits::default());
-/// assert_eq!(faults.unwrap_err()[0].pointer, "/rules/0/when/0/values/0");
-/// ```
-pub fn compile_segment(
-    key: &SegmentKey,
-    policy: &SegmentPolicy,
-    policy_at: Version,
-    changed_at: Version,
-    refs: &dyn References,
-    limits: &Limits,
-) -> Result<EvaluationState, Vec<Fault>> {
-    segment_state(key, policy, false, [policy_at, changed_at], refs, limits)
-}
-
 fn segment_state(
     key: &SegmentKey,
     policy: &SegmentPolicy,
-    allows_empty: bool,
     [policy_at, changed_at]: [Version; 2],
     refs: &dyn References,
     limits: &Limits,
 ) -> Result<EvaluationState, Vec<Fault>> {
     let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
     let segments = segment_table(clauses, std::iter::empty());
-    let mut shared = Compiler::new(Faults::default(), &segments, refs, limits, allows_empty);
+    let mut shared = Compiler::new(Faults::default(), &segments, refs, limits);
     let root = At::ROOT;
     let state = SegmentState {
         key: key.clone(),

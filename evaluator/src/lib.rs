@@ -13,7 +13,7 @@
 //!
 //! - [`FlagConfig`], [`TargetingPolicy`], [`SegmentPolicy`], [`Environment`]: ground state, parsed with every
 //!   [`Fault`] in its place.
-//! - [`compile_flag`], [`compile_segment`], [`check_graph`]: to [`EvaluationState`], or refused.
+//! - [`Extended`] parses and compiles them, and [`check_graph`] checks their references: to [`EvaluationState`], or refused.
 //! - [`EncodedState`], [`ConfigSnapshot`], [`Delta`], [`Digest`]: what is stored and sent.
 //! - [`Snapshot`], [`Subject`], [`Evaluation`]: deciding.
 //! - [`AgeBound`], [`judge`]: how old an answer can be. [`wire`]: the messages of a stream.
@@ -26,7 +26,7 @@
 //! // What people write.
 //! let key: FlagKey = "checkout.new-ui".parse()?;
 //! let config = r#"{"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"}"#;
-//! let config = FlagConfig::parse(&key, config).unwrap();
+//! let config = Extended::<FlagConfig>::parse(&key, config).unwrap();
 //! let policy = r#"{
 //!     "enabled": true,
 //!     "rules": [{"id": "eu-beta", "when": [{"attribute": "country", "op": "in", "values": ["DE", "FR"]}],
@@ -37,14 +37,14 @@
 //! // Compiled at version 7, the version of the write.
 //! let at = Version::new(7).unwrap();
 //! let compile = |policy: &str| {
-//!     let policy = TargetingPolicy::parse(policy)?;
-//!     compile_flag(&config, at, &policy, at, at, &NoReferences, &Limits::default())
+//!     let policy = Extended::<TargetingPolicy>::parse(policy)?;
+//!     policy.compile(&config, [at; 3], &NoReferences, &Limits::default())
 //! };
 //! let state = compile(policy).unwrap();
 //!
 //! // What travels, and what it becomes.
 //! let environment: EnvironmentKey = "production".parse()?;
-//! let states = vec![EncodedState::new(&environment, &state)];
+//! let states = vec![state.encoded(&environment)];
 //! let snapshot = Snapshot::load(&ConfigSnapshot::new(environment, at, states)?)?;
 //!
 //! // The answer.
@@ -103,7 +103,7 @@ mod snapshot;
 pub use code::Code;
 pub use compile::experiments::clashes as experiment_clashes;
 pub use compile::graph::{GraphFault, check_graph};
-pub use compile::{NoReferences, References, compile_flag, compile_segment};
+pub use compile::{NoReferences, References};
 pub use eval::evaluate::{Decision, Detail, Evaluation, Reason};
 pub use eval::explain::{
     BucketStep, ClauseStep, ExperimentStep, Explanation, HoldoutStep, LayerStep, Outcome, RuleStep,

@@ -1,13 +1,11 @@
 //! Finds policies that are valid but almost surely mistakes. Warnings never change an assignment.
 
 mod clauses;
-mod format_1;
 mod salts;
 mod weights;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::format_1::{Lookup, policy, segment};
 use crate::document::{Policy, Rule, Segment};
 use crate::{Code, FlagConfig, FlagKey, SegmentKey};
 
@@ -86,7 +84,6 @@ pub fn key(key: &str) -> Vec<Warning> {
 }
 
 /// Checks the subject keys that an edit adds to a segment or excludes from it.
-#[doc(hidden)]
 pub fn members(ids: &[String]) -> Vec<Warning> {
     let mut warnings = Warnings::default();
     clauses::check_subjects(ids, "/ids", &mut warnings);

@@ -1,7 +1,6 @@
 //! Macros for the node's crates.
 
 /// A struct expression for a `#[non_exhaustive]` API type. Omitted fields have their defaults.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! build {
     ($($path:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? }) => {{

@@ -125,7 +125,7 @@ fn every_theme_could_be_written() {
     for theme in themes() {
         let states: Vec<_> = theme
             .world
-            .extended()
+            .states()
             .unwrap()
             .into_iter()
             .map(|state| state.base)
@@ -154,19 +154,10 @@ fn every_theme_could_be_written() {
 #[test]
 fn states_have_the_lowest_format_and_frozen_bytes() {
     for theme in themes() {
-        let states = theme.world.extended().unwrap();
+        let states = theme.world.states().unwrap();
         let bytes: Vec<_> = states.iter().map(|state| state.encode()).collect();
         if theme.name != FORMAT_2 {
-            assert!(
-                theme
-                    .world
-                    .states()
-                    .iter()
-                    .map(EvaluationState::encode)
-                    .eq(bytes),
-                "{}",
-                theme.name
-            );
+            assert!(bytes.iter().all(|state| state[0] == 1), "{}", theme.name);
             continue;
         }
         assert_eq!(crc32fast::hash(&bytes.concat()), 1_073_954_848);

@@ -10,8 +10,8 @@ use crate::common;
 
 use common::{World, environment, object, serving, switch, version};
 use pennon_evaluator::{
-    ConfigSnapshot, Detail, EncodedState, FlagConfig, Op, References, Snapshot, Subject,
-    TargetingPolicy, compile_flag,
+    ConfigSnapshot, Detail, EncodedState, Extended, FlagConfig, Op, References, Snapshot, Subject,
+    TargetingPolicy,
 };
 use serde_json::{Value, json};
 
@@ -225,11 +225,14 @@ impl References for Anything {
 }
 
 fn unchecked_flag(key: &str, policy: &Value) -> EncodedState {
-    let config = FlagConfig::parse(&key.parse().unwrap(), &switch().to_string()).unwrap();
-    let policy = TargetingPolicy::parse(&policy.to_string()).unwrap();
+    let config =
+        Extended::<FlagConfig>::parse(&key.parse().unwrap(), &switch().to_string()).unwrap();
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).unwrap();
     let at = version(1);
-    let state = compile_flag(&config, at, &policy, at, at, &Anything, &Default::default()).unwrap();
-    EncodedState::new(&environment(), &state)
+    let state = policy
+        .compile(&config, [at; 3], &Anything, &Default::default())
+        .unwrap();
+    state.encoded(&environment())
 }
 
 fn load(states: Vec<EncodedState>) -> Snapshot {
@@ -497,11 +500,14 @@ fn a_flag_is_asked_for_its_variants_once() {
             Some(vec!["on".to_owned()])
         }
     }
-    let config = FlagConfig::parse(&"f".parse().unwrap(), &switch().to_string()).unwrap();
+    let config =
+        Extended::<FlagConfig>::parse(&"f".parse().unwrap(), &switch().to_string()).unwrap();
     let same = vec![json!({"flag": "p", "variants": ["on"]}); 4_096];
     let policy = json!({"enabled": true, "prerequisites": same, "default": {"variant": "on"}});
-    let policy = TargetingPolicy::parse(&policy.to_string()).unwrap();
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).unwrap();
     let (at, asked) = (version(1), Counted(std::cell::Cell::new(0)));
-    compile_flag(&config, at, &policy, at, at, &asked, &Default::default()).unwrap();
+    policy
+        .compile(&config, [at; 3], &asked, &Default::default())
+        .unwrap();
     assert_eq!(asked.0.get(), 1);
 }

@@ -419,5 +419,4 @@ fn a_fault_names_the_first_unusable_attribute() {
         let (_, fault) = snapshot.decide_with_fault("f", &subject, &|| None);
         assert_eq!(fault.map(|fault| (fault.name, fault.is_missing)), expected);
     }
-    assert_eq!(snapshot.take_used_flags().count(), 0);
 }

@@ -2,7 +2,7 @@
 
 use pennon_evaluator::document::{Document, Flag, Policy, Rule, Segment, Serve};
 use pennon_evaluator::lint::{self, Documents};
-use pennon_evaluator::{FlagConfig, FlagKey, SegmentKey, TargetingPolicy};
+use pennon_evaluator::{Extended, FlagConfig, FlagKey, SegmentKey};
 use serde_json::{Value, json};
 
 use crate::common::switch;
@@ -119,18 +119,10 @@ impl Documents for Alone {
     }
 }
 
-impl lint::Lookup for Alone {
-    fn segment(&self, _: &SegmentKey) -> Option<pennon_evaluator::SegmentPolicy> {
-        None
-    }
-
-    fn flag(&self, _: &FlagKey) -> Option<(FlagConfig, TargetingPolicy)> {
-        None
-    }
-}
-
 fn config() -> FlagConfig {
-    FlagConfig::parse(&"f".parse().unwrap(), &switch().to_string()).unwrap()
+    Extended::<FlagConfig>::parse(&"f".parse().unwrap(), &switch().to_string())
+        .unwrap()
+        .base
 }
 
 fn with_clauses(when: Value) -> Value {
@@ -223,14 +215,4 @@ fn clauses_with_options_get_warnings_that_respect_the_options() {
         let codes: String = warnings.into_iter().map(|one| one.code).collect();
         assert_eq!(codes, expected, "{written}");
     }
-}
-
-#[test]
-fn the_types_of_format_1_are_still_linted() {
-    let mut written = with_clauses(json!([clause("signup", "after", 1_893_456_000, &[])]));
-    let experiment = json!({"key": "x", "layer": {"key": "l", "range": [0, 10]}});
-    written["rules"][0]["serve"] = json!({"rollout": {"weights": [], "experiment": experiment}});
-    let policy = TargetingPolicy::parse(&written.to_string()).unwrap();
-    let warnings = lint::policy(&config(), &policy, Some(&policy), &Alone);
-    assert_eq!(warnings[0].pointer, "/rules/0/when/0/values/0");
 }

@@ -136,7 +136,7 @@ fn a_compiled_flag_reads_as_it_was_written() {
         .with_flag("p", 1, switch(), serving("on"))
         .with_flag("f", 4, switch(), policy)
         .with_segment("s", 2, json!({}));
-    let state = world.compile_flag("f").unwrap();
+    let state = world.compile_flag("f").unwrap().base;
     assert_eq!(
         state
             .uses()

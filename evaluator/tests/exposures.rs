@@ -1,7 +1,7 @@
 //! The contents of exposures, the experiments of prerequisites, and state format 3.
 
 use pennon_evaluator::document::{Document, Policy};
-use pennon_evaluator::{Extended, Reason, Snapshot, Subject, TargetingPolicy};
+use pennon_evaluator::{Extended, Reason, Snapshot, Subject};
 use serde_json::{Value, json};
 
 use crate::common::{World, serving, switch};
@@ -115,8 +115,6 @@ fn invalid_breakdowns_are_refused() {
         let expected = format!("/rules/0/serve/rollout/experiment/breakdowns{place}");
         assert_eq!(faults[0].pointer, expected, "{names}");
     }
-    let valid = with_breakdowns(&json!(["a"])).to_string();
-    assert!(TargetingPolicy::parse(&valid).is_err(), "format 1 has none");
 }
 
 #[test]
@@ -133,7 +131,7 @@ fn a_document_writes_breakdowns_into_the_experiment() {
 #[test]
 fn format_3_is_frozen() {
     let state = world(with_breakdowns(&json!(["os"])))
-        .extended()
+        .states()
         .unwrap()
         .remove(0);
     let format_1 = state.base.encode();

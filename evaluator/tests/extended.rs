@@ -55,7 +55,7 @@ fn misplaced_options_are_refused() {
         ),
     ] {
         let faults = when(&json!({"attribute": "a", "op": op, "values": values, option: value}))
-            .extended()
+            .states()
             .unwrap_err();
         assert_eq!(faults[0].pointer, format!("/rules/0/when/0/{field}"));
     }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use pennon_evaluator::state::{ClauseState, TestState};
 use pennon_evaluator::wire::{FrameDecoder, FrameError, SharedEvent, StreamMessage};
 use pennon_evaluator::{
-    ConfigSnapshot, DecodeError, EncodedState, EvaluationState, Limits, STATE_FORMAT,
+    ConfigSnapshot, DecodeError, EncodedState, EvaluationState, Extended, Limits, STATE_FORMAT,
     STATE_LEN_MAX, Snapshot,
 };
 use serde_json::json;
@@ -54,13 +54,13 @@ fn every_byte_of_a_state_can_be_wrong() {
 #[test]
 fn indexes_orders_and_sums_are_checked_after_decoding() {
     for (rule, state) in unsound() {
-        let refusal = EvaluationState::decode(&state.encode()).unwrap_err();
+        let refusal = Extended::decode(&state.encode()).unwrap_err();
         assert_eq!(refusal, DecodeError::Invalid { what: rule });
         // Its head is sound, so it travels; whoever uses it finds out.
         let encoded = EncodedState::new(&environment(), &state);
         let again = EncodedState::from_bytes(&environment(), encoded.bytes().clone());
         assert_eq!(again.as_ref(), Ok(&encoded));
-        assert_eq!(encoded.decode(), Err(refusal));
+        assert_eq!(encoded.decode_extended(), Err(refusal));
     }
 }
 
@@ -83,7 +83,7 @@ fn loads(state: &EvaluationState) -> Result<(), DecodeError> {
     let config = ConfigSnapshot::new(environment(), version(9), states).unwrap();
     let loaded = Snapshot::load(&config).map(drop);
     let loaded = loaded.map_err(|refusal| refusal.error);
-    assert_eq!(EvaluationState::decode(&state.encode()).map(drop), loaded);
+    assert_eq!(Extended::decode(&state.encode()).map(drop), loaded);
     loaded
 }
 
@@ -173,13 +173,10 @@ fn a_state_that_is_too_long_is_not_read() {
     let mut bytes = vec![0; STATE_LEN_MAX + 1];
     bytes[0] = STATE_FORMAT;
     let len = bytes.len();
-    assert_eq!(
-        EvaluationState::decode(&bytes),
-        Err(DecodeError::TooLong { len })
-    );
+    assert_eq!(Extended::decode(&bytes), Err(DecodeError::TooLong { len }));
     bytes.pop();
     assert!(matches!(
-        EvaluationState::decode(&bytes),
+        Extended::decode(&bytes),
         Err(DecodeError::Malformed { .. })
     ));
 }

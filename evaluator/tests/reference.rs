@@ -45,11 +45,13 @@ const CASES_OF_A_WORLD: u64 = 192;
 /// Compiles what was written and loads what is left of it, in one step or two.
 fn load(case: &Case) -> Snapshot {
     let environment = environment();
-    let written = case.written.states();
-    assert_no_clash(&written);
+    let written = case.written.states().unwrap();
+    assert_no_clash(&Vec::from_iter(
+        written.iter().map(|state| state.base.clone()),
+    ));
     let written: Vec<EncodedState> = written
         .iter()
-        .map(|state| EncodedState::new(&environment, state))
+        .map(|state| state.encoded(&environment))
         .collect();
     let is_left = |state: &&EncodedState| match state.kind() {
         StateKind::Flag => case.left.flags.contains_key(state.key()),

@@ -9,8 +9,7 @@ use crate::common;
 
 use common::{World, serving, switch, version};
 use pennon_evaluator::{
-    Environment, EvaluationState, Fault, FlagConfig, FlagKey, Limits, SegmentPolicy,
-    TargetingPolicy, compile_flag, compile_segment,
+    Environment, Extended, Fault, FlagConfig, FlagKey, Limits, SegmentPolicy, TargetingPolicy,
 };
 use serde_json::{Value, json};
 
@@ -41,16 +40,20 @@ fn small() -> Limits {
 }
 
 fn flag(config: &Value, policy: &Value, limits: &Limits) -> Result<(), Vec<Fault>> {
-    let config = FlagConfig::parse(&key(), &config.to_string())?;
-    let policy = TargetingPolicy::parse(&policy.to_string())?;
+    let config = Extended::<FlagConfig>::parse(&key(), &config.to_string())?;
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string())?;
     let at = version(1);
-    compile_flag(&config, at, &policy, at, at, &world(), limits).map(|_| ())
+    policy
+        .compile(&config, [at; 3], &world(), limits)
+        .map(|_| ())
 }
 
 fn segment(policy: &Value, limits: &Limits) -> Result<(), Vec<Fault>> {
-    let policy = SegmentPolicy::parse(&policy.to_string())?;
+    let policy = Extended::<SegmentPolicy>::parse(&policy.to_string())?;
     let key = "s".parse().unwrap();
-    compile_segment(&key, &policy, version(1), version(1), &world(), limits).map(|_| ())
+    policy
+        .compile(&key, [version(1); 2], &world(), limits)
+        .map(|_| ())
 }
 
 /// Asserts the faults, as pointer and part of the message, in order.
@@ -71,7 +74,7 @@ fn a_config_gets_all_its_faults_at_once() {
         "salt": true, "on_stale": "server", "archived": "no",
     });
     assert_faults(
-        FlagConfig::parse(&key(), &config.to_string()).map(|_| ()),
+        Extended::<FlagConfig>::parse(&key(), &config.to_string()).map(|_| ()),
         &[
             ("/offvariant", "did you mean \"off_variant\"?"),
             ("/key", "must match the object's key \"f\""),
@@ -97,13 +100,13 @@ fn a_config_gets_all_its_faults_at_once() {
         ("{} {}", "invalid JSON"),
     ] {
         assert_faults(
-            FlagConfig::parse(&key(), text).map(|_| ()),
+            Extended::<FlagConfig>::parse(&key(), text).map(|_| ()),
             &[("", message)],
         );
     }
     let twice = r#"{"type":"boolean","type":"string"}"#;
     assert_faults(
-        FlagConfig::parse(&key(), twice).map(|_| ()),
+        Extended::<FlagConfig>::parse(&key(), twice).map(|_| ()),
         &[("", "given twice")],
     );
 }
@@ -112,27 +115,27 @@ fn a_config_gets_all_its_faults_at_once() {
 fn a_config_must_be_sound_in_itself() {
     let long = "n".repeat(257);
     let config = json!({
-        "type": "number", "variants": {"a": 1, "b": "1", "": 2, long.clone(): 3, "c/~d": null, "e\n": 4},
-        "off_variant": "x", "salt": "",
+        "type": "number", "variants": {"a": 1, "b": "1", "": 2, long.clone(): 3, "c/~d": true, "e\n": 4},
+        "off_variant": "x", "salt": "\n",
     });
     assert_faults(
-        FlagConfig::parse(&key(), &config.to_string()).map(|_| ()),
+        Extended::<FlagConfig>::parse(&key(), &config.to_string()).map(|_| ()),
         &[
             ("/variants/", "must not be empty"),
             (
                 "/variants/b",
                 "must be a value of the flag's type number, not a string",
             ),
-            ("/variants/c~1~0d", "not null"),
+            ("/variants/c~1~0d", "not a boolean"),
             ("/variants/e\n", "control characters"),
             (&format!("/variants/{long}"), "at most 256 bytes"),
             ("/off_variant", "no variant \"x\""),
-            ("/salt", "must not be empty"),
+            ("/salt", "control characters"),
         ],
     );
     let empty = json!({"type": "boolean", "variants": {}, "off_variant": "a"});
     assert_faults(
-        FlagConfig::parse(&key(), &empty.to_string()).map(|_| ()),
+        Extended::<FlagConfig>::parse(&key(), &empty.to_string()).map(|_| ()),
         &[("/variants", "at least one variant")],
     );
 }
@@ -193,7 +196,7 @@ fn a_policy_gets_all_its_faults_of_shape_at_once() {
     let experiment = |n: usize, rest: &str| format!("/rules/{n}/serve/rollout/experiment{rest}");
     let range = "such as [0, 5000], within 0 and 10000";
     assert_faults(
-        TargetingPolicy::parse(&policy.to_string()).map(|_| ()),
+        Extended::<TargetingPolicy>::parse(&policy.to_string()).map(|_| ()),
         &[
             ("/enabeld", "did you mean \"enabled\"?"),
             ("/enabled", "required"),
@@ -220,7 +223,7 @@ fn a_policy_gets_all_its_faults_of_shape_at_once() {
             ),
             (
                 "/rules/2/serve/rollout/algorithm",
-                "allowed: \"murmur3-v1\"",
+                "did you mean \"murmur3-v1\"?",
             ),
             (&experiment(3, "/kye"), "did you mean \"key\"?"),
             (&experiment(3, "/holdout"), "must be a string, not a number"),
@@ -251,12 +254,12 @@ fn a_policy_must_fit_its_flag_and_what_it_refers_to() {
                     {"variant": "of", "subjects": ["bob", ""]}],
         "rules": [
             {"id": "rule-2", "when": [], "serve": {"variant": "none"}},
-            {"when": [], "serve": {"rollout": {"salt": "", "bucket_by": "", "weights": weights(0, 0)}}},
+            {"when": [], "serve": {"rollout": {"salt": "\n", "bucket_by": "", "weights": weights(0, 0)}}},
             {"id": "x", "when": [], "serve": {"rollout": {"weights": weights((1 << 31) - 1, 1)}}},
             {"id": "x", "when": [], "serve": {"rollout": {"weights": []}}},
             {"id": "", "when": [
                 {"op": "in_segment", "attribute": "a", "values": ["beta", "gamma", "a b", 1]},
-                {"op": "in_segment"},
+                {"op": "in_segment", "values": []},
                 {"attribute": "a", "op": "exists", "values": [1]},
                 {"op": "in", "values": [1]},
                 {"attribute": "", "op": "in", "values": []},
@@ -290,7 +293,7 @@ fn a_policy_must_fit_its_flag_and_what_it_refers_to() {
             ("/rules/1/id", "\"rule-2\" is already used by /rules/0"),
             ("/rules/1/serve/rollout/weights", sum),
             ("/rules/1/serve/rollout/bucket_by", "must not be empty"),
-            ("/rules/1/serve/rollout/salt", "must not be empty"),
+            ("/rules/1/serve/rollout/salt", "control characters"),
             ("/rules/2/serve/rollout/weights", sum),
             ("/rules/3/id", "is already used by /rules/2"),
             ("/rules/3/serve/rollout/weights", sum),
@@ -302,10 +305,8 @@ fn a_policy_must_fit_its_flag_and_what_it_refers_to() {
                 &clauses(0, "values/3"),
                 "must be the key of a segment, not a number",
             ),
-            (&clauses(1, "values"), "needs at least one value"),
             (&clauses(2, "values"), "takes no values"),
             (&clauses(3, "attribute"), "needs an attribute"),
-            (&clauses(4, "values"), "needs at least one value"),
             (&clauses(4, "attribute"), "must not be empty"),
             (&clauses(5, "values/1"), "must be a string"),
             (&clauses(5, "values/2"), "must be a string"),
@@ -406,12 +407,12 @@ fn a_segment_must_be_sound() {
             ("/rules/2/id", "unknown field"),
         ],
     );
-    let policy = json!({"included": ["a", ""], "rules": [{"when": [], "rollout": {"share": 6, "of": 5, "salt": ""}}]});
+    let policy = json!({"included": ["a", ""], "rules": [{"when": [], "rollout": {"share": 6, "of": 5, "salt": "\n"}}]});
     assert_faults(
         segment(&policy, &Limits::default()),
         &[
             ("/included/1", "must not be empty"),
-            ("/rules/0/rollout/salt", "must not be empty"),
+            ("/rules/0/rollout/salt", "control characters"),
             ("/rules/0/rollout/share", "at most \"of\", which is 5"),
         ],
     );
@@ -541,20 +542,23 @@ fn what_the_greatest_limits_allow_can_be_read_back() {
         let names = (0..variants).map(|n| (format!("v{n}"), Value::from(n % 2 == 0)));
         let names: serde_json::Map<String, Value> = names.collect();
         let config = json!({"type": "boolean", "off_variant": "v0", "variants": names});
-        let config = FlagConfig::parse(&key(), &config.to_string()).unwrap();
+        let config = Extended::<FlagConfig>::parse(&key(), &config.to_string()).unwrap();
         let weights = (0..greatest.weights_max)
             .map(|n| json!({"variant": format!("v{}", n % variants), "weight": 1}));
         let rollout = json!({"rollout": {"weights": weights.collect::<Vec<_>>()}});
         let policy = json!({"enabled": true, "default": rollout}).to_string();
-        let (policy, at) = (TargetingPolicy::parse(&policy).unwrap(), version(1));
-        compile_flag(&config, at, &policy, at, at, &world(), limits)
+        let (policy, at) = (
+            Extended::<TargetingPolicy>::parse(&policy).unwrap(),
+            version(1),
+        );
+        policy.compile(&config, [at; 3], &world(), limits)
     };
     let state = compiled(greatest.variants_max, &greatest).unwrap();
-    assert_eq!(EvaluationState::decode(&state.encode()), Ok(state));
+    assert_eq!(Extended::decode(&state.encode()), Ok(state));
     let beyond = Limits {
         variants_max: greatest.variants_max + 1,
         ..greatest
     };
     let state = compiled(beyond.variants_max, &beyond).unwrap();
-    assert!(EvaluationState::decode(&state.encode()).is_err());
+    assert!(Extended::decode(&state.encode()).is_err());
 }

@@ -9,9 +9,7 @@ use crate::common;
 
 use common::{World, environment, object, serving, switch, version};
 use pennon_evaluator::wire::{Ages, FrameDecoder, Intent, SharedFrame, StreamMessage};
-use pennon_evaluator::{
-    Detail, EncodedState, EvaluationState, Snapshot, StateKey, StateKind, Subject, bucket,
-};
+use pennon_evaluator::{Detail, Extended, Snapshot, StateKey, StateKind, Subject, bucket};
 use serde_json::{Value, json};
 
 #[test]
@@ -202,8 +200,8 @@ fn unhex(text: &str) -> Vec<u8> {
 #[test]
 fn states_have_the_frozen_bytes() {
     let mut found = String::new();
-    for state in grown_world().states() {
-        let encoded = EncodedState::new(&environment(), &state);
+    for state in grown_world().states().unwrap() {
+        let encoded = state.encoded(&environment());
         let (key, bytes) = (encoded.state_key(), hex(encoded.bytes()));
         found += &format!("{key} {:032x} {bytes}\n", encoded.hash());
     }
@@ -211,7 +209,7 @@ fn states_have_the_frozen_bytes() {
     assert_eq!(found, frozen, "I4: stored bytes changed; found:\n{found}");
     for line in frozen.lines() {
         let bytes = unhex(line.rsplit(' ').next().unwrap());
-        let state = EvaluationState::decode(&bytes).unwrap();
+        let state = Extended::decode(&bytes).unwrap();
         assert_eq!(hex(&state.encode()), hex(&bytes));
     }
 }

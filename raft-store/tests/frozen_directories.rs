@@ -250,7 +250,7 @@ fn machine_text(machine: &Machine, out: &mut String) {
         let here = machine.compiled(environment).unwrap();
         for (key, state) in here.states() {
             // It can be evaluated, not only stored.
-            let changed_at = state.encoded.decode().unwrap().changed_at();
+            let changed_at = state.encoded.decode_extended().unwrap().base.changed_at();
             let hash = state.encoded.hash();
             say(
                 out,

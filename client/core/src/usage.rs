@@ -3,11 +3,9 @@
 
 mod counts;
 mod table;
-mod used_flags;
 
 pub use counts::Counts;
 pub(crate) use counts::{Key, ReadResult};
-pub use used_flags::UsedFlags;
 
 /// The first 128 bytes of a name that the application chose.
 pub(crate) fn shortened(text: &str) -> &str {

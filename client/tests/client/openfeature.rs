@@ -14,8 +14,8 @@ use pennon_client::testing::TestClient;
 use pennon_client::{CONNECT_DEADLINE_DEFAULT, Client, FlagKey, StalePolicy};
 use pennon_evaluator::wire::{Intent, StreamMessage};
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, FlagConfig, Limits, References, SegmentKey, TargetingPolicy,
-    compile_flag,
+    ConfigSnapshot, EncodedState, Extended, FlagConfig, Limits, References, SegmentKey,
+    TargetingPolicy,
 };
 use serde_json::json;
 use tokio::time::Instant;
@@ -190,10 +190,12 @@ fn flag(key: &str, policy: &serde_json::Value) -> EncodedState {
     let config = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off",
         "archived": key == "archived"});
     let key = FlagKey::try_from(key).unwrap();
-    let config = FlagConfig::parse(&key, &config.to_string()).unwrap();
-    let policy = TargetingPolicy::parse(&whole.to_string()).unwrap();
-    let state = compile_flag(&config, at, &policy, at, at, &Anything, &limits).unwrap();
-    EncodedState::new(&environment(), &state)
+    let config = Extended::<FlagConfig>::parse(&key, &config.to_string()).unwrap();
+    let policy = Extended::<TargetingPolicy>::parse(&whole.to_string()).unwrap();
+    let state = policy
+        .compile(&config, [at; 3], &Anything, &limits)
+        .unwrap();
+    state.encoded(&environment())
 }
 
 /// The words are those of `node/server/src/http/handlers/openfeature.rs`.

@@ -34,8 +34,6 @@ pub(super) struct Compiler<'a> {
     /// How many patterns there were so far, and the steps that building them takes.
     patterns: usize,
     pattern_steps: usize,
-    /// Whether values and salts may be empty, as in format 2.
-    allows_empty: bool,
 }
 
 impl<'a> Compiler<'a> {
@@ -44,7 +42,6 @@ impl<'a> Compiler<'a> {
         segments: &'a [SegmentKey],
         refs: &'a dyn References,
         limits: &'a Limits,
-        allows_empty: bool,
     ) -> Compiler<'a> {
         Compiler {
             faults,
@@ -53,7 +50,6 @@ impl<'a> Compiler<'a> {
             limits,
             patterns: 0,
             pattern_steps: 0,
-            allows_empty,
         }
     }
 
@@ -64,7 +60,7 @@ impl<'a> Compiler<'a> {
             &at.key("bucket_by"),
             &mut self.faults,
         );
-        if !self.allows_empty || !salt.is_empty() {
+        if !salt.is_empty() {
             check_name(salt, "a salt", &at.key("salt"), &mut self.faults);
         }
     }
@@ -150,7 +146,6 @@ impl<'a> Compiler<'a> {
         let negate = clause.negate;
         match clause.op {
             Op::InSegment => {
-                self.need_values(clause, &values);
                 if clause.attribute.is_some() {
                     let message = "\"in_segment\" applies to the subject and takes no attribute";
                     self.faults.push(&at.key("attribute"), message);
@@ -170,7 +165,6 @@ impl<'a> Compiler<'a> {
                 }
             }
             _ => {
-                self.need_values(clause, &values);
                 let test = self.test(clause.op, &clause.values, &values);
                 ClauseState::Attribute {
                     name: self.attribute(clause, at),
@@ -178,13 +172,6 @@ impl<'a> Compiler<'a> {
                     negate,
                 }
             }
-        }
-    }
-
-    fn need_values(&mut self, clause: &Clause, at: &At<'_>) {
-        if clause.values.is_empty() && !self.allows_empty {
-            let message = format!("{:?} needs at least one value", clause.op.as_str());
-            self.faults.push(at, message);
         }
     }
 

@@ -20,13 +20,13 @@ use crate::snapshot::state::{ExperimentState, FlagState};
 /// let v = Version::new(1).unwrap();
 /// let compile = |key: &str, range: &str| {
 ///     let config = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
-///     let config = FlagConfig::parse(&key.parse().unwrap(), config).unwrap();
+///     let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), config).unwrap();
 ///     let policy = r#"{"enabled":true,"default":{"variant":"off"},"rules":[{"when":[],"serve":{"rollout":{
 ///         "weights":[{"variant":"on","weight":1},{"variant":"off","weight":1}],
 ///         "experiment":{"key":"KEY","layer":{"key":"checkout","range":RANGE}}}}}]}"#;
 ///     let policy = policy.replace("KEY", key).replace("RANGE", range);
-///     let policy = TargetingPolicy::parse(&policy).unwrap();
-///     match compile_flag(&config, v, &policy, v, v, &NoReferences, &Limits::default()).unwrap() {
+///     let policy = Extended::<TargetingPolicy>::parse(&policy).unwrap();
+///     match policy.compile(&config, [v; 3], &NoReferences, &Limits::default()).unwrap().base {
 ///         EvaluationState::Flag(flag) => flag,
 ///         EvaluationState::Segment(_) => unreachable!(),
 ///     }

@@ -113,32 +113,6 @@ impl Snapshot {
         let Some((number, slot)) = self.table.flag_slot(flag) else {
             return Decision::NOT_FOUND;
         };
-        slot.used.set();
-        self.decide_slot(number, slot, subject, clock)
-    }
-
-    /// As [`Snapshot::decide_with_clock`], but the flag does not count as used.
-    #[doc(hidden)]
-    pub fn decide_unreported(
-        &self,
-        flag: &str,
-        subject: &Subject,
-        clock: &dyn Fn() -> Option<u64>,
-    ) -> Decision {
-        match self.table.flag_slot(flag) {
-            Some((number, slot)) => self.decide_slot(number, slot, subject, clock),
-            None => Decision::NOT_FOUND,
-        }
-    }
-
-    #[inline(always)]
-    fn decide_slot(
-        &self,
-        number: u32,
-        slot: &Slot,
-        subject: &Subject,
-        clock: &dyn Fn() -> Option<u64>,
-    ) -> Decision {
         if let Some(decision) = slot.constant() {
             return decision;
         }

@@ -172,7 +172,6 @@ impl Decision {
     }
 
     /// The index of the rule that decided.
-    #[doc(hidden)]
     pub fn rule(self) -> Option<u32> {
         let rule = (self.place >> 32) as u32;
         (rule != Self::NONE).then_some(rule)

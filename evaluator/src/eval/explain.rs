@@ -234,12 +234,12 @@ impl Snapshot {
     /// # use pennon_evaluator::*;
     /// # let (key, at) = ("ui".parse::<FlagKey>()?, Version::new(7).unwrap());
     /// # let config = r#"{"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"}"#;
-    /// # let config = FlagConfig::parse(&key, config).unwrap();
-    /// # let policy = TargetingPolicy::parse(r#"{"enabled": true, "rules": [{"id": "eu", "when": [{"attribute":
+    /// # let config = Extended::<FlagConfig>::parse(&key, config).unwrap();
+    /// # let policy = Extended::<TargetingPolicy>::parse(r#"{"enabled": true, "rules": [{"id": "eu", "when": [{"attribute":
     /// #   "country", "op": "in", "values": ["DE"]}], "serve": {"variant": "on"}}], "default": {"variant": "off"}}"#);
-    /// # let state = compile_flag(&config, at, &policy.unwrap(), at, at, &NoReferences, &Limits::default()).unwrap();
+    /// # let state = policy.unwrap().compile(&config, [at; 3], &NoReferences, &Limits::default()).unwrap();
     /// # let environment: EnvironmentKey = "production".parse()?;
-    /// # let states = vec![EncodedState::new(&environment, &state)];
+    /// # let states = vec![state.encoded(&environment)];
     /// # let snapshot = Snapshot::load(&ConfigSnapshot::new(environment, at, states)?)?;
     /// // The flag "ui" has a rule "eu": country in ["DE"].
     /// let why = snapshot.explain("ui", &Subject::new("user-42").with("country", 49));

@@ -97,7 +97,6 @@ impl Snapshot {
     }
 
     /// As [`Snapshot::prerequisite_exposures`], for a decision with supplied attributes.
-    #[doc(hidden)]
     pub fn prerequisite_exposures_with(
         &self,
         decision: Decision,

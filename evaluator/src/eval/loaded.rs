@@ -103,12 +103,6 @@ impl Snapshot {
         self.table.all_flags().map(|flag| &flag.key)
     }
 
-    /// The flags that [`Snapshot::decide`] and its like evaluated since the last call. A delta carries them over to the
-    /// next snapshot. Pennon's clients keep their own counts instead.
-    pub fn take_used_flags(&self) -> impl Iterator<Item = &str> {
-        self.table.take_used()
-    }
-
     /// Returns the flags that may be decided otherwise than at an earlier snapshot, sorted: those that
     /// are new or changed, and those that use, directly or not, a flag or segment that did.
     ///
@@ -202,19 +196,22 @@ impl std::fmt::Debug for Snapshot {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compile::{NoReferences, compile_flag};
+    use crate::compile::NoReferences;
     use crate::model::config::FlagConfig;
+    use crate::model::extended::Extended;
     use crate::model::limits::Limits;
     use crate::model::policy::TargetingPolicy;
 
     fn flag(environment: &EnvironmentKey, key: &str, at: Version) -> EncodedState {
         let config = r#"{"type":"boolean","variants":{"on":true},"off_variant":"on"}"#;
-        let config = FlagConfig::parse(&key.parse().unwrap(), config).unwrap();
+        let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), config).unwrap();
         let policy = r#"{"enabled":true,"default":{"variant":"on"}}"#;
-        let policy = TargetingPolicy::parse(policy).unwrap();
+        let policy = Extended::<TargetingPolicy>::parse(policy).unwrap();
         let limits = Limits::default();
-        let state = compile_flag(&config, at, &policy, at, at, &NoReferences, &limits).unwrap();
-        EncodedState::new(environment, &state)
+        let state = policy
+            .compile(&config, [at; 3], &NoReferences, &limits)
+            .unwrap();
+        state.encoded(environment)
     }
 
     #[test]

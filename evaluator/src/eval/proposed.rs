@@ -8,7 +8,6 @@ use crate::model::ids::StateKey;
 use crate::snapshot::encoding::{DecodeError, EncodedState};
 
 /// A snapshot without and with a change. It gives out no values, so nothing can serve the change.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct ProposedSnapshots {
     before: Snapshot,
@@ -16,10 +15,11 @@ pub struct ProposedSnapshots {
 }
 
 /// What a change does to one read. A variant is `None` if the caller's default applies.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct ComparedRead<'a> {
+    /// The variant without the change.
     pub before: Option<&'a str>,
+    /// The variant with the change.
     pub after: Option<&'a str>,
     /// Whether the variant or its value differs.
     pub has_moved: bool,
@@ -40,7 +40,6 @@ impl Trace for AllFaults {
 
 impl Snapshot {
     /// The same with other states, each named once. Its version and digest stay, so it must never be served.
-    #[doc(hidden)]
     pub fn with_states(
         &self,
         upserts: &[EncodedState],
@@ -54,6 +53,7 @@ impl Snapshot {
 }
 
 impl ProposedSnapshots {
+    /// Applies the encoded states and the removals of a proposal to a copy of the snapshot.
     pub fn new(
         before: &Snapshot,
         upserts: &[bytes::Bytes],
@@ -87,7 +87,7 @@ impl ProposedSnapshots {
         })
     }
 
-    /// The attributes of `supplied` stand in for those that the subject lacks. The flag is not marked as used.
+    /// The attributes of `supplied` stand in for those that the subject lacks.
     pub fn compare(
         &self,
         flag: &str,

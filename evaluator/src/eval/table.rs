@@ -11,7 +11,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use crate::eval::evaluate::Decision;
 use crate::eval::program::{Flag, Segment, Slots, constant};
@@ -61,26 +60,6 @@ pub(crate) struct Slot {
     pub(crate) sound: bool,
     /// Whether evaluation might enter states so often that it should remember their outcomes.
     pub(crate) heavy: bool,
-    pub(crate) used: UsedMark,
-}
-
-/// Whether a flag was evaluated. It is written only when unset, so threads keep sharing the cache line.
-#[derive(Default)]
-pub(crate) struct UsedMark(AtomicBool);
-
-impl UsedMark {
-    #[inline(always)]
-    pub(crate) fn set(&self) {
-        if !self.0.load(Relaxed) {
-            self.0.store(true, Relaxed);
-        }
-    }
-}
-
-impl Clone for UsedMark {
-    fn clone(&self) -> Self {
-        Self(self.0.load(Relaxed).into())
-    }
 }
 
 /// A flag, its slot and the number of that.
@@ -175,7 +154,6 @@ impl Slot {
             users: 0,
             sound: true,
             heavy: false,
-            used: UsedMark::default(),
         }
     }
 
@@ -323,13 +301,6 @@ impl Table {
     pub(crate) fn all_flags(&self) -> impl Iterator<Item = &Flag> {
         let found = self.order.iter().filter_map(|slot| self.found(*slot));
         found.map(|found| found.flag)
-    }
-
-    pub(crate) fn take_used(&self) -> impl Iterator<Item = &str> {
-        let slots = self.slots.iter().map(|(_, slot)| slot);
-        slots
-            .filter(|slot| slot.used.0.load(Relaxed) && slot.used.0.swap(false, Relaxed))
-            .map(Slot::key)
     }
 
     /// The flags that may be decided otherwise than in an earlier table. None when that is not to be

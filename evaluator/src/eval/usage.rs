@@ -39,7 +39,6 @@ impl OperandFault {
 }
 
 /// Receives the first fault of an evaluation. Counting needs its name only once, so that is looked up separately.
-#[doc(hidden)]
 #[derive(Clone, Copy, Default)]
 pub struct FirstFault(Option<OperandFault>);
 
@@ -60,8 +59,7 @@ impl Trace for FirstFault {
 
 impl Snapshot {
     /// As [`Snapshot::decide_with_clock`], and returns the first attribute in evaluation order that was missing or had the
-    /// wrong type, also in a segment or prerequisite. `exists` and `if_missing` miss nothing. It counts nothing, and does
-    /// not mark the flag as used.
+    /// wrong type, also in a segment or prerequisite. `exists` and `if_missing` miss nothing. It counts nothing.
     pub fn decide_with_fault(
         &self,
         flag: &str,
@@ -76,7 +74,6 @@ impl Snapshot {
     /// Also returns a hash of the key and the names of the variants, if the snapshot knows the key. Together with
     /// [`Decision::variant_index`], it identifies a variant in every snapshot of this process. The attributes of `supplied`
     /// stand in for those that the subject lacks.
-    #[doc(hidden)]
     #[inline(always)]
     pub fn decide_for_counting(
         &self,
@@ -102,7 +99,6 @@ impl Snapshot {
     }
 
     /// Names the fault of an evaluation on this snapshot.
-    #[doc(hidden)]
     pub fn name_fault(&self, first: &FirstFault) -> Option<AttributeFault<'_>> {
         self.name_operand(first.0?)
     }
@@ -124,13 +120,11 @@ impl Snapshot {
     }
 
     /// The key of the decided flag, without an allocation.
-    #[doc(hidden)]
     pub fn shared_key(&self, decision: Decision) -> Option<Arc<str>> {
         Some(Arc::clone(&self.table.at(decision.slot())?.key))
     }
 
     /// Identifies a key that is not in the snapshot, within this process.
-    #[doc(hidden)]
     #[inline]
     pub fn key_hash(key: &str) -> u64 {
         text_hash(key)
@@ -139,7 +133,6 @@ impl Snapshot {
 
 impl Decision {
     /// The position of the variant among those of its flag.
-    #[doc(hidden)]
     #[inline]
     pub fn variant_index(self) -> u16 {
         self.variant().index()

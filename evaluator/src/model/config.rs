@@ -15,8 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::document::parse::Format;
-use crate::model::extended::{Extended, Options};
+use crate::model::extended::Options;
 use crate::model::fault::{self, At, Fault, Faults, Fields};
 use crate::model::ids::{ApplicationKey, EnvironmentKey, FlagKey, KEY_LEN_MAX};
 use crate::model::limits::Limits;
@@ -89,12 +88,12 @@ impl OnStale {
 /// What a flag is. Ground state, one per flag, shared by all environments.
 ///
 /// ```
-/// use pennon_evaluator::{FlagConfig, FlagKey};
+/// use pennon_evaluator::{Extended, FlagConfig, FlagKey};
 /// let key: FlagKey = "checkout.new-ui".parse()?;
 /// let text = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
-/// assert_eq!(FlagConfig::parse(&key, text).map(|c| c.salt), Ok("checkout.new-ui".to_owned()));
+/// assert_eq!(Extended::<FlagConfig>::parse(&key, text).map(|c| c.base.salt), Ok("checkout.new-ui".to_owned()));
 ///
-/// let faults = FlagConfig::parse(&key, &text.replace("false", "\"no\"")).unwrap_err();
+/// let faults = Extended::<FlagConfig>::parse(&key, &text.replace("false", "\"no\"")).unwrap_err();
 /// assert_eq!(faults[0].pointer, "/variants/off");
 /// # Ok::<(), pennon_evaluator::KeyError>(())
 /// ```
@@ -124,18 +123,8 @@ pub struct FlagConfig {
 }
 
 impl FlagConfig {
-    /// Reads a FlagConfig from JSON. `key` may be left out of the text; when given it must be the
-    /// same.
-    ///
-    /// # Errors
-    /// Every fault found, each with its JSON pointer.
-    pub fn parse(key: &FlagKey, json: &str) -> Result<FlagConfig, Vec<Fault>> {
-        Extended::parse_flag(Format::One, key, json).map(|config| config.base)
-    }
-
     /// Checks what can be checked on the FlagConfig alone.
-    /// With `options`, by the rules of format 2.
-    pub(crate) fn check(&self, options: Option<&Options>, faults: &mut Faults) {
+    pub(crate) fn check(&self, options: &Options, faults: &mut Faults) {
         let root = At::ROOT;
         let variants = root.key("variants");
         if self.variants.is_empty() {
@@ -144,9 +133,8 @@ impl FlagConfig {
         for (name, value) in &self.variants {
             let at = variants.key(name);
             check_name(name, "the name of a variant", &at, faults);
-            if !self.value_type.admits(value)
-                && !options.is_some_and(|options| options.is_json || value.is_null())
-            {
+            // Null serves the default in the caller's code, so it suits every type.
+            if !self.value_type.admits(value) && !options.is_json && !value.is_null() {
                 let wanted = format!("a value of the flag's type {}", self.value_type);
                 faults.push(&at, fault::wrong(&wanted, value));
             }
@@ -154,7 +142,7 @@ impl FlagConfig {
         if !self.variants.is_empty() && !self.variants.contains_key(&self.off_variant) {
             faults.push(&root.key("off_variant"), self.no_variant(&self.off_variant));
         }
-        if options.is_none() || !self.salt.is_empty() {
+        if !self.salt.is_empty() {
             check_name(&self.salt, "a salt", &root.key("salt"), faults);
         }
     }
@@ -165,9 +153,9 @@ impl FlagConfig {
     /// Every fault found.
     ///
     /// ```
-    /// use pennon_evaluator::{FlagConfig, Limits};
+    /// use pennon_evaluator::{Extended, FlagConfig, Limits};
     /// let text = r#"{"type":"boolean","variants":{"on":true,"off":false},"off_variant":"off"}"#;
-    /// let config = FlagConfig::parse(&"new-ui".parse().unwrap(), text).unwrap();
+    /// let config = Extended::<FlagConfig>::parse(&"new-ui".parse().unwrap(), text).unwrap().base;
     /// assert!(config.check_within(&Limits::default()).is_ok());
     ///
     /// let one = Limits::parse(r#"{"variants": 1}"#).unwrap();

@@ -1,7 +1,7 @@
 //! The constructs of state formats 2 and 3.
 //!
-//! Programs construct and match the types of format 1, so those cannot gain fields or variants. Lowering a document
-//! therefore moves the newer fields into [`Options`], keyed by position.
+//! The layout of format 1 is frozen, and the later formats only append to it. Lowering a document therefore moves the
+//! other fields into [`Options`], keyed by position.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::config::{FlagConfig, ValueType};
-use super::document::parse::Format;
+use super::document::parse::read_flag;
 use super::document::{self, Document, FlagType};
 use super::fault::{self, Fault, Faults};
 use super::ids::FlagKey;
@@ -34,7 +34,6 @@ pub(crate) const DEFAULT: u32 = u32::MAX;
 /// use pennon_evaluator::{Extended, SegmentPolicy};
 /// let text = r#"{"rules": [{"when": [{"attribute": "plan", "op": "in", "values": ["Pro"], "ignore_case": true}]}]}"#;
 /// assert!(Extended::<SegmentPolicy>::parse(text).is_ok());
-/// assert!(SegmentPolicy::parse(text).is_err());
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extended<T> {
@@ -95,24 +94,15 @@ pub(crate) struct RolloutOptions {
 }
 
 impl Extended<FlagConfig> {
-    /// Parses a flag definition.
+    /// Parses a flag definition. The text may omit the key, but must not have another one.
     ///
     /// # Errors
     /// Every invalid field.
     pub fn parse(key: &FlagKey, json: &str) -> Result<Self, Vec<Fault>> {
-        Self::parse_flag(Format::Two, key, json)
-    }
-
-    pub(super) fn parse_flag(
-        format: Format,
-        key: &FlagKey,
-        json: &str,
-    ) -> Result<Self, Vec<Fault>> {
         let value = fault::parse(json)?;
         Faults::collect(|faults| {
-            let config = Self::lower(key, format.flag(Some(key.as_str()), &value, faults)?);
-            let options = (format == Format::Two).then_some(&config.options);
-            config.base.check(options, faults);
+            let config = Self::lower(key, read_flag(Some(key.as_str()), &value, faults)?);
+            config.base.check(&config.options, faults);
             Some(config)
         })
     }
@@ -152,7 +142,7 @@ impl Extended<TargetingPolicy> {
         document::Policy::parse(json).map(Self::lower)
     }
 
-    pub(super) fn lower(policy: document::Policy) -> Self {
+    fn lower(policy: document::Policy) -> Self {
         let mut options = Options {
             off_variant: policy.off_variant,
             ..Options::default()
@@ -179,20 +169,6 @@ impl Extended<TargetingPolicy> {
         };
         Self { base, options }
     }
-
-    /// The policy without its options. [`lint::check_policy`](crate::lint::check_policy) also understands those.
-    pub fn lintable(self) -> TargetingPolicy {
-        self.base
-    }
-
-    /// The options of a rule, in a form that can be compared with those of another.
-    pub fn rule_options(&self, rule: u32) -> Value {
-        let clauses = self.options.clauses.range((rule, 0)..=(rule, u32::MAX));
-        json!([
-            clauses.map(|((_, at), one)| (at, one)).collect::<Vec<_>>(),
-            self.options.rollouts.get(&rule)
-        ])
-    }
 }
 
 impl Extended<SegmentPolicy> {
@@ -204,7 +180,7 @@ impl Extended<SegmentPolicy> {
         document::Segment::parse(json).map(Self::lower)
     }
 
-    pub(super) fn lower(segment: document::Segment) -> Self {
+    fn lower(segment: document::Segment) -> Self {
         let mut options = Options::default();
         let rules = (0..).zip(segment.rules).map(|(at, rule)| SegmentRule {
             when: options.lower_clauses(at, rule.when),
@@ -216,11 +192,6 @@ impl Extended<SegmentPolicy> {
             rules: rules.collect(),
         };
         Self { base, options }
-    }
-
-    /// The segment without its options. [`lint::check_segment`](crate::lint::check_segment) also understands those.
-    pub fn lintable(self) -> SegmentPolicy {
-        self.base
     }
 }
 

@@ -1,8 +1,7 @@
 //! Policies and segments in state format 1: the input of the compiler. `document` has the full language.
 //!
-//! What must hold: parsing collects every fault with its place; what it gives has the right shape
-//! and only operators, fields and algorithms that this release knows. Whether names exist, values
-//! suit their operator and numbers add up is decided when the policy is compiled (`compile.rs`).
+//! Only lowering a parsed document makes them (`extended.rs`). Whether names exist, values suit their operator and
+//! numbers add up is decided when the policy is compiled (`compile.rs`).
 //!
 //! Left out: what the parts mean for a subject (`eval/decide.rs`).
 
@@ -11,9 +10,6 @@ use std::fmt;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::model::document::parse::Format;
-use crate::model::extended::Extended;
-use crate::model::fault::{self, Fault, Faults};
 use crate::model::ids::{ExperimentKey, FlagKey, LayerKey, SegmentKey};
 
 /// The attribute name, and value of `bucket_by`, that means the subject key itself.
@@ -31,12 +27,12 @@ pub const LAYER_SLOTS: u32 = 10_000;
 /// What a flag does in one environment. Ground state.
 ///
 /// ```
-/// use pennon_evaluator::TargetingPolicy;
+/// use pennon_evaluator::{Extended, TargetingPolicy};
 /// let text = r#"{"enabled":true,"rules":[{"id":"eu","when":[{"attribute":"country","op":"in",
 ///   "values":["DE","FR"]}],"serve":{"variant":"on"}}],"default":{"variant":"off"}}"#;
-/// assert!(TargetingPolicy::parse(text).is_ok());
+/// assert!(Extended::<TargetingPolicy>::parse(text).is_ok());
 ///
-/// let faults = TargetingPolicy::parse(&text.replace("\"in\"", "\"inn\"")).unwrap_err();
+/// let faults = Extended::<TargetingPolicy>::parse(&text.replace("\"in\"", "\"inn\"")).unwrap_err();
 /// assert_eq!(faults[0].pointer, "/rules/0/when/0/op");
 /// assert!(faults[0].message.contains("did you mean \"in\"?"));
 /// ```
@@ -340,28 +336,4 @@ pub struct Share {
     pub share: u32,
     /// The number of buckets, from 1 to [`WEIGHT_SUM_MAX`].
     pub of: u32,
-}
-
-impl TargetingPolicy {
-    /// Reads the TargetingPolicy of a flag from JSON. `enabled` and `default` are required.
-    ///
-    /// # Errors
-    /// Every fault found, each with its JSON pointer.
-    pub fn parse(json: &str) -> Result<TargetingPolicy, Vec<Fault>> {
-        let value = fault::parse(json)?;
-        let policy = Faults::collect(|faults| Format::One.policy(&value, faults))?;
-        Ok(Extended::<Self>::lower(policy).base)
-    }
-}
-
-impl SegmentPolicy {
-    /// Reads the TargetingPolicy of a segment from JSON. Everything may be left out.
-    ///
-    /// # Errors
-    /// Every fault found, each with its JSON pointer.
-    pub fn parse(json: &str) -> Result<SegmentPolicy, Vec<Fault>> {
-        let value = fault::parse(json)?;
-        let segment = Faults::collect(|faults| Format::One.segment(&value, faults))?;
-        Ok(Extended::<Self>::lower(segment).base)
-    }
 }

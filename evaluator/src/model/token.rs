@@ -178,7 +178,6 @@ impl SecretHash {
     }
 
     /// The first 64 bits.
-    #[doc(hidden)]
     pub fn prefix(&self) -> u64 {
         u64::from_be_bytes(std::array::from_fn(|at| self.0[at]))
     }
@@ -327,7 +326,6 @@ impl Token {
     }
 
     /// The service of the clients that use it, whatever they call themselves.
-    #[doc(hidden)]
     pub fn service(&self) -> Option<&str> {
         self.service.as_deref()
     }
@@ -467,7 +465,6 @@ impl Token {
     }
 
     /// Orders tokens by their expiry time.
-    #[doc(hidden)]
     pub fn expiry_order(&self) -> impl Ord + use<> {
         self.expires_at
     }

@@ -29,7 +29,6 @@ pub fn rebalanced<'a>(old: &Ranges<'a>, new: &Ranges<'a>, rest: Option<&str>) ->
 
 /// As [`rebalanced`], but the subjects that each variant loses join the growing ones in proportion. Otherwise an
 /// experiment's next phase would also compare what its earlier variants did to them.
-#[doc(hidden)]
 pub fn rebalanced_in_proportion<'a>(
     old: &Ranges<'a>,
     new: &Ranges<'a>,

@@ -67,7 +67,7 @@ impl SharedEvent {
         Self::new("event: visibility\ndata: {".into(), &visibility.to_json())
     }
 
-    #[doc(hidden)]
+    /// Encodes the proposal of a live review.
     pub fn proposal(
         environment: &EnvironmentKey,
         message: &ProposalMessage,

@@ -1,4 +1,4 @@
-//! Which flags browsers may see. It travels beside the states, because released clients refuse a state with an unknown field.
+//! Which flags browsers may see. It travels beside the states, because the layout of a state is frozen.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -349,7 +349,7 @@ impl SharedFrame {
         )
     }
 
-    #[doc(hidden)]
+    /// Encodes the proposal of a live review.
     pub fn proposal(message: &ProposalMessage) -> Result<SharedFrame, FrameError> {
         let body = positional(u64::MAX).serialize(message);
         Self::new(

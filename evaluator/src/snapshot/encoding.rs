@@ -11,7 +11,7 @@
 //! format u8 = 3 | the same | options | breakdown attributes by rule
 //! ```
 //!
-//! A state is written in the lowest format that holds it, so that older clients read as much as possible.
+//! A state is written in the lowest format that holds it, so that it has exactly one encoding.
 //!
 //! A state travels and is stored as these very bytes, in an `EncodedState` that knows the kind and
 //! key and a hash of the bytes and the environment.
@@ -109,17 +109,6 @@ impl EvaluationState {
         let written = positional(u64::MAX).serialize_into(&mut bytes, self);
         debug_assert!(written.is_ok(), "a state has no unsized part: {written:?}");
         Bytes::from(bytes)
-    }
-
-    /// Decodes and checks a state.
-    ///
-    /// # Errors
-    /// When the bytes are not what [`EvaluationState::encode`] makes in a format of this release.
-    pub fn decode(bytes: &[u8]) -> Result<EvaluationState, DecodeError> {
-        match bytes.first() {
-            Some(&found) if found != STATE_FORMAT => Err(DecodeError::Format { found }),
-            _ => Extended::decode(bytes).map(|state| state.base),
-        }
     }
 }
 
@@ -269,7 +258,7 @@ impl EncodedState {
     ///
     /// # Errors
     /// When the bytes do not begin as a state of this release does. What follows the key is only
-    /// checked by [`EncodedState::decode`].
+    /// checked by [`EncodedState::decode_extended`].
     pub fn from_bytes(
         environment: &EnvironmentKey,
         bytes: Bytes,
@@ -282,14 +271,6 @@ impl EncodedState {
     }
 
     /// Decodes and checks the state.
-    ///
-    /// # Errors
-    /// As [`EvaluationState::decode`].
-    pub fn decode(&self) -> Result<EvaluationState, DecodeError> {
-        EvaluationState::decode(&self.bytes)
-    }
-
-    /// Decodes a state of any format, whereas [`EncodedState::decode`] reads only format 1.
     ///
     /// # Errors
     /// As [`Extended::decode`].

@@ -203,7 +203,6 @@ impl EncodedState {
     }
 
     /// For each list of a segment, the first keys that it kept, lost and gained since an earlier state.
-    #[doc(hidden)]
     pub fn member_samples<'a>(
         &'a self,
         old: &'a Self,

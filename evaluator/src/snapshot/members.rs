@@ -90,7 +90,6 @@ impl<'a> Iterator for EncodedKeys<'a> {
 
 impl EncodedState {
     /// The included and the excluded keys of a segment, each sorted. `None` for a flag.
-    #[doc(hidden)]
     pub fn members(&self) -> Option<[impl Iterator<Item = &[u8]> + Default + Clone; 2]> {
         let (_, mut rest) = self.split_at_lists()?;
         let included = EncodedKeys {

@@ -42,8 +42,8 @@ impl EvaluationState {
     }
 
     /// Ends every rollout with its [fallback](RolloutState::fallback), adding an entry of weight 0
-    /// where needed. No assignment changes, but clients from before feature level 3, which serve
-    /// the last entry when the bucketing key is missing, then agree with newer ones.
+    /// where needed. No assignment changes. The entries are part of the stored bytes, which every node
+    /// compares with what it compiles itself.
     #[must_use]
     pub fn with_explicit_fallbacks(mut self) -> Self {
         let EvaluationState::Flag(flag) = &self else {

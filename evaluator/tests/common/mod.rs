@@ -10,8 +10,7 @@ use std::collections::BTreeMap;
 
 use pennon_evaluator::{
     ConfigSnapshot, EnvironmentKey, EvaluationState, Extended, Fault, FlagConfig, FlagKey, Limits,
-    References, SegmentKey, SegmentPolicy, Snapshot, TargetingPolicy, Version, compile_flag,
-    compile_segment,
+    References, SegmentKey, SegmentPolicy, Snapshot, TargetingPolicy, Version,
 };
 use serde_json::{Map, Value, json};
 
@@ -73,67 +72,34 @@ impl World {
         self
     }
 
-    pub(crate) fn compile_flag(&self, key: &str) -> Result<EvaluationState, Vec<Fault>> {
+    pub(crate) fn compile_flag(&self, key: &str) -> Result<Extended<EvaluationState>, Vec<Fault>> {
         let (changed_at, config, policy) = &self.flags[key];
         let at = version(*changed_at);
-        let config = FlagConfig::parse(&key.parse().unwrap(), &config.to_string())?;
-        let policy = TargetingPolicy::parse(&policy.to_string())?;
-        compile_flag(&config, at, &policy, at, at, self, &Limits::default())
+        let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), &config.to_string())?;
+        let policy = Extended::<TargetingPolicy>::parse(&policy.to_string())?;
+        policy.compile(&config, [at; 3], self, &Limits::default())
     }
 
-    pub(crate) fn compile_segment(&self, key: &str) -> Result<EvaluationState, Vec<Fault>> {
+    pub(crate) fn compile_segment(
+        &self,
+        key: &str,
+    ) -> Result<Extended<EvaluationState>, Vec<Fault>> {
         let (changed_at, policy) = &self.segments[key];
-        let policy = SegmentPolicy::parse(&policy.to_string())?;
+        let policy = Extended::<SegmentPolicy>::parse(&policy.to_string())?;
         let at = version(*changed_at);
-        compile_segment(
-            &key.parse().unwrap(),
-            &policy,
-            at,
-            at,
-            self,
-            &Limits::default(),
-        )
+        policy.compile(&key.parse().unwrap(), [at; 2], self, &Limits::default())
     }
 
-    pub(crate) fn states(&self) -> Vec<EvaluationState> {
-        let flags = self.flags.keys().map(|key| (key, self.compile_flag(key)));
-        let segments = self
-            .segments
-            .keys()
-            .map(|key| (key, self.compile_segment(key)));
-        let compiled = flags.chain(segments);
-        compiled
-            .map(|(key, state)| state.unwrap_or_else(|f| panic!("{key}: {f:?}")))
-            .collect()
-    }
-
-    /// The states, compiled with the full language.
-    pub(crate) fn extended(&self) -> Result<Vec<Extended<EvaluationState>>, Vec<Fault>> {
-        let limits = Limits::default();
-        let flags = self.flags.iter().map(|(key, (at, config, policy))| {
-            let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), &config.to_string())?;
-            Extended::<TargetingPolicy>::parse(&policy.to_string())?.compile(
-                &config,
-                [version(*at); 3],
-                self,
-                &limits,
-            )
-        });
-        let segments = self.segments.iter().map(|(key, (at, policy))| {
-            Extended::<SegmentPolicy>::parse(&policy.to_string())?.compile(
-                &key.parse().unwrap(),
-                [version(*at); 2],
-                self,
-                &limits,
-            )
-        });
+    pub(crate) fn states(&self) -> Result<Vec<Extended<EvaluationState>>, Vec<Fault>> {
+        let flags = self.flags.keys().map(|key| self.compile_flag(key));
+        let segments = self.segments.keys().map(|key| self.compile_segment(key));
         flags.chain(segments).collect()
     }
 
     pub(crate) fn snapshot(&self, at: u64) -> ConfigSnapshot {
         let environment = environment();
         let states = self
-            .extended()
+            .states()
             .unwrap()
             .iter()
             .map(|state| state.encoded(&environment))

@@ -11,9 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use pennon_evaluator::{
-    ConfigSnapshot, Digest, EncodedState, EnvironmentKey, EvaluationState, FlagConfig, FlagKey,
-    Limits, References, SegmentKey, SegmentPolicy, TargetingPolicy, Version, compile_flag,
-    compile_segment,
+    ConfigSnapshot, Digest, EncodedState, EnvironmentKey, EvaluationState, Extended, FlagConfig,
+    FlagKey, Limits, References, SegmentKey, SegmentPolicy, TargetingPolicy, Version,
 };
 
 use super::{Complaints, Place, Verdict};
@@ -101,7 +100,7 @@ pub fn compile(ground: &GroundAt) -> Result<ConfigSnapshot, String> {
             _ => Ok(None),
         };
         let state = state.map_err(|why| bad(&format!("{} {}: {why}", object.kind, object.key)))?;
-        states.extend(state.map(|state| EncodedState::new(&environment, &state)));
+        states.extend(state.map(|state| state.encoded(&environment)));
     }
     ConfigSnapshot::new(environment, version, states).map_err(|why| bad(&why))
 }
@@ -116,8 +115,8 @@ impl References for Objects<'_> {
 
     fn flag_variants(&self, flag: &FlagKey) -> Option<Vec<String>> {
         let object = self.0.get(&("flag", flag.as_str()))?;
-        let config = FlagConfig::parse(flag, &object.value).ok()?;
-        Some(config.variants.into_keys().collect())
+        let config = Extended::<FlagConfig>::parse(flag, &object.value).ok()?;
+        Some(config.base.variants.into_keys().collect())
     }
 }
 
@@ -127,29 +126,30 @@ impl<'a> Objects<'a> {
         Objects(all.map(|one| ((&*one.kind, &*one.key), one)).collect())
     }
 
-    fn flag(&self, policy: &GroundObject) -> Result<Option<EvaluationState>, String> {
+    fn flag(&self, policy: &GroundObject) -> Result<Option<Extended<EvaluationState>>, String> {
         let Some(config) = self.0.get(&("flag", &*policy.key)) else {
             return Err("there is no such flag".to_owned());
         };
         let key = FlagKey::try_from(&*policy.key).map_err(|why| why.to_string())?;
         let (config_at, policy_at) = (version(config.version)?, version(policy.version)?);
-        let config = FlagConfig::parse(&key, &config.value).map_err(|why| list(&why))?;
-        let policy = TargetingPolicy::parse(&policy.value).map_err(|why| list(&why))?;
+        let config =
+            Extended::<FlagConfig>::parse(&key, &config.value).map_err(|why| list(&why))?;
+        let policy = Extended::<TargetingPolicy>::parse(&policy.value).map_err(|why| list(&why))?;
         let changed_at = config_at.max(policy_at);
         let limits = &Limits::GREATEST;
-        let state = compile_flag(
-            &config, config_at, &policy, policy_at, changed_at, self, limits,
-        );
+        let state = policy.compile(&config, [config_at, policy_at, changed_at], self, limits);
         state
             .map(|state| Some(state.with_explicit_fallbacks()))
             .map_err(|why| list(&why))
     }
 
-    fn segment(&self, policy: &GroundObject) -> Result<EvaluationState, String> {
+    fn segment(&self, policy: &GroundObject) -> Result<Extended<EvaluationState>, String> {
         let key = SegmentKey::try_from(&*policy.key).map_err(|why| why.to_string())?;
         let at = version(policy.version)?;
-        let policy = SegmentPolicy::parse(&policy.value).map_err(|why| list(&why))?;
-        compile_segment(&key, &policy, at, at, self, &Limits::GREATEST).map_err(|why| list(&why))
+        let policy = Extended::<SegmentPolicy>::parse(&policy.value).map_err(|why| list(&why))?;
+        policy
+            .compile(&key, [at; 2], self, &Limits::GREATEST)
+            .map_err(|why| list(&why))
     }
 }
 
@@ -270,7 +270,9 @@ fn check_states(snapshot: &ConfigSnapshot, served: &ServedAt, complaints: &mut C
             complaints.add_at(place, Rule::OtherStates, what);
             continue;
         };
-        let changed_at = here.decode().map_or(0, |here| here.changed_at().get());
+        let changed_at = here
+            .decode_extended()
+            .map_or(0, |here| here.base.changed_at().get());
         if changed_at != state.changed_at {
             let (key, found) = (&state.key, state.changed_at);
             let what = format!("{}: {key} was made at {changed_at}, not {found}", at());
@@ -319,7 +321,7 @@ mod tests {
         let snapshot = compile(ground).unwrap();
         let states = snapshot.states().iter().map(|state| ServedState {
             key: state.state_key().to_string().into(),
-            changed_at: state.decode().unwrap().changed_at().get(),
+            changed_at: state.decode_extended().unwrap().base.changed_at().get(),
             hash: Some(Digest::new(state.hash())),
         });
         ServedAt {

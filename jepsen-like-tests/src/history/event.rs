@@ -253,7 +253,7 @@ impl StateSeen {
     pub fn new(state: &EncodedState) -> Result<StateSeen, DecodeError> {
         Ok(StateSeen {
             key: state.state_key().to_string().into(),
-            changed_at: state.decode()?.changed_at().get(),
+            changed_at: state.decode_extended()?.base.changed_at().get(),
             hash: Digest::new(state.hash()),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use pennon_evaluator::{EvaluationState, FlagConfig, StateKey, StateKind};
+use pennon_evaluator::{EvaluationState, Extended, FlagConfig, StateKey, StateKind};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::plan::RequestedWrite;
@@ -90,7 +90,9 @@ fn slow(machine: &Machine) -> Option<BTreeSet<StateKey>> {
     let shop: Value = serde_json::from_str(&shop.value).unwrap();
     let mut found = BTreeSet::new();
     for (id, object) in machine.objects_of(Kind::Flag, None, None) {
-        let config = FlagConfig::parse(&id.key().parse().unwrap(), &object.value).unwrap();
+        let config = Extended::<FlagConfig>::parse(&id.key().parse().unwrap(), &object.value)
+            .unwrap()
+            .base;
         let wanted = shop["tags"].as_array().unwrap().iter();
         let mut wanted = wanted.filter_map(Value::as_str);
         if wanted.any(|tag| config.tags.iter().any(|have| have == tag)) {
@@ -101,7 +103,7 @@ fn slow(machine: &Machine) -> Option<BTreeSet<StateKey>> {
     loop {
         let before = found.len();
         for (key, state) in here.states() {
-            let uses = match state.encoded.decode().unwrap() {
+            let uses = match state.encoded.decode_extended().unwrap().base {
                 _ if !found.contains(key) => continue,
                 EvaluationState::Flag(state) => {
                     let flags = state

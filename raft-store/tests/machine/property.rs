@@ -151,7 +151,7 @@ fn check_compiled(machine: &Machine) {
         let here = machine.compiled(environment).unwrap();
         let mut seen = BTreeMap::new();
         for (key, state) in here.states() {
-            let changed_at = state.encoded.decode().unwrap().changed_at();
+            let changed_at = state.encoded.decode_extended().unwrap().base.changed_at();
             let again = compile_one(machine, environment, key, changed_at)
                 .unwrap()
                 .unwrap();

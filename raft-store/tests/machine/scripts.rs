@@ -183,7 +183,7 @@ impl Script {
                         out,
                         "  {} as of {}",
                         state.state_key(),
-                        state.decode()?.changed_at()
+                        state.decode_extended()?.base.changed_at()
                     )?;
                 }
                 for key in &delta.removals {
@@ -203,7 +203,7 @@ impl Script {
             .ok_or("no such environment")?;
         Ok(match here.state(&state_key(kind, key)?) {
             None => "absent\n".into(),
-            Some(state) => format!("{}\n", state.encoded.decode()?.to_json()),
+            Some(state) => format!("{}\n", state.encoded.decode_extended()?.base.to_json()),
         })
     }
 }

@@ -142,8 +142,8 @@ mod tests {
     use std::collections::BTreeMap;
 
     use pennon_evaluator::{
-        ConfigSnapshot, FlagConfig, Limits, References, SegmentKey, SegmentPolicy, TargetingPolicy,
-        compile_flag, compile_segment,
+        ConfigSnapshot, Extended, FlagConfig, Limits, References, SegmentKey, SegmentPolicy,
+        TargetingPolicy,
     };
     use proptest::prelude::*;
     use serde_json::json;
@@ -176,19 +176,19 @@ mod tests {
                 let needed = json!([{"flag": format!("f{}", n - 1), "variants": ["on"]}]);
                 policy["prerequisites"] = needed;
             }
-            let config = FlagConfig::parse(&key, &config.to_string()).unwrap();
-            let policy = TargetingPolicy::parse(&policy.to_string()).unwrap();
-            compile_flag(&config, at, &policy, at, at, &Everything, &limits)
+            let config = Extended::<FlagConfig>::parse(&key, &config.to_string()).unwrap();
+            let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).unwrap();
+            policy.compile(&config, [at; 3], &Everything, &limits)
         } else {
             let key: SegmentKey = format!("s{n}").parse().unwrap();
             let policy = match n {
                 3 => json!({"included": ["u"]}),
                 _ => json!({"rules": [{"when": segments(n + 1)}]}),
             };
-            let policy = SegmentPolicy::parse(&policy.to_string()).unwrap();
-            compile_segment(&key, &policy, at, at, &Everything, &limits)
+            let policy = Extended::<SegmentPolicy>::parse(&policy.to_string()).unwrap();
+            policy.compile(&key, [at; 2], &Everything, &limits)
         };
-        EncodedState::new(&environment(), &state.unwrap())
+        state.unwrap().encoded(&environment())
     }
 
     /// The versions of the states that are there.

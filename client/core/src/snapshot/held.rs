@@ -52,7 +52,7 @@ impl Restored {
         let is_missing = |flag: &&FlagKey| {
             let state = snapshot.state(&StateKey::flag(flag));
             state.is_some_and(EncodedState::is_substitute) && {
-                let found = snapshot.decide_unreported(flag.as_str(), &Subject::new(""), &|| None);
+                let found = snapshot.decide_with_clock(flag.as_str(), &Subject::new(""), &|| None);
                 found.reason() == Reason::FlagNotFound
             }
         };
@@ -130,7 +130,6 @@ impl Held {
     }
 
     /// Whether `$host` applies to it, and did not to an earlier state from a cache.
-    #[doc(hidden)]
     pub fn confirms(&self, earlier: &Held) -> bool {
         self.is_confirmed && !earlier.is_confirmed
     }

@@ -235,7 +235,6 @@ mod tests {
 
     use super::*;
     use crate::states::{environment, snapshot, version};
-    use pennon_evaluator::{compile_flag, compile_segment};
 
     /// Everything that a state can hold, as people write it.
     fn rich() -> ConfigSnapshot {
@@ -293,14 +292,18 @@ mod tests {
         });
         let named = Named::by(&policy);
         let key = FlagKey::try_from("f").unwrap();
-        let config = FlagConfig::parse(&key, &config.to_string()).unwrap();
-        let parsed = TargetingPolicy::parse(&policy.to_string()).unwrap();
+        let config = Extended::<FlagConfig>::parse(&key, &config.to_string()).unwrap();
+        let parsed = Extended::<TargetingPolicy>::parse(&policy.to_string()).unwrap();
         let v = version;
-        let flag = compile_flag(&config, v(3), &parsed, v(7), v(8), &named, &unlimited()).unwrap();
+        let flag = parsed
+            .compile(&config, [v(3), v(7), v(8)], &named, &unlimited())
+            .unwrap();
         let key = SegmentKey::try_from("s").unwrap();
-        let parsed = SegmentPolicy::parse(&segment.to_string()).unwrap();
-        let segment = compile_segment(&key, &parsed, v(5), v(6), &named, &unlimited()).unwrap();
-        let states = [flag, segment].map(|state| EncodedState::new(&environment(), &state));
+        let parsed = Extended::<SegmentPolicy>::parse(&segment.to_string()).unwrap();
+        let segment = parsed
+            .compile(&key, [v(5), v(6)], &named, &unlimited())
+            .unwrap();
+        let states = [flag, segment].map(|state| state.encoded(&environment()));
         ConfigSnapshot::new(environment(), v(9), states.to_vec()).unwrap()
     }
 
@@ -416,12 +419,12 @@ mod tests {
         fn whatever_compiles_is_read_back_from_json_and_from_bytes(clause in any_clause()) {
             let policy = json!({"rules": [{"when": [clause]}]});
             let (key, at) = ("s".parse().unwrap(), version(1));
-            let state = SegmentPolicy::parse(&policy.to_string()).and_then(|parsed| {
-                compile_segment(&key, &parsed, at, at, &Named::by(&policy), &Limits::GREATEST)
+            let state = Extended::<SegmentPolicy>::parse(&policy.to_string()).and_then(|parsed| {
+                parsed.compile(&key, [at; 2], &Named::by(&policy), &Limits::GREATEST)
             });
             prop_assume!(state.is_ok());
-            let encoded = EncodedState::new(&environment(), state.as_ref().unwrap());
-            prop_assert_eq!(encoded.decode().ok(), state.ok());
+            let encoded = state.as_ref().unwrap().encoded(&environment());
+            prop_assert_eq!(encoded.decode_extended().ok(), state.ok());
             let snapshot = ConfigSnapshot::new(environment(), at, vec![encoded]).unwrap();
             let read = read(&snapshot.to_json().unwrap()).unwrap();
             prop_assert!(matches!(read, Answer::Full(read) if read.digest() == snapshot.digest()));

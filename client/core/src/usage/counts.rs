@@ -83,7 +83,6 @@ impl Counts {
     }
 
     /// Makes the next stale read warn that the client has stopped.
-    #[doc(hidden)]
     pub fn mark_stopped(&self, cause: StopCause) {
         self.stop.arm(cause);
     }

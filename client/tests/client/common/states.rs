@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use pennon_evaluator::wire::StreamMessage;
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, EnvironmentKey, FlagConfig, FlagKey, Limits, NoReferences,
-    TargetingPolicy, Version, compile_flag,
+    ConfigSnapshot, EncodedState, EnvironmentKey, Extended, FlagConfig, FlagKey, Limits,
+    NoReferences, TargetingPolicy, Version,
 };
 
 /// The environment that all tests use.
@@ -28,11 +28,13 @@ pub fn environment() -> EnvironmentKey {
 /// Compiles a flag from the JSON that people write.
 pub fn state(key: &str, config: &str, policy: &str, at: u64) -> EncodedState {
     let key = FlagKey::try_from(key).unwrap();
-    let config = FlagConfig::parse(&key, config).unwrap();
-    let policy = TargetingPolicy::parse(policy).unwrap();
+    let config = Extended::<FlagConfig>::parse(&key, config).unwrap();
+    let policy = Extended::<TargetingPolicy>::parse(policy).unwrap();
     let (at, limits) = (version(at), Limits::default());
-    let state = compile_flag(&config, at, &policy, at, at, &NoReferences, &limits).unwrap();
-    EncodedState::new(&environment(), &state)
+    let state = policy
+        .compile(&config, [at; 3], &NoReferences, &limits)
+        .unwrap();
+    state.encoded(&environment())
 }
 
 /// The last version, up to this one, that changed something.

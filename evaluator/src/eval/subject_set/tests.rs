@@ -3,7 +3,8 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::compile::{NoReferences, compile_flag};
+use crate::compile::NoReferences;
+use crate::model::extended::Extended;
 use crate::snapshot::state::{ClauseState, FlagState, SegmentState, TargetState};
 use crate::{
     ConfigSnapshot, EncodedState, EvaluationState, FlagConfig, Limits, Snapshot, Subject,
@@ -19,19 +20,14 @@ fn key(n: usize) -> String {
 /// A flag with targets and a rule on a segment, and that segment.
 fn states() -> (FlagState, SegmentState) {
     let config = r#"{"type":"string","variants":{"a":"a","b":"b","c":"c"},"off_variant":"a"}"#;
-    let config = FlagConfig::parse(&"f".parse().unwrap(), config).unwrap();
+    let config = Extended::<FlagConfig>::parse(&"f".parse().unwrap(), config).unwrap();
     let policy = r#"{"enabled":true,"rules":[{"when":[],"serve":{"variant":"b"}}],"default":{"variant":"a"}}"#;
-    let policy = TargetingPolicy::parse(policy).unwrap();
+    let policy = Extended::<TargetingPolicy>::parse(policy).unwrap();
     let at = Version::ZERO;
-    let Ok(EvaluationState::Flag(mut flag)) = compile_flag(
-        &config,
-        at,
-        &policy,
-        at,
-        at,
-        &NoReferences,
-        &Limits::default(),
-    ) else {
+    let Ok(EvaluationState::Flag(mut flag)) = policy
+        .compile(&config, [at; 3], &NoReferences, &Limits::default())
+        .map(|state| state.base)
+    else {
         unreachable!()
     };
     flag.segments.push("s".parse().unwrap());

@@ -8,7 +8,6 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
-use super::parse::Format;
 use super::{Clause, Flag, Policy, Rollout, Rule, Segment, Serve};
 use crate::model::fault::{self, At, Fault, Faults};
 use crate::model::policy::{Layer, Op};
@@ -32,13 +31,11 @@ pub trait Document: Serialize + Sized {
 
     /// Reads a flag, policy or segment that a node has stored. The node may be newer, so unknown fields are skipped;
     /// [`Document::to_json_like`] keeps them. Never use it to validate input.
-    #[doc(hidden)]
     fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
         Self::from_json(value)
     }
 
     /// As [`Document::from_stored`], from JSON text.
-    #[doc(hidden)]
     fn parse_stored(json: &str) -> Result<Self, Vec<Fault>> {
         Self::from_stored(&fault::parse(json)?)
     }
@@ -66,49 +63,49 @@ pub trait Document: Serialize + Sized {
 
 impl Document for Flag {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.flag(None, value, faults))
+        Faults::collect(|faults| parse::read_flag(None, value, faults))
     }
 
     fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.flag(None, value, faults.skipping_unknown_fields()))
+        Faults::collect(|faults| parse::read_flag(None, value, faults.skipping_unknown_fields()))
     }
 }
 
 impl Document for Policy {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.policy(value, faults))
+        Faults::collect(|faults| parse::read_policy(value, faults))
     }
 
     fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.policy(value, faults.skipping_unknown_fields()))
+        Faults::collect(|faults| parse::read_policy(value, faults.skipping_unknown_fields()))
     }
 }
 
 impl Document for Rule {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.rule(value, &At::ROOT, faults))
+        Faults::collect(|faults| parse::read_rule(value, &At::ROOT, faults))
     }
 }
 
 impl Document for Clause {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.clause(value, &At::ROOT, faults))
+        Faults::collect(|faults| parse::read_clause(value, &At::ROOT, faults))
     }
 }
 
 impl Document for Serve {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.serve(value, &At::ROOT, faults))
+        Faults::collect(|faults| parse::read_serve(value, &At::ROOT, faults))
     }
 }
 
 impl Document for Segment {
     fn from_json(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.segment(value, faults))
+        Faults::collect(|faults| parse::read_segment(value, faults))
     }
 
     fn from_stored(value: &Value) -> Result<Self, Vec<Fault>> {
-        Faults::collect(|faults| Format::Two.segment(value, faults.skipping_unknown_fields()))
+        Faults::collect(|faults| parse::read_segment(value, faults.skipping_unknown_fields()))
     }
 }
 

@@ -50,317 +50,273 @@ const CLAUSE_FIELDS: [&str; 9] = [
 ];
 pub(super) const CLAUSE_OPTIONS: &[&str] = CLAUSE_FIELDS.split_at(4).1;
 
-/// The state format whose language is accepted.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::model) enum Format {
-    /// Exactly what release 0.1.0 accepts.
-    One,
-    /// The whole language, including what needs format 3.
-    Two,
+/// With `key`, a key in the document must be the same.
+pub(in crate::model) fn read_flag(
+    key: Option<&str>,
+    value: &Value,
+    faults: &mut Faults,
+) -> Option<Flag> {
+    let fields = Fields::open(value, &At::ROOT, &FLAG_FIELDS, faults)?;
+    if let Some(key) = key {
+        check_same_key(&fields, key, faults);
+    }
+    let value_type = read_flag_type(&fields, faults);
+    let variants = read_variants(&fields, faults);
+    let off_variant = fields.required_string("off_variant", faults);
+    Some(Flag {
+        key: value["key"].as_str().map(Into::into),
+        description: fields.string("description", faults).unwrap_or_default(),
+        tags: fields.strings("tags", faults),
+        salt: fields.string("salt", faults),
+        on_stale: read_on_stale(&fields, faults),
+        archived: fields.boolean_or("archived", false, faults),
+        track: fields.boolean_or("track", false, faults),
+        server_only: fields.boolean_or("server_only", false, faults),
+        project: read_label(&fields, "project", project_error, faults),
+        owner: read_label(&fields, "owner", owner_error, faults),
+        remove_by: read_label(&fields, "remove_by", date_error, faults),
+        schema: fields.optional("schema").cloned(),
+        value_type: value_type?,
+        variants: variants?,
+        off_variant: off_variant?,
+    })
 }
 
-impl Format {
-    /// The items that this format knows. Format 1 knows the first `in_format_1`.
-    fn known<T>(self, all: &[T], in_format_1: usize) -> &[T] {
-        match self {
-            Self::One => &all[..in_format_1],
-            Self::Two => all,
+/// An optional text. `error` says what is wrong with a value.
+fn read_label(
+    fields: &Fields<'_>,
+    name: &str,
+    error: fn(&str) -> Option<String>,
+    faults: &mut Faults,
+) -> Option<String> {
+    let text = fields.string(name, faults)?;
+    if let Some(message) = error(&text) {
+        faults.push(&fields.at.key(name), message);
+    }
+    Some(text)
+}
+
+fn read_flag_type(fields: &Fields<'_>, faults: &mut Faults) -> Option<FlagType> {
+    let word = fields.required_string("type", faults)?;
+    let known = ["boolean", "string", "number", "object", "json"];
+    if !known.contains(&word.as_str()) {
+        let message = format!("unknown type {word:?}; {}", fault::offer(&word, &known));
+        faults.push(&fields.at.key("type"), message);
+        return None;
+    }
+    FlagType::deserialize(Value::from(word)).ok()
+}
+
+pub(super) fn read_policy(value: &Value, faults: &mut Faults) -> Option<Policy> {
+    let known = [
+        "enabled",
+        "prerequisites",
+        "targets",
+        "rules",
+        "default",
+        "off_variant",
+        IMPORTED,
+    ];
+    let fields = Fields::open(value, &At::ROOT, &known, faults)?;
+    fields.required("enabled", faults);
+    Some(Policy {
+        off_variant: fields.string("off_variant", faults),
+        enabled: fields.boolean_or("enabled", false, faults),
+        prerequisites: fields.list("prerequisites", faults, read_prerequisite),
+        targets: fields.list("targets", faults, read_target),
+        rules: fields.list("rules", faults, read_rule),
+        default: read_serve(
+            fields.required("default", faults)?,
+            &At::ROOT.key("default"),
+            faults,
+        )?,
+    })
+}
+
+pub(super) fn read_segment(value: &Value, faults: &mut Faults) -> Option<Segment> {
+    let known = ["included", "excluded", "rules", "project", IMPORTED];
+    let fields = Fields::open(value, &At::ROOT, &known, faults)?;
+    Some(Segment {
+        included: fields.strings("included", faults),
+        excluded: fields.strings("excluded", faults),
+        rules: fields.list("rules", faults, read_segment_rule),
+        project: read_label(&fields, "project", project_error, faults),
+    })
+}
+
+fn read_prerequisite(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Prerequisite> {
+    let known = &["flag", "variants", "negate"];
+    let fields = Fields::open(value, at, known, faults)?;
+    fields.required("variants", faults);
+    Some(Prerequisite {
+        negate: fields.boolean_or("negate", false, faults),
+        variants: fields.strings("variants", faults),
+        flag: read_key(&fields, "flag", faults)?,
+    })
+}
+
+pub(super) fn read_rule(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rule> {
+    let fields = Fields::open(value, at, &["id", "when", "serve"], faults)?;
+    Some(Rule {
+        id: fields.string("id", faults),
+        when: read_clauses(&fields, faults),
+        serve: read_serve(fields.required("serve", faults)?, &at.key("serve"), faults)?,
+    })
+}
+
+fn read_segment_rule(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<SegmentRule> {
+    let fields = Fields::open(value, at, &["when", "rollout"], faults)?;
+    let when = read_clauses(&fields, faults);
+    let rollout = match fields.optional("rollout") {
+        Some(value) => Some(read_share(value, &at.key("rollout"), faults)?),
+        None => None,
+    };
+    Some(SegmentRule { when, rollout })
+}
+
+fn read_clauses(rule: &Fields<'_>, faults: &mut Faults) -> Vec<Clause> {
+    rule.required("when", faults);
+    rule.list("when", faults, read_clause)
+}
+
+pub(super) fn read_clause(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Clause> {
+    let fields = Fields::open(value, at, &CLAUSE_FIELDS, faults)?;
+    let attribute = fields.string("attribute", faults);
+    let negate = fields.boolean_or("negate", false, faults);
+    let values = fields.list("values", faults, |value, at, faults| {
+        let scalar = value.is_string() || value.is_number() || value.is_boolean();
+        if !scalar {
+            faults.push(at, fault::wrong("a string, number or boolean", value));
         }
+        scalar.then(|| value.clone())
+    });
+    let op = read_op(&fields, faults)?;
+    // An empty list is allowed, but a forgotten one is a mistake.
+    if op != Op::Exists && fields.optional("values").is_none() {
+        let message = format!("{:?} needs a list of values", op.as_str());
+        faults.push(&at.key("values"), message);
     }
-
-    /// With `key`, a key in the document must be the same.
-    pub(in crate::model) fn flag(
-        self,
-        key: Option<&str>,
-        value: &Value,
-        faults: &mut Faults,
-    ) -> Option<Flag> {
-        let fields = Fields::open(value, &At::ROOT, self.known(&FLAG_FIELDS, 10), faults)?;
-        if let Some(key) = key {
-            check_same_key(&fields, key, faults);
+    let mut option = |name, applies: bool| {
+        let is_set = fields.boolean_or(name, false, faults);
+        if is_set && !applies {
+            let message = format!("does not apply to {:?}", op.as_str());
+            faults.push(&at.key(name), message);
         }
-        let value_type = self.flag_type(&fields, faults);
-        let variants = read_variants(&fields, faults);
-        let off_variant = fields.required_string("off_variant", faults);
-        Some(Flag {
-            key: value["key"].as_str().map(Into::into),
-            description: fields.string("description", faults).unwrap_or_default(),
-            tags: fields.strings("tags", faults),
-            salt: fields.string("salt", faults),
-            on_stale: read_on_stale(&fields, faults),
-            archived: fields.boolean_or("archived", false, faults),
-            track: fields.boolean_or("track", false, faults),
-            server_only: self == Self::Two && fields.boolean_or("server_only", false, faults),
-            project: self.label(&fields, "project", project_error, faults),
-            owner: self.label(&fields, "owner", owner_error, faults),
-            remove_by: self.label(&fields, "remove_by", date_error, faults),
-            schema: fields
-                .optional("schema")
-                .filter(|_| self == Self::Two)
-                .cloned(),
-            value_type: value_type?,
-            variants: variants?,
-            off_variant: off_variant?,
-        })
-    }
+        is_set
+    };
+    Some(Clause {
+        attribute,
+        op,
+        values,
+        negate,
+        ignore_case: option("ignore_case", op.is_textual()),
+        lenient: option("lenient", op.compares()),
+        inclusive: option("inclusive", op.is_temporal()),
+        if_missing: option("if_missing", op.compares()),
+        whole_items: option("whole_items", op == Op::Contains),
+    })
+}
 
-    /// An optional text that format 1 does not know. `error` says what is wrong with a value.
-    fn label(
-        self,
-        fields: &Fields<'_>,
-        name: &str,
-        error: fn(&str) -> Option<String>,
-        faults: &mut Faults,
-    ) -> Option<String> {
-        if self == Self::One {
-            return None;
+pub(super) fn read_serve(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Serve> {
+    let fields = Fields::open(value, at, &["variant", "rollout"], faults)?;
+    match (fields.optional("variant"), fields.optional("rollout")) {
+        (Some(_), None) => return fields.string("variant", faults).map(Serve::Variant),
+        (None, Some(value)) => {
+            return Some(read_rollout(value, &at.key("rollout"), faults)?.into());
         }
-        let text = fields.string(name, faults)?;
-        if let Some(message) = error(&text) {
-            faults.push(&fields.at.key(name), message);
+        (Some(_), Some(_)) => {
+            faults.push(at, "specify either \"variant\" or \"rollout\", not both")
         }
-        Some(text)
+        (None, None) => faults.push(at, "specify either \"variant\" or \"rollout\""),
     }
+    None
+}
 
-    fn flag_type(self, fields: &Fields<'_>, faults: &mut Faults) -> Option<FlagType> {
-        let word = fields.required_string("type", faults)?;
-        let known = self.known(&["boolean", "string", "number", "object", "json"], 4);
-        if !known.contains(&word.as_str()) {
-            let message = format!("unknown type {word:?}; {}", fault::offer(&word, known));
-            faults.push(&fields.at.key("type"), message);
-            return None;
-        }
-        FlagType::deserialize(Value::from(word)).ok()
-    }
+fn read_rollout(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rollout> {
+    let known = [
+        "bucket_by",
+        "algorithm",
+        "salt",
+        "weights",
+        "experiment",
+        "if_missing",
+    ];
+    let fields = Fields::open(value, at, &known, faults)?;
+    let experiment = fields.optional("experiment");
+    let (experiment, breakdowns) = experiment
+        .and_then(|value| read_experiment_with_breakdowns(value, &at.key("experiment"), faults))
+        .unzip();
+    fields.required("weights", faults);
+    Some(Rollout {
+        experiment,
+        breakdowns: breakdowns.unwrap_or_default(),
+        weights: fields.list("weights", faults, read_weight),
+        bucketing: read_bucketing(&fields, faults),
+        if_missing: fields.string("if_missing", faults),
+    })
+}
 
-    pub(in crate::model) fn policy(self, value: &Value, faults: &mut Faults) -> Option<Policy> {
-        let known = [
-            "enabled",
-            "prerequisites",
-            "targets",
-            "rules",
-            "default",
-            "off_variant",
-            IMPORTED,
-        ];
-        let fields = Fields::open(value, &At::ROOT, self.known(&known, 5), faults)?;
-        fields.required("enabled", faults);
-        Some(Policy {
-            off_variant: match self {
-                Self::One => None,
-                Self::Two => fields.string("off_variant", faults),
-            },
-            enabled: fields.boolean_or("enabled", false, faults),
-            prerequisites: fields.list("prerequisites", faults, |value, at, faults| {
-                self.prerequisite(value, at, faults)
-            }),
-            targets: fields.list("targets", faults, read_target),
-            rules: fields.list("rules", faults, |value, at, faults| {
-                self.rule(value, at, faults)
-            }),
-            default: self.serve(
-                fields.required("default", faults)?,
-                &At::ROOT.key("default"),
-                faults,
-            )?,
-        })
-    }
+/// An experiment and its breakdown attributes.
+fn read_experiment_with_breakdowns(
+    value: &Value,
+    at: &At<'_>,
+    faults: &mut Faults,
+) -> Option<(Experiment, Vec<String>)> {
+    let known = &["key", "layer", "holdout", "breakdowns"];
+    let fields = Fields::open(value, at, known, faults)?;
+    let breakdowns = match value.get("breakdowns") {
+        Some(names) => read_breakdowns(names, &at.key("breakdowns"), faults),
+        None => Vec::new(),
+    };
+    Some((read_experiment(&fields, faults)?, breakdowns))
+}
 
-    pub(in crate::model) fn segment(self, value: &Value, faults: &mut Faults) -> Option<Segment> {
-        let known = ["included", "excluded", "rules", "project", IMPORTED];
-        let fields = Fields::open(value, &At::ROOT, self.known(&known, 3), faults)?;
-        Some(Segment {
-            included: fields.strings("included", faults),
-            excluded: fields.strings("excluded", faults),
-            rules: fields.list("rules", faults, |value, at, faults| {
-                self.segment_rule(value, at, faults)
-            }),
-            project: self.label(&fields, "project", project_error, faults),
-        })
-    }
+fn read_share(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Share> {
+    let known = [
+        "bucket_by",
+        "algorithm",
+        "salt",
+        "share",
+        "of",
+        "if_missing",
+    ];
+    let fields = Fields::open(value, at, &known, faults)?;
+    let bucketing = read_bucketing(&fields, faults);
+    let share = read_u32(&fields, "share", 0, faults);
+    let of = read_u32(&fields, "of", 1, faults);
+    Some(Share {
+        bucketing,
+        if_missing: fields.boolean_or("if_missing", false, faults),
+        share: share?,
+        of: of?,
+    })
+}
 
-    fn prerequisite(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Prerequisite> {
-        let known = self.known(&["flag", "variants", "negate"], 2);
-        let fields = Fields::open(value, at, known, faults)?;
-        fields.required("variants", faults);
-        Some(Prerequisite {
-            negate: self == Self::Two && fields.boolean_or("negate", false, faults),
-            variants: fields.strings("variants", faults),
-            flag: read_key(&fields, "flag", faults)?,
-        })
+fn read_bucketing(fields: &Fields<'_>, faults: &mut Faults) -> Bucketing {
+    let salt = fields.string("salt", faults);
+    let mut bucket_by = match fields.optional("bucket_by") {
+        Some(Value::Array(names)) => read_attributes(names, &fields.at.key("bucket_by"), faults),
+        _ => Vec::from_iter(fields.string("bucket_by", faults)),
+    };
+    if bucket_by == [SUBJECT_KEY] {
+        bucket_by.clear();
     }
+    Bucketing {
+        bucket_by,
+        algorithm: read_algorithm(fields, faults).unwrap_or_default(),
+        salt,
+    }
+}
 
-    pub(super) fn rule(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rule> {
-        let fields = Fields::open(value, at, &["id", "when", "serve"], faults)?;
-        Some(Rule {
-            id: fields.string("id", faults),
-            when: self.clauses(&fields, faults),
-            serve: self.serve(fields.required("serve", faults)?, &at.key("serve"), faults)?,
-        })
+fn read_algorithm(fields: &Fields<'_>, faults: &mut Faults) -> Option<Scheme> {
+    let word = fields.string("algorithm", faults)?;
+    let known = Vec::from_iter(Scheme::ALL.iter().map(|(_, name)| *name));
+    if !known.contains(&word.as_str()) {
+        let offer = fault::offer(&word, &known);
+        let message = format!("unknown algorithm {word:?}; {offer}");
+        faults.push(&fields.at.key("algorithm"), message);
     }
-
-    fn segment_rule(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<SegmentRule> {
-        let fields = Fields::open(value, at, &["when", "rollout"], faults)?;
-        let when = self.clauses(&fields, faults);
-        let rollout = match fields.optional("rollout") {
-            Some(value) => Some(self.share(value, &at.key("rollout"), faults)?),
-            None => None,
-        };
-        Some(SegmentRule { when, rollout })
-    }
-
-    fn clauses(self, rule: &Fields<'_>, faults: &mut Faults) -> Vec<Clause> {
-        rule.required("when", faults);
-        rule.list("when", faults, |value, at, faults| {
-            self.clause(value, at, faults)
-        })
-    }
-
-    pub(super) fn clause(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Clause> {
-        let fields = Fields::open(value, at, self.known(&CLAUSE_FIELDS, 4), faults)?;
-        let attribute = fields.string("attribute", faults);
-        let negate = fields.boolean_or("negate", false, faults);
-        let values = fields.list("values", faults, |value, at, faults| {
-            let scalar = value.is_string() || value.is_number() || value.is_boolean();
-            if !scalar {
-                faults.push(at, fault::wrong("a string, number or boolean", value));
-            }
-            scalar.then(|| value.clone())
-        });
-        let op = read_op(&fields, faults)?;
-        // An empty list is allowed, but a forgotten one is a mistake.
-        if self == Self::Two && op != Op::Exists && fields.optional("values").is_none() {
-            let message = format!("{:?} needs a list of values", op.as_str());
-            faults.push(&at.key("values"), message);
-        }
-        let mut option = |name, applies: bool| {
-            let is_set = self == Self::Two && fields.boolean_or(name, false, faults);
-            if is_set && !applies {
-                let message = format!("does not apply to {:?}", op.as_str());
-                faults.push(&at.key(name), message);
-            }
-            is_set
-        };
-        Some(Clause {
-            attribute,
-            op,
-            values,
-            negate,
-            ignore_case: option("ignore_case", op.is_textual()),
-            lenient: option("lenient", op.compares()),
-            inclusive: option("inclusive", op.is_temporal()),
-            if_missing: option("if_missing", op.compares()),
-            whole_items: option("whole_items", op == Op::Contains),
-        })
-    }
-
-    pub(super) fn serve(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Serve> {
-        let fields = Fields::open(value, at, &["variant", "rollout"], faults)?;
-        match (fields.optional("variant"), fields.optional("rollout")) {
-            (Some(_), None) => return fields.string("variant", faults).map(Serve::Variant),
-            (None, Some(value)) => {
-                return Some(self.rollout(value, &at.key("rollout"), faults)?.into());
-            }
-            (Some(_), Some(_)) => {
-                faults.push(at, "specify either \"variant\" or \"rollout\", not both")
-            }
-            (None, None) => faults.push(at, "specify either \"variant\" or \"rollout\""),
-        }
-        None
-    }
-
-    fn rollout(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Rollout> {
-        let known = [
-            "bucket_by",
-            "algorithm",
-            "salt",
-            "weights",
-            "experiment",
-            "if_missing",
-        ];
-        let fields = Fields::open(value, at, self.known(&known, 5), faults)?;
-        let experiment = fields.optional("experiment");
-        let (experiment, breakdowns) = experiment
-            .and_then(|value| self.experiment(value, &at.key("experiment"), faults))
-            .unzip();
-        fields.required("weights", faults);
-        Some(Rollout {
-            experiment,
-            breakdowns: breakdowns.unwrap_or_default(),
-            weights: fields.list("weights", faults, read_weight),
-            bucketing: self.bucketing(&fields, faults),
-            if_missing: fields.string("if_missing", faults),
-        })
-    }
-
-    /// An experiment and its breakdown attributes.
-    fn experiment(
-        self,
-        value: &Value,
-        at: &At<'_>,
-        faults: &mut Faults,
-    ) -> Option<(Experiment, Vec<String>)> {
-        let known = self.known(&["key", "layer", "holdout", "breakdowns"], 3);
-        let fields = Fields::open(value, at, known, faults)?;
-        let breakdowns = match value.get("breakdowns") {
-            Some(names) => read_breakdowns(names, &at.key("breakdowns"), faults),
-            None => Vec::new(),
-        };
-        Some((read_experiment(&fields, faults)?, breakdowns))
-    }
-
-    fn share(self, value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Share> {
-        let known = [
-            "bucket_by",
-            "algorithm",
-            "salt",
-            "share",
-            "of",
-            "if_missing",
-        ];
-        let fields = Fields::open(value, at, self.known(&known, 5), faults)?;
-        let bucketing = self.bucketing(&fields, faults);
-        let share = read_u32(&fields, "share", 0, faults);
-        let of = read_u32(&fields, "of", 1, faults);
-        Some(Share {
-            bucketing,
-            if_missing: fields.boolean_or("if_missing", false, faults),
-            share: share?,
-            of: of?,
-        })
-    }
-
-    fn bucketing(self, fields: &Fields<'_>, faults: &mut Faults) -> Bucketing {
-        let salt = fields.string("salt", faults);
-        let mut bucket_by = match fields.optional("bucket_by") {
-            Some(Value::Array(names)) if self == Self::Two => {
-                read_attributes(names, &fields.at.key("bucket_by"), faults)
-            }
-            _ => Vec::from_iter(fields.string("bucket_by", faults)),
-        };
-        if bucket_by == [SUBJECT_KEY] {
-            bucket_by.clear();
-        }
-        Bucketing {
-            bucket_by,
-            algorithm: self.algorithm(fields, faults).unwrap_or_default(),
-            salt,
-        }
-    }
-
-    fn algorithm(self, fields: &Fields<'_>, faults: &mut Faults) -> Option<Scheme> {
-        let word = fields.string("algorithm", faults)?;
-        let known = Vec::from_iter(self.known(Scheme::ALL, 1).iter().map(|(_, name)| *name));
-        if !known.contains(&word.as_str()) {
-            let offer = match self {
-                Self::One => format!("allowed: {:?}", known[0]),
-                Self::Two => fault::offer(&word, &known),
-            };
-            let message = format!("unknown algorithm {word:?}; {offer}");
-            faults.push(&fields.at.key("algorithm"), message);
-        }
-        Scheme::named(&word)
-    }
+    Scheme::named(&word)
 }
 
 /// The compiler checks the first name, for which null means the subject key.
@@ -389,7 +345,7 @@ fn read_target(value: &Value, at: &At<'_>, faults: &mut Faults) -> Option<Target
     Some(Target { variant, subjects })
 }
 
-/// An empty list and null are errors: they would compile to a format that older nodes accept, although those cannot parse them.
+/// An empty list and null are errors: an experiment without breakdowns omits the field.
 fn read_breakdowns(value: &Value, at: &At<'_>, faults: &mut Faults) -> Vec<String> {
     let items = value.as_array().map_or(&[][..], Vec::as_slice);
     if !(1..=BREAKDOWNS_MAX).contains(&items.len()) {

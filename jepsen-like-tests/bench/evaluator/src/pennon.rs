@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use pennon_client::{Client, Evaluation, Freshness, Subject};
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, EnvironmentKey, EvaluationState, FlagConfig, FlagKey, Limits,
-    References, SegmentKey, SegmentPolicy, TargetingPolicy, Version, compile_flag, compile_segment,
+    ConfigSnapshot, EncodedState, EnvironmentKey, EvaluationState, Extended, FlagConfig, FlagKey,
+    Limits, References, SegmentKey, SegmentPolicy, TargetingPolicy, Version,
 };
 use serde_json::{Value, json};
 
@@ -51,10 +51,7 @@ pub fn compile(store: &Store) -> Result<ConfigSnapshot> {
     let (environment, at) = (environment()?, version_of(WRITTEN_AT)?);
     let mut states = Vec::with_capacity(store.flags.len() + store.segments.len());
     for segment in &store.segments {
-        states.push(EncodedState::new(
-            &environment,
-            &compile_one_segment(segment, at)?,
-        ));
+        states.push(compile_one_segment(segment, at)?.encoded(&environment));
     }
     for flag in &store.flags {
         states.push(flag_state(store, flag, at, false)?);
@@ -81,27 +78,22 @@ pub fn flag_state(
         policy["rules"] = json!([nobody]);
     }
     let refused = |faults| format!("{key}: {faults:?}");
-    let config = FlagConfig::parse(&key, &config.to_string()).map_err(refused)?;
-    let policy = TargetingPolicy::parse(&policy.to_string()).map_err(refused)?;
-    let state = compile_flag(
-        &config,
-        at,
-        &policy,
-        at,
-        at,
-        &Everything,
-        &Limits::default(),
-    )
-    .map_err(refused)?;
-    Ok(EncodedState::new(&environment()?, &state))
+    let config = Extended::<FlagConfig>::parse(&key, &config.to_string()).map_err(refused)?;
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).map_err(refused)?;
+    let state = policy
+        .compile(&config, [at; 3], &Everything, &Limits::default())
+        .map_err(refused)?;
+    Ok(state.encoded(&environment()?))
 }
 
-fn compile_one_segment(segment: &SegmentSpec, at: Version) -> Result<EvaluationState> {
+fn compile_one_segment(segment: &SegmentSpec, at: Version) -> Result<Extended<EvaluationState>> {
     let key: SegmentKey = segment.key.parse()?;
     let refused = |faults| format!("{key}: {faults:?}");
     let policy = json!({"included": segment.members}).to_string();
-    let policy = SegmentPolicy::parse(&policy).map_err(refused)?;
-    Ok(compile_segment(&key, &policy, at, at, &Everything, &Limits::default()).map_err(refused)?)
+    let policy = Extended::<SegmentPolicy>::parse(&policy).map_err(refused)?;
+    Ok(policy
+        .compile(&key, [at; 2], &Everything, &Limits::default())
+        .map_err(refused)?)
 }
 
 /// Whatever the store names is there.

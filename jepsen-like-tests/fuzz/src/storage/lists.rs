@@ -51,7 +51,7 @@ fn load(states: &[EncodedState]) -> Option<Snapshot> {
 
 fn variants(snapshot: Snapshot) -> Vec<Option<String>> {
     Vec::from_iter((0..KEYS).map(|n| {
-        let decision = snapshot.decide_unreported("f", &Subject::new(n.to_string()), &|| Some(0));
+        let decision = snapshot.decide_with_clock("f", &Subject::new(n.to_string()), &|| Some(0));
         snapshot.variant_of(decision).map(String::from)
     }))
 }

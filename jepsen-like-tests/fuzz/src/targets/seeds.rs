@@ -10,9 +10,9 @@ use std::sync::LazyLock;
 use bytes::Bytes;
 use pennon_evaluator::wire::{Ages, Intent, SharedFrame, StreamMessage};
 use pennon_evaluator::{
-    ConfigSnapshot, Delta, EncodedState, EnvironmentKey, EvaluationState, Fault, FlagConfig,
-    FlagKey, Limits, References, SegmentKey, SegmentPolicy, Snapshot, StateKey, StateKind, Subject,
-    TargetingPolicy, Version, compile_flag, compile_segment,
+    ConfigSnapshot, Delta, EncodedState, EnvironmentKey, EvaluationState, Extended, Fault,
+    FlagConfig, FlagKey, Limits, References, SegmentKey, SegmentPolicy, Snapshot, StateKey,
+    StateKind, Subject, TargetingPolicy, Version,
 };
 use serde_json::{Value, json};
 
@@ -41,45 +41,36 @@ pub(crate) fn version(number: u64) -> Version {
     Version::new(number).unwrap()
 }
 
+/// The seeds use only what state format 1 holds.
 pub(super) type Compiled = Result<EvaluationState, Vec<Fault>>;
 
 /// Compiles a switch.
 pub(crate) fn flag(key: &str, policy: &Value) -> Compiled {
     let at = version(3);
-    let config = FlagConfig::parse(&key.parse().unwrap(), config_text())?;
-    let policy = TargetingPolicy::parse(&policy.to_string())?;
-    compile_flag(
-        &config,
-        at,
-        &policy,
-        at,
-        at,
-        &Everything,
-        &Limits::default(),
-    )
+    let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), config_text())?;
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string())?;
+    policy
+        .compile(&config, [at; 3], &Everything, &Limits::default())
+        .map(|state| state.base)
 }
 
 /// Compiles a flag of some other type.
 fn valued(key: &str, config: &Value) -> Compiled {
     let at = version(4);
-    let config = FlagConfig::parse(&key.parse().unwrap(), &config.to_string())?;
-    let policy = json!({"enabled": true, "default": {"variant": config.off_variant}});
-    let policy = TargetingPolicy::parse(&policy.to_string())?;
-    compile_flag(
-        &config,
-        at,
-        &policy,
-        at,
-        at,
-        &Everything,
-        &Limits::default(),
-    )
+    let config = Extended::<FlagConfig>::parse(&key.parse().unwrap(), &config.to_string())?;
+    let policy = json!({"enabled": true, "default": {"variant": config.base.off_variant}});
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string())?;
+    policy
+        .compile(&config, [at; 3], &Everything, &Limits::default())
+        .map(|state| state.base)
 }
 
 pub(super) fn segment(key: &str, policy: &Value) -> Compiled {
     let (key, at) = (key.parse().unwrap(), version(2));
-    let policy = SegmentPolicy::parse(&policy.to_string())?;
-    compile_segment(&key, &policy, at, at, &Everything, &Limits::default())
+    let policy = Extended::<SegmentPolicy>::parse(&policy.to_string())?;
+    policy
+        .compile(&key, [at; 2], &Everything, &Limits::default())
+        .map(|state| state.base)
 }
 
 /// States of every kind, small, with keys of their own.

@@ -7,7 +7,8 @@
 use bytes::Bytes;
 use pennon_evaluator::state::{ClauseState, TestState};
 use pennon_evaluator::{
-    ConfigSnapshot, EncodedState, EvaluationState, Snapshot, StateKind, Subject, Version,
+    ConfigSnapshot, EncodedState, EvaluationState, Extended, STATE_FORMAT, Snapshot, StateKind,
+    Subject, Version,
 };
 
 use super::seeds::{environment, neighbours, subjects};
@@ -62,12 +63,12 @@ pub(crate) const ENCODED_ANSWERS: &[&str] = &[
 /// Explaining writes down up to 10,000 steps, so it is asked for in small snapshots only.
 const EXPLAINED_BELOW: usize = 20;
 
-/// `EvaluationState::decode`.
+/// `Extended::decode`.
 pub(crate) fn state(bytes: &[u8], seen: &mut Seen) {
-    let decoded = decoding(bytes).bounds_reading(bytes.len(), || EvaluationState::decode(bytes));
+    let decoded = decoding(bytes).bounds_reading(bytes.len(), || Extended::decode(bytes));
     match decoded {
         Ok(state) => {
-            seen.note(kind(&state));
+            seen.note(kind(&state.base));
             memory([bytes]).bounds(bytes.len(), || used(bytes, &state));
         }
         Err(error) => seen.undecodable(&error),
@@ -89,20 +90,20 @@ pub(crate) fn encoded(bytes: &[u8], seen: &mut Seen) {
     let owned = Bytes::copy_from_slice(bytes);
     match EncodedState::from_bytes(&environment(), owned) {
         Ok(encoded) => {
-            let state = decoding(bytes).bounds_reading(bytes.len(), || encoded.decode());
-            assert_eq!(state, EvaluationState::decode(bytes));
+            let state = decoding(bytes).bounds_reading(bytes.len(), || encoded.decode_extended());
+            assert_eq!(state, Extended::decode(bytes));
             match state {
                 Ok(state) => {
-                    seen.note(kind(&state));
-                    assert_eq!(*encoded.state_key(), state.state_key());
-                    assert_eq!(encoded, EncodedState::new(&environment(), &state));
+                    seen.note(kind(&state.base));
+                    assert_eq!(*encoded.state_key(), state.base.state_key());
+                    assert_eq!(encoded, encoded_again(bytes, &state));
                 }
                 Err(error) => seen.undecodable(&error),
             }
         }
         Err(error) => {
             // A head that cannot be read belongs to no state.
-            assert!(EvaluationState::decode(bytes).is_err());
+            assert!(Extended::decode(bytes).is_err());
             seen.undecodable(&error);
         }
     }
@@ -117,8 +118,8 @@ fn kind(state: &EvaluationState) -> &'static str {
 
 /// What the states may take when they are used. Those that cannot be decoded are not used.
 pub(crate) fn memory<'a>(states: impl IntoIterator<Item = &'a [u8]>) -> Memory {
-    let mut states = states.into_iter().map(EvaluationState::decode);
-    let patterns = states.any(|state| state.is_ok_and(|one| patterns(&one) > 0));
+    let mut states = states.into_iter().map(Extended::decode);
+    let patterns = states.any(|state| state.is_ok_and(|one| patterns(&one.base) > 0));
     if patterns { USING_PATTERNS } else { USING }
 }
 
@@ -146,12 +147,22 @@ fn patterns(state: &EvaluationState) -> usize {
     sources.sum()
 }
 
-fn used(bytes: &[u8], state: &EvaluationState) {
-    assert_eq!(state.encode(), bytes, "I4: two forms of one state");
-    let encoded = EncodedState::new(&environment(), state);
-    assert_eq!(*encoded.state_key(), state.state_key());
+/// Encodes a state in the format that it was read from.
+fn encoded_again(bytes: &[u8], state: &Extended<EvaluationState>) -> EncodedState {
+    // Format 1 also decodes what the compiler writes in format 2, such as an empty salt.
+    if bytes[0] == STATE_FORMAT {
+        EncodedState::new(&environment(), &state.base)
+    } else {
+        state.encoded(&environment())
+    }
+}
+
+fn used(bytes: &[u8], state: &Extended<EvaluationState>) {
+    let encoded = encoded_again(bytes, state);
+    assert_eq!(encoded.bytes(), bytes, "I4: two forms of one state");
+    assert_eq!(*encoded.state_key(), state.base.state_key());
     assert!(encoded.to_json().is_ok());
-    assert!(state.uses().windows(2).all(|pair| pair[0] < pair[1]));
+    assert!(state.base.uses().windows(2).all(|pair| pair[0] < pair[1]));
     let mut states: Vec<EncodedState> = neighbours()
         .iter()
         .filter(|other| other.state_key() != encoded.state_key())
@@ -188,7 +199,8 @@ fn decided(snapshot: &Snapshot, flag: &str, subject: &Subject) {
     assert_eq!(taken.count_total, 0, "deciding {flag} allocates");
     let found = found.expect("it was decided");
     assert!(found.flag_known(), "{flag} was loaded");
-    assert_eq!(found.variant.is_some(), found.value.is_some());
+    // A null variant has no value: the caller's default applies.
+    assert!(found.variant.is_some() || found.value.is_none());
     if let Some(value) = found.value {
         let json = serde_json::from_str::<serde_json::Value>(value.as_json());
         assert_eq!(json.ok(), Some(value.to_json()), "{flag} has no JSON value");

@@ -6,9 +6,8 @@
 
 use bytes::Bytes;
 use pennon_evaluator::{
-    Clause, Environment, EvaluationState, FAULTS_MAX, Fault, FlagConfig, Limits, Op, Scalar,
-    SegmentPolicy, StrictJson, Subject, TargetingPolicy, Version, compact_json, compile_flag,
-    compile_segment, parse_json,
+    Clause, Environment, EvaluationState, Extended, FAULTS_MAX, Fault, FlagConfig, Limits, Op,
+    Scalar, SegmentPolicy, StrictJson, Subject, TargetingPolicy, Version, compact_json, parse_json,
 };
 use serde_json::Value;
 
@@ -45,70 +44,54 @@ pub(crate) const JSON_ANSWERS: &[&str] = &["not text", "not JSON", "said twice",
 
 const AT: Version = Version::MAX;
 
-/// `FlagConfig::parse`.
+/// `Extended::<FlagConfig>::parse`.
 pub(crate) fn flag(bytes: &[u8], seen: &mut Seen) {
     let Some(text) = text(bytes, seen) else {
         return;
     };
     let key = "f".parse().unwrap();
-    let parsed = READING_JSON.bounds_reading(bytes.len(), || FlagConfig::parse(&key, text));
+    let parsed =
+        READING_JSON.bounds_reading(bytes.len(), || Extended::<FlagConfig>::parse(&key, text));
     let Some(config) = taken(parsed, text, seen) else {
         return;
     };
-    assert_eq!(config.key, key);
-    let policy = serde_json::json!({"enabled": true, "default": {"variant": config.off_variant}});
-    let policy = TargetingPolicy::parse(&policy.to_string()).unwrap();
-    let compile = || {
-        compile_flag(
-            &config,
-            AT,
-            &policy,
-            AT,
-            AT,
-            &Everything,
-            &Limits::default(),
-        )
-    };
+    assert_eq!(config.base.key, key);
+    let policy =
+        serde_json::json!({"enabled": true, "default": {"variant": config.base.off_variant}});
+    let policy = Extended::<TargetingPolicy>::parse(&policy.to_string()).unwrap();
+    let compile = || policy.compile(&config, [AT; 3], &Everything, &Limits::default());
     compiled(USING, bytes.len(), compile, seen);
 }
 
-/// `TargetingPolicy::parse`.
+/// `Extended::<TargetingPolicy>::parse`.
 pub(crate) fn policy(bytes: &[u8], seen: &mut Seen) {
     let Some(text) = text(bytes, seen) else {
         return;
     };
-    let parsed = READING_JSON.bounds_reading(bytes.len(), || TargetingPolicy::parse(text));
+    let parsed =
+        READING_JSON.bounds_reading(bytes.len(), || Extended::<TargetingPolicy>::parse(text));
     let Some(policy) = taken(parsed, text, seen) else {
         return;
     };
-    let config = FlagConfig::parse(&"f".parse().unwrap(), config_text()).unwrap();
-    let compile = || {
-        compile_flag(
-            &config,
-            AT,
-            &policy,
-            AT,
-            AT,
-            &Everything,
-            &Limits::default(),
-        )
-    };
-    let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
+    let config = Extended::<FlagConfig>::parse(&"f".parse().unwrap(), config_text()).unwrap();
+    let compile = || policy.compile(&config, [AT; 3], &Everything, &Limits::default());
+    let clauses = policy.base.rules.iter().flat_map(|rule| &rule.when);
     compiled(memory(clauses), bytes.len(), compile, seen);
 }
 
-/// `SegmentPolicy::parse`.
+/// `Extended::<SegmentPolicy>::parse`.
 pub(crate) fn segment(bytes: &[u8], seen: &mut Seen) {
     let Some(text) = text(bytes, seen) else {
         return;
     };
-    let parsed = READING_JSON.bounds_reading(bytes.len(), || SegmentPolicy::parse(text));
+    let parsed =
+        READING_JSON.bounds_reading(bytes.len(), || Extended::<SegmentPolicy>::parse(text));
     let Some(policy) = taken(parsed, text, seen) else {
         return;
     };
     let key = "s".parse().unwrap();
-    let compile = || compile_segment(&key, &policy, AT, AT, &Everything, &Limits::default());
-    let clauses = policy.rules.iter().flat_map(|rule| &rule.when);
+    let compile = || policy.compile(&key, [AT; 2], &Everything, &Limits::default());
+    let clauses = policy.base.rules.iter().flat_map(|rule| &rule.when);
     compiled(memory(clauses), bytes.len(), compile, seen);
 }
 
@@ -231,7 +214,7 @@ fn memory<'a>(mut clauses: impl Iterator<Item = &'a Clause>) -> Memory {
 fn compiled(
     memory: Memory,
     len: usize,
-    compile: impl Fn() -> Result<EvaluationState, Vec<Fault>>,
+    compile: impl Fn() -> Result<Extended<EvaluationState>, Vec<Fault>>,
     seen: &mut Seen,
 ) {
     match memory.bounds(len, &compile) {
@@ -243,7 +226,7 @@ fn compiled(
                 Ok(bytes.clone()),
                 "I4"
             );
-            assert_eq!(EvaluationState::decode(&bytes), Ok(state), "I4");
+            assert_eq!(Extended::decode(&bytes), Ok(state), "I4");
             states::state(&bytes, seen);
         }
         Err(faults) => {

@@ -174,7 +174,7 @@ impl Editor {
     ) -> FlagEffect {
         let results = |subject: &Subject| {
             versions.snapshots.each_ref().map(|snapshot| {
-                let decision = snapshot.decide_unreported(flag, subject, &|| Some(self.now_ms));
+                let decision = snapshot.decide_with_clock(flag, subject, &|| Some(self.now_ms));
                 Some((
                     snapshot.variant_of(decision)?,
                     snapshot.value_of(decision)?.as_json(),

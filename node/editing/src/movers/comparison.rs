@@ -215,7 +215,7 @@ impl<'a> Comparison<'a> {
             };
         }
         self.snapshots.map(|snapshot| {
-            let decision = snapshot.decide_unreported(self.key.key(), &subject, &|| None);
+            let decision = snapshot.decide_with_clock(self.key.key(), &subject, &|| None);
             Served {
                 place: match (decision.reason(), decision.rule()) {
                     (Reason::FlagNotFound, _) => Place::NotFound,

@@ -167,7 +167,7 @@ fn group(versions: &Versions<'_>, flag: &str, readers: &Readers) -> MovedGroup {
     const MISSING: &str = "default in code";
     let [before, after] = versions.snapshots.each_ref().map(|snapshot| {
         let decision =
-            snapshot.decide_unreported(flag, &Subject::new(EXAMPLE_KEY), &|| Some(versions.now_ms));
+            snapshot.decide_with_clock(flag, &Subject::new(EXAMPLE_KEY), &|| Some(versions.now_ms));
         snapshot.variant_of(decision).map(String::from)
     });
     let (direction, change, was, now) = match readers.turn {

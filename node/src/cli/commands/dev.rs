@@ -449,6 +449,8 @@ async fn show(
 
 #[cfg(test)]
 mod tests {
+    use pennon_evaluator::{Extended, FlagConfig, TargetingPolicy};
+
     use super::*;
 
     fn command(nodes: Option<u16>, port: Option<u16>) -> DevCommand {
@@ -516,11 +518,11 @@ mod tests {
         assert_eq!(of("policy").count(), 2 * of("flag").count());
         for flag in of("flag") {
             let key = flag["key"].as_str().unwrap().parse().unwrap();
-            let config = pennon_evaluator::FlagConfig::parse(&key, &flag["value"].to_string());
+            let config = Extended::<FlagConfig>::parse(&key, &flag["value"].to_string());
             assert!(config.is_ok(), "{key}: {config:?}");
         }
         for policy in of("policy") {
-            let parsed = pennon_evaluator::TargetingPolicy::parse(&policy["value"].to_string());
+            let parsed = Extended::<TargetingPolicy>::parse(&policy["value"].to_string());
             assert!(parsed.is_ok(), "{}: {parsed:?}", policy["key"]);
         }
         // A newcomer finds an experiment in a layer with a holdout, and a comparison of dates.

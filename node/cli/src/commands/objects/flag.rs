@@ -152,6 +152,8 @@ impl CreateCommand {
 
 #[cfg(test)]
 mod tests {
+    use pennon_evaluator::{Extended, FlagConfig};
+
     use super::*;
 
     #[test]
@@ -208,8 +210,8 @@ mod tests {
             ("object".into(), &["a={}"], "a"),
         ] {
             let value = create(value_type, variants).value().unwrap();
-            let config = pennon_evaluator::FlagConfig::parse(&key, &value.to_string()).unwrap();
-            assert_eq!(config.off_variant, off);
+            let config = Extended::<FlagConfig>::parse(&key, &value.to_string()).unwrap();
+            assert_eq!(config.base.off_variant, off);
         }
         assert_eq!(create("number".into(), &[]).value().unwrap_err().code(), 2);
         assert_eq!(

@@ -223,8 +223,7 @@ fn value_of(
 #[cfg(test)]
 mod tests {
     use pennon_evaluator::{
-        ConfigSnapshot, EncodedState, FlagConfig, NoReferences, Snapshot, TargetingPolicy, Version,
-        compile_flag,
+        ConfigSnapshot, Extended, FlagConfig, NoReferences, Snapshot, TargetingPolicy, Version,
     };
     use serde_json::json;
 
@@ -259,12 +258,16 @@ mod tests {
         let served = |on_stale: &str, freshness| {
             let config = json!({"type": "boolean", "variants": {"on": true}, "off_variant": "on", "on_stale": on_stale});
             let (flag, at) = ("a".try_into().unwrap(), Version::ZERO);
-            let config = FlagConfig::parse(&flag, &config.to_string()).unwrap();
-            let policy = TargetingPolicy::parse(r#"{"enabled":true,"default":{"variant":"on"}}"#);
+            let config = Extended::<FlagConfig>::parse(&flag, &config.to_string()).unwrap();
+            let policy = Extended::<TargetingPolicy>::parse(
+                r#"{"enabled":true,"default":{"variant":"on"}}"#,
+            );
             let (policy, limits) = (policy.unwrap(), Limits::default());
-            let state = compile_flag(&config, at, &policy, at, at, &NoReferences, &limits).unwrap();
+            let state = policy
+                .compile(&config, [at; 3], &NoReferences, &limits)
+                .unwrap();
             let environment = "e".try_into().unwrap();
-            let states = vec![EncodedState::new(&environment, &state)];
+            let states = vec![state.encoded(&environment)];
             let snapshot = ConfigSnapshot::new(environment, at, states).unwrap();
             let snapshot = Snapshot::load(&snapshot).unwrap();
             let evaluation = snapshot.evaluate("a", &Subject::default());

@@ -400,7 +400,7 @@ impl Tally {
             let alone = Snapshot::load(&alone.machine.config_snapshot(&here).unwrap()).unwrap();
             let is_unreached = |subject: &Subject| {
                 let rule_of = |snapshot: &Snapshot| {
-                    snapshot.decide_unreported(flag, subject, &|| None).rule()
+                    snapshot.decide_with_clock(flag, subject, &|| None).rule()
                 };
                 rule_of(&alone) == Some(0) && rule_of(&snapshots[1]) != Some(at as u32)
             };
