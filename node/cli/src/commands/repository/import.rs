@@ -17,7 +17,6 @@ use pennon_editing::edits::import::{
 use pennon_editing::present::named;
 use pennon_import::{ReadError, Sdk, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::{FEATURE_LEVEL, KILL_SWITCHES, RELEASES};
 use serde_json::{Value, json};
 
 use super::ASKED_MAX;
@@ -97,8 +96,7 @@ impl ImportCommand {
             Some(_) => in_files(&files, &import),
             None => in_cluster(asking, &import).await?,
         };
-        let base = import.base().filter(|_| existing.level >= KILL_SWITCHES);
-        self.why = self.why.with_base(base.and_then(Version::new));
+        self.why = self.why.with_base(import.base().and_then(Version::new));
         let mut plan = import.plan(&existing);
         let reasons = [import.switch_reason(), import.reason()];
         drop((existing, import));
@@ -271,15 +269,11 @@ async fn in_cluster(asking: &Asking, import: &Import) -> Result<Existing, Failur
         let experiments = cluster.add(asking, &no_files, Kind::Experiment, Some(environment));
         experiments.await?;
     }
+    let open = pending::find(asking, |change| change.state.is_open()).await?;
     let mut existing = Existing {
-        level: cluster.feature_level,
+        pending: BTreeMap::from_iter(open.into_iter().map(|(one, change)| (one.key, change))),
         ..Existing::default()
     };
-    if cluster.feature_level >= RELEASES {
-        let open = pending::find(asking, |change| change.state.is_open()).await?;
-        existing.pending =
-            BTreeMap::from_iter(open.into_iter().map(|(one, change)| (one.key, change)));
-    }
     for (policy, record) in &cluster.kill_switches {
         existing.objects.insert(
             policy.sibling(Kind::KillSwitch),
@@ -335,7 +329,6 @@ fn in_files(files: &Files, import: &Import) -> Existing {
         .or_insert((0, json!({})));
     Existing {
         objects,
-        level: FEATURE_LEVEL,
         ..Existing::default()
     }
 }

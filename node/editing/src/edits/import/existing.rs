@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use pennon_evaluator::document::{Document, Flag, Policy, Segment, Serve};
 use pennon_evaluator::{EnvironmentKey, Limits, Setting};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::IMPORT_RECORDS;
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::{KillSwitch, PendingChange};
 use serde::Deserialize;
@@ -25,8 +24,6 @@ pub struct Existing {
     pub rollouts: BTreeMap<ObjectId, Owner>,
     /// The open pending changes, by key.
     pub pending: BTreeMap<String, PendingChange>,
-    /// The cluster's feature level.
-    pub level: u32,
 }
 
 /// How the environments that an import does not write use one flag.
@@ -42,7 +39,6 @@ impl Existing {
     /// The objects that an import into this environment can depend on.
     pub fn of(view: &Machine, environment: &EnvironmentKey) -> Self {
         let mut existing = Self {
-            level: view.level(),
             pending: view
                 .unfinished()
                 .filter(|(_, change)| change.state.is_open())
@@ -85,10 +81,6 @@ impl Existing {
         KillSwitch::deserialize(self.value(&policy.sibling(Kind::KillSwitch))?).ok()
     }
 
-    pub(super) fn can_record(&self) -> bool {
-        self.level >= IMPORT_RECORDS
-    }
-
     pub(super) fn limits(&self) -> Limits {
         let setting = self.value(&ObjectId::setting(Setting::Limits.as_str()));
         setting.map_or(Limits::DEFAULT, |value| Limits::stored(&value.to_string()))
@@ -129,10 +121,7 @@ impl Existing {
         let (Some(flag), Some(policy)) = (flag, self.document::<Policy>(object)) else {
             return BTreeSet::new();
         };
-        let mut names = match self.can_record() {
-            true => self.record(object).unwrap_or_default().variants,
-            false => flag.variants.keys().cloned().collect(),
-        };
+        let mut names = self.record(object).unwrap_or_default().variants;
         names.insert(policy.off(&flag).into());
         names.extend(named_variants(policy));
         names

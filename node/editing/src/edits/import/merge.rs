@@ -7,7 +7,6 @@ use pennon_evaluator::document::{Document, Flag, Policy, Segment};
 use pennon_evaluator::{Extended, FlagConfig};
 use pennon_import::{Translated, Vendor};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::IMPORT_RECORDS;
 use pennon_raft_store::plan::Lift;
 use serde_json::json;
 
@@ -53,11 +52,9 @@ impl Planner<'_> {
                 continue;
             };
             policy["enabled"] = false.into();
-            if self.existing.can_record() {
-                let mut record = self.base(&object);
-                record.set("enabled", &json!(false));
-                record.write(&mut policy);
-            }
+            let mut record = self.base(&object);
+            record.set("enabled", &json!(false));
+            record.write(&mut policy);
             self.switched.insert(object, policy);
         }
     }
@@ -194,16 +191,7 @@ impl Planner<'_> {
         if let Err(why) = self.check_definition(object.key(), &definition) {
             return Err(self.refused(object, &why.to_string()));
         }
-        self.check_off_value(object, &definition)?;
-        // Without a record, the next import would take what this one keeps for its own work.
-        match definition
-            .held
-            .first()
-            .filter(|_| !self.existing.can_record())
-        {
-            Some(why) => Err(Verdict::new(Status::Held, why)),
-            None => Ok(()),
-        }
+        self.check_off_value(object, &definition)
     }
 
     /// Holds a flag under a kill switch if the vendor's definition would change what it serves.
@@ -234,13 +222,6 @@ impl Planner<'_> {
 
     fn check_definition(&self, key: &str, definition: &Definition) -> Result<(), EditError> {
         let flag = &definition.flag;
-        if !self.existing.can_record() && (flag.server_only || definition.own_off_variant.is_some())
-        {
-            return Err(invalid(format!(
-                "a server-only flag, or an off value that differs between environments, needs feature level \
-                 {IMPORT_RECORDS}; upgrade all nodes first"
-            )));
-        }
         let written = self.existing.value(&ObjectId::flag(key));
         written.map(Flag::from_stored).transpose()?;
         let config = Extended::<FlagConfig>::parse(
@@ -376,11 +357,7 @@ impl Planner<'_> {
         {
             record.set(DESCRIPTION, &json!(flag.description));
         }
-        // Without a record, the next import would take a local edit in this write for the vendor's.
-        let is_vendors = edited.is_none() && record.has("enabled", &json!(merged.enabled));
-        if self.existing.can_record() || is_vendors {
-            self.put(object.clone(), merged.to_json_like(&written), &record);
-        }
+        self.put(object.clone(), merged.to_json_like(&written), &record);
     }
 
     fn merge_segment(&mut self, object: &ObjectId, vendor: &Segment, verdict: &mut Verdict) {
@@ -397,9 +374,7 @@ impl Planner<'_> {
         if let Some(why) = &edited {
             verdict.hold(why.clone());
         }
-        if self.existing.can_record() || edited.is_none() {
-            self.put(object.clone(), merged.to_json_like(&written), &record);
-        }
+        self.put(object.clone(), merged.to_json_like(&written), &record);
     }
 }
 

@@ -285,9 +285,7 @@ impl Planner<'_> {
         {
             value["project"] = json!(project);
         }
-        if self.existing.can_record() {
-            record.write(&mut value);
-        }
+        record.write(&mut value);
         self.written.remove(&object);
         if self.value(&object).as_deref() != Some(&value) {
             self.written.insert(object, Some(value.into()));

@@ -15,7 +15,7 @@ impl Planner<'_> {
             let object = ObjectId::flag(key.as_str());
             let verdict = self.verdicts.get(&self.import.policy(key));
             let is_refused = verdict.is_some_and(|one| one.status == Status::Refused);
-            if !is_refused || !self.is_imported(&object) || !self.existing.can_record() {
+            if !is_refused || !self.is_imported(&object) {
                 continue;
             }
             let written = self.value_or_null(&object);

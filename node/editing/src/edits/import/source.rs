@@ -28,7 +28,7 @@ pub(super) fn name(options: &Options) -> String {
 pub(super) enum Origin {
     Absent,
     ThisSource,
-    /// Imported from this vendor without a record, as release 0.2.0 did.
+    /// Imported from this vendor without a record, which stored objects can lack.
     Unrecorded,
     OtherSource(String),
     Local,

@@ -2,7 +2,6 @@
 
 use pennon_evaluator::document::Policy;
 use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::level::{FEATURE_LEVEL, ROLLOUTS_IN_PLACE};
 use pennon_raft_store::values::{Author, PendingAction, PendingState};
 use serde_json::{Value, json};
 
@@ -19,8 +18,8 @@ fn author() -> Author {
     }
 }
 
-fn started(level: u32, mut policy: Value) -> World {
-    let mut world = World::at_level(level);
+fn started(mut policy: Value) -> World {
+    let mut world = World::new();
     world.has_test_subjects = false;
     policy["enabled"] = true.into();
     world.commit(vec![put(policy_id(HERE), policy)]).unwrap();
@@ -74,17 +73,12 @@ fn policy(world: &World) -> Policy {
 fn only_an_approved_edit_of_targets_survives_other_edits() {
     let end_of_trial = json!({"op": "remove_targets", "subjects": ["acme"]});
     let launch = json!({"op": "set_percentages", "percentages": {"on": 50}});
-    for (level, planned, expected) in [
-        (FEATURE_LEVEL, &end_of_trial, PendingState::Applied),
-        (FEATURE_LEVEL, &launch, PendingState::AwaitingApproval),
-        (
-            ROLLOUTS_IN_PLACE,
-            &end_of_trial,
-            PendingState::AwaitingApproval,
-        ),
+    for (planned, expected) in [
+        (&end_of_trial, PendingState::Applied),
+        (&launch, PendingState::AwaitingApproval),
     ] {
         let target = |key| json!({"op": "target", "subjects": [key], "variant": "on"});
-        let mut world = started(level, serving("off"));
+        let mut world = started(serving("off"));
         edit(&mut world, target("acme"));
         let key = defer(&mut world, Manner::Requested(author()), planned.clone());
         let approval = PendingAction::Approve {
@@ -92,13 +86,26 @@ fn only_an_approved_edit_of_targets_survives_other_edits() {
             is_override: false,
         };
         world.act_on(&key, approval).unwrap();
-        world.upgrade();
         edit(&mut world, target("globex"));
         world.act_on(&key, PendingAction::Apply(None));
         assert_eq!(world.changes()[&key].state, expected, "{planned}");
         let has_ended = policy(&world).targets[0].subjects == ["globex"];
         assert_eq!(has_ended, expected == PendingState::Applied);
     }
+}
+
+#[test]
+fn a_stored_approval_without_a_binding_survives_no_edit() {
+    let mut world = World::replaying(include_str!("logs/unbound-approval.hex"));
+    let (key, approved) = world.changes().pop_first().unwrap();
+    assert_eq!(approved.state, PendingState::Active);
+    edit(
+        &mut world,
+        json!({"op": "target", "subjects": ["globex"], "variant": "on"}),
+    );
+    world.act_on(&key, PendingAction::Apply(None));
+    assert_eq!(world.changes()[&key].state, PendingState::AwaitingApproval);
+    assert_eq!(policy(&world).targets[0].subjects, ["acme", "globex"]);
 }
 
 #[test]
@@ -131,7 +138,7 @@ fn a_lapse_says_what_will_not_happen_and_how_to_schedule_it_again() {
             "flag target f 'Big Co' --remove",
         ),
     ] {
-        let mut world = started(FEATURE_LEVEL, serving("on"));
+        let mut world = started(serving("on"));
         edit(
             &mut world,
             json!({"op": "add_rule", "when": germans(), "variant": "on"}),
@@ -158,18 +165,17 @@ fn roll_out(world: &mut World, ramp: Value) {
 }
 
 #[test]
-fn a_finished_rollout_keeps_its_attribute_from_the_new_level() {
-    for (level, expected) in [(FEATURE_LEVEL, Some("org")), (ROLLOUTS_IN_PLACE, None)] {
-        for metric in [None, Some("m")] {
-            let mut world = started(level, serving("off"));
-            let ramp = json!({"steps": [50, 100], "every_seconds": 60, "bucket_by": "org", "metric": metric});
-            roll_out(&mut world, ramp);
-            let finished = policy(&world);
-            let split = finished.default.rollout();
-            assert_eq!(split.map(|one| one.bucketing.attribute()), expected);
-            // None of these subjects has an org.
-            assert_eq!(world.getting(HERE, "on").len(), super::world::CROWD);
-        }
+fn a_finished_rollout_keeps_its_attribute() {
+    for metric in [None, Some("m")] {
+        let mut world = started(serving("off"));
+        let ramp =
+            json!({"steps": [50, 100], "every_seconds": 60, "bucket_by": "org", "metric": metric});
+        roll_out(&mut world, ramp);
+        let finished = policy(&world);
+        let split = finished.default.rollout();
+        assert_eq!(split.map(|one| one.bucketing.attribute()), Some("org"));
+        // None of these subjects has an org.
+        assert_eq!(world.getting(HERE, "on").len(), super::world::CROWD);
     }
 }
 
@@ -179,7 +185,7 @@ fn a_split_that_serves_one_variant_is_no_obstacle_to_the_next_rollout() {
         let mut ramp = more.clone();
         ramp["steps"] = json!([50, 100]);
         ramp["every_seconds"] = 60.into();
-        let mut world = started(FEATURE_LEVEL, by_org(0));
+        let mut world = started(by_org(0));
         assert!(
             world.start_rollout(&policy_id(HERE), &ramp).is_some(),
             "{more}"
@@ -189,7 +195,7 @@ fn a_split_that_serves_one_variant_is_no_obstacle_to_the_next_rollout() {
 
 #[test]
 fn a_guarded_rollout_from_0_percent_chooses_new_subjects_by_the_same_attribute() {
-    let mut world = started(FEATURE_LEVEL, by_org(0));
+    let mut world = started(by_org(0));
     let ramp = json!({"steps": [50, 100], "every_seconds": 60, "metric": "m"});
     world.start_rollout(&policy_id(HERE), &ramp).unwrap();
     let rule = policy(&world).rules.remove(0);
@@ -201,7 +207,7 @@ fn a_guarded_rollout_from_0_percent_chooses_new_subjects_by_the_same_attribute()
 #[test]
 fn a_new_split_of_subject_keys_names_the_attribute_of_the_flag() {
     for (bucket_by, warns) in [(None, true), (Some("org"), false)] {
-        let mut world = started(FEATURE_LEVEL, by_org(30));
+        let mut world = started(by_org(30));
         let rule = json!({"op": "add_rule", "when": germans(), "percentages": {"on": 60}, "bucket_by": bucket_by});
         let said = messages(&edit(&mut world, rule), "other-attribute");
         assert_eq!(said.contains("--bucket-by org"), warns, "{said}");
@@ -219,7 +225,7 @@ fn and_only_adds_and_a_condition_warns_of_the_bound_or_segment_that_it_drops() {
         (member("beta", false), member("banned", false), true),
         (germans()[0].clone(), time("after", 2031), false),
     ] {
-        let mut world = started(FEATURE_LEVEL, serving("off"));
+        let mut world = started(serving("off"));
         let segments =
             ["beta", "banned"].map(|key| put(ObjectId::segment(HERE.parse().unwrap(), key), "{}"));
         world.commit(segments.into()).unwrap();

@@ -99,15 +99,36 @@ pub(super) fn put(object: ObjectId, value: impl ToString) -> RequestedWrite {
 
 impl World {
     pub(super) fn new() -> Self {
-        Self::at_level(FEATURE_LEVEL)
+        let mut world = Self::empty();
+        world.apply(&Command::Raise(FEATURE_LEVEL));
+        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
+        let mut writes =
+            Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
+        writes.push(put(ObjectId::flag(FLAG), flag));
+        writes.push(put(ObjectId::metric("m"), json!({"kind": "conversion"})));
+        world.commit(writes).unwrap();
+        world.history.clear();
+        world
     }
 
-    pub(super) fn upgrade(&mut self) {
-        self.apply(&Command::Raise(FEATURE_LEVEL));
+    /// The world after a stored log, for objects that the planner no longer makes. Each line is an entry in hexadecimal.
+    pub(super) fn replaying(log: &str) -> Self {
+        let mut world = Self::empty();
+        for line in log.lines() {
+            let pairs = (0..line.len()).step_by(2).map(|at| &line[at..at + 2]);
+            let bytes = Vec::from_iter(pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()));
+            let before = world.machine.clone();
+            let changes = world.apply_bytes(&bytes);
+            if !changes.is_empty() {
+                world.record(&before, changes);
+            }
+        }
+        world.apply(&Command::Raise(FEATURE_LEVEL));
+        world
     }
 
-    pub(super) fn at_level(level: u32) -> Self {
-        let mut world = Self {
+    fn empty() -> Self {
+        Self {
             machine: Machine::new(ClusterId::new(1)),
             now_ms: 1_000,
             caller: Caller::Operator,
@@ -117,16 +138,7 @@ impl World {
             index: 0,
             imported: None,
             history: Vec::new(),
-        };
-        world.apply(&Command::Raise(level));
-        let flag = json!({"type": "boolean", "variants": {"on": true, "off": false}, "off_variant": "off"});
-        let mut writes =
-            Vec::from(ENVIRONMENTS.map(|key| put(ObjectId::environment_object(key), "{}")));
-        writes.push(put(ObjectId::flag(FLAG), flag));
-        writes.push(put(ObjectId::metric("m"), json!({"kind": "conversion"})));
-        world.commit(writes).unwrap();
-        world.history.clear();
-        world
+        }
     }
 
     /// A world whose flag was imported into the first environment.
@@ -591,33 +603,43 @@ impl World {
         );
         let written = changes.iter().map(|change| &change.object);
         warnings.extend(projects::dependents(&self.machine, &self.caller, written));
-        let mut recorded = Vec::new();
-        for change in changes {
+        for change in &changes {
             if let Some(value) = &change.value {
                 warnings.extend(
                     lint::Write::over(&before, &change.object, value).warnings(&self.machine),
                 );
             }
-            let replaced = match stored::value(&before, &change.object) {
-                Value::Null => api::Replaced::Nothing,
-                value => api::Replaced::Value(value),
-            };
-            recorded.push((change, replaced));
         }
-        self.history.push(recorded.into());
+        self.record(&before, changes);
         Some(Done {
             review: None,
             warnings,
         })
     }
 
+    /// Adds the changes of one entry to the history.
+    fn record(&mut self, before: &Machine, changes: Vec<Change>) {
+        let mut recorded = Vec::new();
+        for change in changes {
+            let replaced = match stored::value(before, &change.object) {
+                Value::Null => api::Replaced::Nothing,
+                value => api::Replaced::Value(value),
+            };
+            recorded.push((change, replaced));
+        }
+        self.history.push(recorded.into());
+    }
+
     fn apply(&mut self, command: &Command) -> Vec<Change> {
+        self.apply_bytes(&codec::encode(COMMAND_FORMAT, command).unwrap())
+    }
+
+    fn apply_bytes(&mut self, bytes: &[u8]) -> Vec<Change> {
         self.index += 1;
         let id = LogId {
             term: 1,
             index: self.index,
         };
-        let bytes = codec::encode(COMMAND_FORMAT, command).unwrap();
-        self.machine.apply(id, Entry::Command(&bytes)).changes
+        self.machine.apply(id, Entry::Command(bytes)).changes
     }
 }

@@ -1,4 +1,4 @@
-//! Typed edits of a flag's targeting. This node turns them into ordinary writes, so the leader may be of an earlier release.
+//! Typed edits of a flag's targeting. This node turns them into ordinary writes for the leader.
 
 use std::collections::BTreeMap;
 

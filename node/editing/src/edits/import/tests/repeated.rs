@@ -1,7 +1,6 @@
 //! Importing one project into one environment again.
 
-use pennon_raft_store::command::{Command, ObjectId};
-use pennon_raft_store::level::{GUARDS, IMPORT_RECORDS};
+use pennon_raft_store::command::ObjectId;
 use serde_json::{Value, json};
 
 use super::world::{World, options, policy, segment};
@@ -376,35 +375,6 @@ fn objects_without_a_record_are_adopted() {
             "launchdarkly/default"
         );
     }
-}
-
-#[test]
-fn a_cluster_that_is_not_upgraded_gets_no_records() {
-    let file = |variation: u8| {
-        let serving = json!({"fallthrough": {"variation": variation}});
-        flags(json!({"f": serving, "killed": serving}))
-    };
-    let mut world = World::at_level(GUARDS);
-    assert_eq!(world.named(&file(0), "prod"), "");
-    world.edit(policy("prod", "killed"), "enabled", json!(false));
-    assert_eq!(world.named(&file(1), "prod"), "killed held!");
-    assert_eq!(world.serves("prod", "f"), false);
-    world.apply(&Command::Raise(IMPORT_RECORDS));
-    assert_eq!(world.named(&file(0), "prod"), "killed held!");
-    assert_eq!(
-        ["f", "killed"].map(|key| world.serves("prod", key)),
-        [true, false]
-    );
-}
-
-#[test]
-fn a_kill_switch_outlasts_the_vendors_off_without_a_record() {
-    let mut world = World::at_level(GUARDS);
-    world.import(&flags(json!({"f": {}})), "prod");
-    world.edit(policy("prod", "f"), "enabled", json!(false));
-    let off = json!({"f": {"on": false, "fallthrough": {"variation": 1}}});
-    world.import(&flags(off), "prod");
-    assert_eq!(world.named(&flags(json!({"f": {}})), "prod"), "f held!");
 }
 
 #[test]

@@ -61,16 +61,12 @@ pub(super) fn options(document: &Value, line: &str) -> Options {
 
 impl World {
     pub(super) fn new() -> Self {
-        Self::at_level(FEATURE_LEVEL)
-    }
-
-    pub(super) fn at_level(level: u32) -> Self {
         let mut world = Self {
             machine: Machine::new(ClusterId::new(1)),
             index: 0,
             last_imported: BTreeMap::new(),
         };
-        world.apply(&Command::Raise(level));
+        world.apply(&Command::Raise(FEATURE_LEVEL));
         world
     }
 
@@ -180,7 +176,7 @@ impl World {
         self.put(object, value);
     }
 
-    /// Leaves everything as release 0.2.0 would have imported it.
+    /// Leaves everything imported, but without records.
     pub(super) fn remove_records(&mut self) {
         for (object, mut value) in std::mem::take(&mut self.last_imported) {
             if object.stored_kind() != Kind::Environment {

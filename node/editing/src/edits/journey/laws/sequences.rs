@@ -1,4 +1,4 @@
-//! Sequences that are too long for the short search, or that need an earlier feature level.
+//! Sequences that are too long for the short search, or that begin with a stored log.
 
 use pennon_raft_store::command::ObjectId;
 use serde_json::json;
@@ -204,15 +204,25 @@ fn an_edit_of_the_second_rule_survives_an_edit_of_the_first() {
     continue_with(start, &[Edit(raise), Edit(Widen(Germany)), Undo(2)]);
 }
 
-/// A guarded rollout at 40% that began before the upgrade, and so has a layer.
+/// Replaces the cluster of a journey with the one that a stored log has after the same commands.
+fn with_log(mut journey: Journey, log: &str) -> Journey {
+    let mut world = World::replaying(log);
+    world.now_ms = journey.cluster.world.now_ms;
+    world.has_test_subjects = journey.cluster.world.has_test_subjects;
+    let pending = journey.cluster.world.changes();
+    assert!(world.changes().keys().eq(pending.keys()));
+    journey.cluster.world = world;
+    journey
+}
+
+/// A stored guarded rollout at 40% that has a layer.
 fn layered() -> Journey {
-    let mut journey = continue_with(
-        Journey::on(World::at_level(13), 2),
-        &[StartRollout(ROLLOUT)],
+    let journey = with_log(
+        continue_with(Journey::new(2), &[StartRollout(ROLLOUT)]),
+        include_str!("../logs/layered-rollout.hex"),
     );
     let rule = &journey.cluster.world.policy("staging").unwrap().rules[0];
     assert!(rule.experiment().unwrap().layer.is_some());
-    journey.cluster.world.upgrade();
     journey
 }
 
@@ -350,11 +360,13 @@ fn a_rollout_manages_its_rule_while_it_watches_the_last_step() {
 }
 
 #[test]
-fn a_rollout_from_before_the_upgrade_ends_in_every_way_at_its_last_step() {
-    let mut watched = watched_in_full(Journey::on(World::at_level(14), 2), Germany);
+fn a_stored_rollout_that_kept_its_rule_id_ends_in_every_way_at_its_last_step() {
+    let watched = with_log(
+        watched_in_full(Journey::new(2), Germany),
+        include_str!("../logs/watched-rollout.hex"),
+    );
     let policy = watched.cluster.world.policy("staging").unwrap();
     assert_eq!(policy.rules[0].id.as_deref(), Some("de"));
-    watched.cluster.world.upgrade();
     for end in [Advance, Keep, RollBack] {
         continue_with(watched.clone(), &[end, Edit(Widen(Germany))]);
     }
