@@ -8,22 +8,31 @@ use serde_json::Value;
 
 #[cfg(feature = "schema")]
 use super::schema;
-use super::{Change, ObjectName};
+use super::{Change, HistoryLine, ObjectName};
 
 api_types! {
     /// All files of a directory.
     #[serde(deny_unknown_fields)]
     struct SyncRequest {
-        /// The directory's name.
+        /// The directory's name, or `-`, the name that all runs of `pennon apply` share.
         directory: String,
         /// The cluster that its versions are of.
         cluster?: String,
         /// One for each object.
         files: Vec<SyncFile>,
-        /// Whether to delete the objects that it owns and has no file for.
+        /// Whether to delete the objects that it owns and has no file for. `-` owns all objects in `folders`.
         prune?: bool,
         /// Limits the merge to the flags, policies and segments of this project.
         project?: String,
+        /// Only for `-`: whether the writes keep manual changes and leave out the edits that conflict, or have the files' values. Default: `keep`.
+        manual_changes?: String [extend("enum" = ["keep", "overwrite"])],
+        /// Only for `-`: the folders that have files or are owned, such as `flags` or `environments/*/policies`.
+        /// A preview counts only if its own folder, `environments/NAME`, is listed.
+        folders?: Vec<String>,
+        /// Only for `-`: limits the merge to the objects from this key on, so that a large directory can be sent in parts.
+        keys_from?: String,
+        /// Only for `-`: limits it to the objects before this key.
+        keys_before?: String,
     }
 
     /// A file, with its value or only a hash of that.
@@ -39,7 +48,7 @@ api_types! {
         value?: Value as "Map<String, Value>",
     }
 
-    /// What a directory changes. With a conflict, nothing of it should be written.
+    /// What a directory changes. If a named directory has a conflict, nothing of it should be written.
     struct SyncPlan {
         /// The files whose hashes the node does not know. Repeat the request with their values; the rest is empty.
         wanted: Vec<ObjectName>,
@@ -57,7 +66,9 @@ api_types! {
         same: usize,
         /// The objects that `prune` would delete.
         without_file: Vec<ObjectName>,
-        /// With `project`: the files that belong to it.
+        /// For `-` with `prune`: the objects without a file that stay, because their folder is not in `folders`.
+        unowned?: Vec<ObjectName>,
+        /// With `project`: the objects that belong to it.
         selected?: Vec<ObjectName>,
         /// What else to know about the plan.
         notes: Vec<String>,
@@ -76,6 +87,20 @@ api_types! {
         after?: Value as "Map<String, Value>",
         /// The warnings about that value.
         warnings: Vec<Warning> as "Vec<schema::Warning>",
+        /// With `overwrite`: the manual changes and kill switches that it overwrites.
+        overwrites?: Vec<ManualChange>,
+    }
+
+    /// A part of an object that was not changed by its files.
+    struct ManualChange {
+        /// Its fields. Empty for the whole object.
+        fields: Vec<String>,
+        /// The change, if the history has it.
+        change?: HistoryLine,
+        /// Who changed it, when and why.
+        text: String,
+        /// Whether the file has an edit of the same part.
+        conflicts: bool,
     }
 
     /// A part that both a file and somebody else have changed.

@@ -408,3 +408,47 @@ fn pruning_keeps_what_a_kept_policy_uses() {
     here.node.run("flag get second").exits(0);
     here.node.run("flag get unused").exits(3);
 }
+
+#[test]
+fn a_file_that_adopts_a_manual_change_writes_no_object_and_can_take_it_back() {
+    let here = Repository::new();
+    here.node
+        .run("flag rollout web/new:ui on=100 --env prod")
+        .exits(0);
+    let policy = || {
+        here.node
+            .run("policy get web/new:ui --env prod -o json")
+            .json()
+    };
+    let manual = policy();
+    let exported = std::fs::read_to_string(here.path(POLICY)).unwrap();
+    let mut adopted: serde_json::Value = serde_json::from_str(&exported).unwrap();
+    adopted["default"] = manual["value"]["default"].clone();
+    here.write(POLICY, &adopted.to_string());
+    here.run("apply --yes").exits(0).prints("no differences");
+    assert_eq!(policy()["version"], manual["version"]);
+    here.write(POLICY, &exported);
+    here.run("apply --yes").exits(0).prints("1 to change");
+    assert_eq!(policy()["value"]["default"]["variant"], "off");
+}
+
+#[test]
+fn a_viewer_compares_more_files_than_one_of_its_requests_takes() {
+    let here = Repository::new();
+    for key in ["a-manual", "z-manual"] {
+        here.node.run(&format!("flag create {key}")).exits(0);
+    }
+    let large = serde_json::json!({"type": "string", "variants": {"a": "x".repeat(30_000)}, "off_variant": "a"});
+    for n in 0..40 {
+        here.write(&format!("flags/large-{n}.json"), &large.to_string());
+    }
+    let admin = here.node.run("token create --kind admin").exits(0).out;
+    let create = format!(
+        "token create --role viewer --env * --token {}",
+        admin.trim()
+    );
+    let viewer = here.node.run(&create).exits(0).out;
+    here.run(&format!("diff --prune --token {}", viewer.trim()))
+        .exits(7)
+        .prints("40 to create, 0 to change, 2 to delete; 3 unchanged");
+}

@@ -275,29 +275,6 @@ fn a_directory_needs_a_name_and_files() {
 }
 
 #[test]
-fn below_its_level_sync_says_what_it_needs_and_apply_stores_no_record() {
-    let node = Single::start_with(&[("PENNON_MAX_FEATURE_LEVEL", "14")]);
-    let pipeline = Pipeline {
-        node,
-        directory: TempDir::new().unwrap(),
-    };
-    pipeline.all(&[
-        "env create prod",
-        "flag create a",
-        "export -f DIR/main --name main",
-        APPLY,
-    ]);
-    pipeline
-        .run(SYNC)
-        .exits(1)
-        .complains("needs feature level 15");
-    assert_eq!(
-        pipeline.run("applied-file list -o json").json()["items"],
-        json!([])
-    );
-}
-
-#[test]
 fn hand_written_files_are_synced_and_exported_into() {
     let pipeline = Pipeline::empty();
     pipeline.save("main/pennon.json", &json!({"name": "main"}));

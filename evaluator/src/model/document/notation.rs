@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 
-use super::{Clause, Flag, Policy, Rollout, Rule, Segment, Serve};
+use super::{Clause, Flag, Policy, Rollout, Rule, Segment, Serve, parse};
 use crate::model::fault::{self, At, Fault, Faults};
 use crate::model::policy::{Layer, Op};
 use crate::operators::scheme::Scheme;

@@ -23,7 +23,7 @@ use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
 
 /// The most JSON bytes that are sent as the only change set.
-const SINGLE_BYTES_MAX: usize = 15 << 20;
+pub(crate) const SINGLE_BYTES_MAX: usize = 15 << 20;
 /// The size of one of several change sets. The leader decides nothing else meanwhile, so they are small.
 const PART_WRITES: usize = 2_000;
 const PART_BYTES: usize = 2 << 20;

@@ -9,14 +9,14 @@
 //! at (I2), and what fits into one change set is applied at one version or not at all.
 //!
 //! `files.rs` is what is where in the directory, `cluster.rs` reads what is in the cluster and what became of it,
-//! `plan.rs` compares the two, `apply.rs` writes the result, `export.rs` goes the other way.
+//! `merge.rs` has the node compare the two, `plan.rs` draws the result and `apply.rs` writes it, `export.rs` goes the other way.
 
-mod adopted;
 mod apply;
 mod cluster;
 pub mod export;
 mod files;
 pub mod import;
+mod merge;
 mod mirror;
 mod plan;
 mod records;
@@ -30,6 +30,7 @@ use pennon_client::api::{LiveReview, Preview};
 use pennon_evaluator::Code;
 
 use self::export::export_to;
+use self::merge::ManualChanges;
 pub use self::mirror::{Mirror, SaveTimes};
 use self::plan::Plan;
 pub use self::sync::{SyncCommand, sync};
@@ -172,7 +173,8 @@ pub async fn export(command: ExportCommand, asking: Asking) -> Result<(), Failur
 
 /// `pennon diff`.
 pub async fn compare(command: CompareCommand, asking: Asking) -> Result<(), Failure> {
-    let plan = plan(&asking, &command.scope, false, command.markdown).await?;
+    let choice = ManualChanges::Overwrite;
+    let plan = plan(&asking, &command.scope, choice, command.markdown).await?;
     if command.markdown {
         print_markdown(&asking, &plan, &LiveArgs::default(), None).await?;
     } else if asking.terminal.is_table() {
@@ -212,14 +214,14 @@ async fn show_movers(asking: &Asking, plan: &Plan) {
 async fn plan(
     asking: &Asking,
     scope: &ScopeArgs,
-    will_write: bool,
+    choice: ManualChanges,
     is_markdown: bool,
 ) -> Result<Plan, Failure> {
     check_markdown(asking, is_markdown)?;
     without_review(
         asking,
         is_markdown,
-        Plan::make(asking, scope, will_write).await,
+        merge::under_shared_name(asking, scope, choice).await,
     )
 }
 
@@ -272,10 +274,13 @@ async fn print_markdown(
 
 /// `pennon apply`.
 pub async fn apply(command: ApplyCommand, asking: Asking) -> Result<(), Failure> {
-    let mut plan = plan(&asking, &command.scope, true, command.markdown).await?;
-    if command.keep {
-        plan.keep();
-    }
+    // Without --force, a plan that overwrites anything is only shown.
+    let choice = match command.keep {
+        true => ManualChanges::Keep,
+        false => ManualChanges::Overwrite,
+    };
+    let mut plan = plan(&asking, &command.scope, choice, command.markdown).await?;
+    plan.cancelled = Some(Vec::new());
     plan.keeps_pending = command.keep_pending;
     let options = apply::Options {
         why: command

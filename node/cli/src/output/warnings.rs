@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-use pennon_editing::lint::{self, Objects};
-use pennon_editing::managed::Owner;
+use pennon_editing::lint::Objects;
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, EnvironmentKey, FlagKey, SegmentKey};
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -64,24 +63,6 @@ pub(crate) fn describe(warning: &Warning) -> String {
 /// The JSON text of every object.
 #[derive(Default)]
 pub struct Configuration(pub BTreeMap<ObjectId, Compact>);
-
-impl Configuration {
-    /// The warnings for writing an object's value over `previous`, which `rollout` manages.
-    pub(crate) fn warnings(
-        &self,
-        object: &ObjectId,
-        previous: Option<&str>,
-        rollout: Option<Owner>,
-    ) -> Vec<Warning> {
-        let write = self.text(object).map(|value| lint::Write {
-            object,
-            value,
-            previous,
-            rollout,
-        });
-        write.map_or_else(Vec::new, |write| write.warnings(self))
-    }
-}
 
 impl Objects for Configuration {
     fn text(&self, object: &ObjectId) -> Option<&str> {

@@ -65,7 +65,7 @@ pub fn is_applied(origin: &Origin) -> bool {
 }
 
 /// The project of an object, given the stored texts and the files. One that the files move belongs to the project that it leaves.
-pub fn project_of<S: AsRef<str>, F: AsRef<str>>(
+fn project_of<S: AsRef<str>, F: AsRef<str>>(
     object: &ObjectId,
     stored: impl Fn(&ObjectId) -> Option<S>,
     file: impl Fn(&ObjectId) -> Option<F>,
@@ -202,19 +202,6 @@ impl Past {
         merged
     }
 
-    /// The marks to record once an apply has changed an object from `before` to `after`. Without them, later merges
-    /// would not know that the file has adopted a manual change, and would take its next edit for drift.
-    pub fn agreed(
-        &self,
-        object: &ObjectId,
-        file: &Value,
-        [before, after]: [&Value; 2],
-    ) -> Vec<u32> {
-        let mut base = Base::of(object, self, file);
-        base.advance(before, after, &[]);
-        base.marks(file, after)
-    }
-
     fn changes_of(&self, field: &str) -> impl Iterator<Item = &HistoryLine> {
         self.changes.iter().filter(move |line| match &line.before {
             Replaced::NotRetained => !self.applier.has_made(line),
@@ -278,7 +265,7 @@ impl Merged {
 }
 
 /// Takes out of a flag and its policy every edit that would lift a kill switch.
-pub fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
+pub(super) fn spare(record: &KillSwitch, flag: &mut Merged, policy: &mut Merged) {
     for kept in policy
         .kept
         .iter_mut()

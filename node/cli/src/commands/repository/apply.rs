@@ -49,7 +49,6 @@ pub(super) async fn write(
     options: &Options,
 ) -> Result<(), Failure> {
     let why = &options.why;
-    plan.record();
     let switches = switches(plan);
     let only_disables = plan.conflicts().is_empty()
         && plan.differences.iter().all(|one| {
@@ -174,7 +173,7 @@ async fn write_all(
             .map_err(|failure| plan.explained(failure))?,
         false => why.clone(),
     };
-    // `apply` keeps the exit codes that it was released with.
+    // Only `sync` promises that a request which fails the gate does not stay pending.
     let judges_request = plan.directory.is_some() && live.is_gate() && lacks_live_counts();
     // A refusal must leave the earlier requests, so they are cancelled only once the gate has passed. (S3)
     let cancels_first = why.is_deferred() && !judges_request;
@@ -198,7 +197,6 @@ async fn write_all(
         replace_requests(asking, plan, why, true).await?;
     }
     seed(asking, plan).await?;
-    plan.adopted.record(asking).await;
     match posted.filter(|_| !is_empty) {
         Some(posted) => report(asking, plan, posted).await,
         None => Ok(()),
@@ -242,13 +240,10 @@ async fn seed(asking: &Asking, plan: &mut Plan) -> Result<(), Failure> {
     for one in &plan.differences {
         plan.records.remove(&one.object);
     }
-    match records::seed(asking, &plan.records).await {
-        // `apply` may have files for objects that its token cannot write. Their base comes from the history.
-        Err(failure) if plan.directory.is_none() && failure.exit() == Exit::Denied => Ok(()),
-        Err(failure) => Err(failure
-            .hint("Any changes were written, but some files are not recorded. Run it again.")),
-        Ok(()) => Ok(()),
-    }
+    let seeded = records::seed(asking, &plan.records).await;
+    seeded.map_err(|failure| {
+        failure.hint("Any changes were written, but some files are not recorded. Run it again.")
+    })
 }
 
 async fn post(
@@ -258,15 +253,7 @@ async fn post(
     disables: &mut Disables,
 ) -> Result<Posted, Failure> {
     let failure = match plan.change_sets().post(asking, why, false).await {
-        Ok(posted) => {
-            if posted.pending.is_none() {
-                plan.adopted.note_written(
-                    plan.differences.iter().map(Difference::write),
-                    &posted.written,
-                );
-            }
-            return Ok(posted);
-        }
+        Ok(posted) => return Ok(posted),
         Err(failure) => plan.explained(failure),
     };
     if failure.is(Code::ApprovalRequired)
@@ -316,14 +303,12 @@ async fn switch_off(
     if switches.is_empty() || disables.are_held_back {
         return Ok(None);
     }
-    let writes = || {
-        switches.iter().map(|(object, (version, value))| Write {
-            object,
-            version: *version,
-            before: None,
-            after: Some(value.clone()),
-        })
-    };
+    let writes = switches.iter().map(|(object, (version, value))| Write {
+        object,
+        version: *version,
+        before: None,
+        after: Some(value.clone()),
+    });
     // A file that has other edits is not applied yet.
     let complete = plan.differences.iter().filter(|one| {
         switches
@@ -332,11 +317,10 @@ async fn switch_off(
     });
     let records =
         RecordChanges::from_iter(complete.filter_map(|one| plan.records.remove_entry(&one.object)));
-    let posted = ChangeSets::new(writes().collect())
+    let posted = ChangeSets::new(writes.collect())
         .recording(&records)
         .post(asking, &why.unapproved(), false)
         .await?;
-    plan.adopted.note_written(writes(), &posted.written);
     let results = posted.written.results.iter();
     let versions = BTreeMap::from_iter(results.map(|one| {
         (
@@ -440,9 +424,7 @@ async fn replace_requests(
             .authors
             .first()
             .is_some_and(|author| author.id == holder || author.id.starts_with("name/"));
-        let has_file = change
-            .objects()
-            .any(|object| plan.files.contains_key(&object));
+        let has_file = change.objects().any(|object| plan.files.contains(&object));
         // A reverted creation leaves no file, and neither does that of another repository.
         let creates = |write: &PendingWrite| write.op == PendingOp::Put && write.before.is_null();
         let may_be_reverted = is_own && change.writes.iter().any(creates);
@@ -461,7 +443,7 @@ async fn replace_requests(
         // Someone else may have deferred it on purpose, from other files.
         let is_same_kind =
             why.is_deferred() && (is_replaced || change.at_ms.is_some() == why.is_scheduled());
-        let covers = |object| plan.files.contains_key(&object) || differences.contains_key(&object);
+        let covers = |object| plan.files.contains(&object) || differences.contains_key(&object);
         let has_other_projects = plan.is_partial && !change.objects().all(covers);
         let is_reverted = !plan.keeps_pending && (has_file || plan.prunes);
         let is_ours = (is_replaced || is_reverted) && !has_other_projects;

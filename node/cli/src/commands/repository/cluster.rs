@@ -7,13 +7,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pennon_client::api::{Object, ops};
-use pennon_editing::edits::files::{Applier, Past, is_applied};
+use pennon_editing::edits::files::{Applier, Past};
 use pennon_editing::managed::Owner;
 use pennon_editing::present::named;
 use pennon_evaluator::document::{Document, Policy};
 use pennon_evaluator::{EnvironmentKey, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
-use pennon_raft_store::level::KILL_SWITCHES;
 use pennon_raft_store::values::{KillSwitch, Ramp};
 
 use super::files::{Files, exported_kinds, object_of};
@@ -21,7 +20,6 @@ use crate::failure::{Exit, Failure};
 use crate::output::warnings::Configuration;
 use crate::remote::connection::{Asking, decode};
 use crate::remote::describe;
-use crate::remote::documents::id_of;
 use pennon_editing::compact::Compact;
 
 /// Changes read at a time.
@@ -30,7 +28,6 @@ const PAGE: u32 = 50;
 /// The ground state of a cluster, but for its tokens.
 pub(super) struct Cluster {
     pub(super) id: String,
-    pub(super) feature_level: u32,
     pub(super) objects: BTreeMap<ObjectId, Held>,
     /// By policy.
     pub(super) kill_switches: BTreeMap<ObjectId, KillSwitch>,
@@ -49,7 +46,6 @@ impl Cluster {
         let status = asking.admin.cluster().await?;
         let mut cluster = Cluster {
             id: status.cluster_id,
-            feature_level: status.feature_level,
             objects: BTreeMap::new(),
             kill_switches: BTreeMap::new(),
         };
@@ -64,14 +60,12 @@ impl Cluster {
             for spec in exported_kinds(true) {
                 cluster.add(asking, files, spec.kind, Some(&within)).await?;
             }
-            if cluster.feature_level >= KILL_SWITCHES {
-                let records = asking.list(Kind::KillSwitch, Some(within.as_str())).await?;
-                for record in records.into_inner().items {
-                    cluster.kill_switches.insert(
-                        ObjectId::policy(within.clone(), record.key),
-                        decode(&record.value)?,
-                    );
-                }
+            let records = asking.list(Kind::KillSwitch, Some(within.as_str())).await?;
+            for record in records.into_inner().items {
+                cluster.kill_switches.insert(
+                    ObjectId::policy(within.clone(), record.key),
+                    decode(&record.value)?,
+                );
             }
         }
         Ok(cluster)
@@ -131,30 +125,6 @@ impl Cluster {
         let within = environment.map(EnvironmentKey::as_str);
         asking.each(kind, within, visit).await
     }
-}
-
-/// The latest version at which each object was changed by hand, as far as the history goes. `None` if that takes more than
-/// `lines_max` to find out.
-pub(super) async fn changed_by_hand(
-    asking: &Asking,
-    lines_max: u64,
-) -> Option<BTreeMap<ObjectId, u64>> {
-    let (mut changed, mut read) = (BTreeMap::new(), 0);
-    let mut pages = asking
-        .admin
-        .call_pages(ops::ListAudit::new().values("small"));
-    while read < lines_max {
-        let Some(page) = pages.next().await.ok()? else {
-            return Some(changed);
-        };
-        read += page.scanned.max(page.items.len() as u64);
-        for line in page.items.iter().filter(|line| !is_applied(&line.origin)) {
-            changed
-                .entry(id_of(&line.object).ok()?)
-                .or_insert(line.version.get());
-        }
-    }
-    None
 }
 
 /// Reads what became of an object after the version of its file; all of it when it never had that one.

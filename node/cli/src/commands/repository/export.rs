@@ -41,7 +41,7 @@ pub(super) async fn export_to(
     let mut cluster = Cluster::read(asking, &files).await?;
     cluster.leave_out_previews(&files);
     let name = name.or(files.exported.name.clone());
-    if !files.objects.is_empty() && records::has_any(asking, &cluster, mirror::NAME).await? {
+    if !files.objects.is_empty() && records::has_any(asking, mirror::NAME).await? {
         return report(
             asking,
             root,
@@ -56,7 +56,7 @@ pub(super) async fn export_to(
         .filter(|known| *known != cluster.id);
     // A cluster that has the directory's records continues the one that it was exported from, as after a restore.
     let continues = match (&other, &name) {
-        (Some(_), Some(name)) => records::has_any(asking, &cluster, name).await?,
+        (Some(_), Some(name)) => records::has_any(asking, name).await?,
         _ => false,
     };
     let foreign = other.is_some() && !continues;

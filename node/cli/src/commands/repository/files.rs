@@ -20,6 +20,7 @@ use std::io::{self, Write as _};
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 
+use pennon_editing::edits::files::sync::folder_of;
 use pennon_editing::kinds::{KINDS, KindSpec};
 use pennon_evaluator::EnvironmentKey;
 use pennon_raft_store::command::{Kind, ObjectId};
@@ -125,18 +126,6 @@ impl Exported {
     }
 }
 
-/// A folder as `pennon.json` names it. `environment` replaces that of the object.
-fn folder_of(object: &ObjectId, environment: Option<&str>) -> String {
-    let plural = KindSpec::of(object.stored_kind()).plural;
-    match object.environment() {
-        Some(own) => format!(
-            "{ENVIRONMENTS}/{}/{plural}",
-            environment.unwrap_or(own.as_str())
-        ),
-        None => plural.into(),
-    }
-}
-
 fn read_owned(root: &Path) -> Result<Vec<String>, Failure> {
     let path = root.join(EXPORTED);
     if !path.exists() {
@@ -235,23 +224,20 @@ impl Files {
             || self.folders.iter().any(is_inside)
     }
 
-    /// Whether an object without a file would have one, had it not been removed.
-    pub(crate) fn miss(&self, object: &ObjectId) -> bool {
-        let folder = (object.stored_kind(), object.environment().cloned());
-        let is_owned = || {
-            [None, Some("*")]
-                .into_iter()
-                .any(|any| self.owned.contains(&folder_of(object, any)))
-        };
-        !self.objects.contains_key(object) && (self.folders.contains(&folder) || is_owned())
-    }
-
-    /// The folder of an object that has no file, and stays only because that folder is empty and not declared.
-    pub(crate) fn undeclared(&self, object: &ObjectId) -> Option<String> {
-        let stays = object.stored_kind() != Kind::Environment
-            && !self.objects.contains_key(object)
-            && !self.miss(object);
-        stays.then(|| folder_of(object, None))
+    /// The folders that have files, and those that `pennon.json` owns.
+    pub(super) fn claimed_folders(&self) -> BTreeSet<String> {
+        let mut folders = BTreeSet::from_iter(self.owned.iter().cloned());
+        for (kind, environment) in &self.folders {
+            let environment = environment.as_ref().map(EnvironmentKey::as_str);
+            folders.insert(folder_of(*kind, environment));
+            folders.extend(environment.map(|key| folder_of(Kind::Environment, Some(key))));
+        }
+        for object in self.objects.keys() {
+            if object.stored_kind() == Kind::Environment {
+                folders.insert(folder_of(Kind::Environment, Some(object.key())));
+            }
+        }
+        folders
     }
 
     fn read_environment(
@@ -766,9 +752,8 @@ mod tests {
             (12, json!({"m": 1, "n": 1}))
         );
         assert!(!root.path().join("environments").exists());
-        assert!(files.miss(&ObjectId::flag("c")) && !files.miss(&ObjectId::flag("a")));
         // Nothing is said about segments here.
-        assert!(!files.miss(&ObjectId::segment(environment("prod"), "t")));
+        assert_eq!(Vec::from_iter(files.claimed_folders()), ["flags"]);
     }
 
     #[test]

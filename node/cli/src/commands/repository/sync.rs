@@ -1,17 +1,13 @@
 //! `pennon sync`. The node merges the files; this sends them, draws the plan and posts its change set.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 
 use clap::Args;
-use pennon_client::api::{SyncConflict, SyncFile, SyncPlan, SyncRequest, ops};
-use pennon_editing::edits::files::sync::hash;
-use pennon_editing::present::named;
-use pennon_raft_store::command::ObjectId;
-use pennon_raft_store::level::APPLIED_FILES;
+use pennon_client::api::{SyncConflict, SyncRequest};
 
 use super::apply::Options;
 use super::files::Files;
+use super::merge::{self, Merge};
 use super::plan::Plan;
 use super::{DirectoryArgs, check_markdown, run, without_review};
 use crate::commands::live::LiveArgs;
@@ -20,9 +16,6 @@ use crate::failure::{Exit, Failure};
 use crate::output::terminal::counted;
 use crate::remote::connection::Asking;
 use crate::remote::documents::id_of;
-
-/// An object that is edited between two requests is wanted in the next.
-const REQUESTS_MAX: usize = 5;
 
 #[derive(Args, Debug)]
 #[command(after_help = "\
@@ -80,51 +73,21 @@ impl SyncCommand {
         let root = &self.directory.path;
         let files = Files::read(root)?.non_empty(root)?;
         let name = name_of(&files, root)?;
-        let level = asking.admin.cluster().await?.feature_level;
-        if level < APPLIED_FILES {
-            let text = format!(
-                "sync needs feature level {APPLIED_FILES}, at which the cluster stores what was applied; it is at {level}"
-            );
-            let hint = "Upgrade every node, and do not hold the level. Until then, use pennon apply --keep --atomic.";
-            return Err(Failure::other(text).hint(hint));
-        }
-        let mut wanted = BTreeSet::new();
-        for _ in 0..REQUESTS_MAX {
-            let request = ops::PlanSync::new(&self.request(name, &files, &wanted));
-            let planned: SyncPlan = asking.question(request).await?.into_inner();
-            if planned.wanted.is_empty() {
-                let conflict = refusal(&planned.conflicts)?;
-                let mut plan = Plan::synced(asking, name, &files, planned)?;
-                plan.prunes = self.prune;
-                return Ok((plan, conflict));
-            }
-            for object in &planned.wanted {
-                wanted.insert(id_of(object)?);
-            }
-        }
-        Err(Failure::new(
-            Exit::Conflict,
-            "the cluster kept changing while it was compared; run the command again",
-        ))
-    }
-
-    fn request(&self, name: &str, files: &Files, wanted: &BTreeSet<ObjectId>) -> SyncRequest {
-        let sent = files.objects.iter().map(|(object, file)| {
-            let is_wanted = wanted.contains(object);
-            build!(SyncFile {
-                object: named(object),
-                exported_version: Some(file.version).filter(|version| *version > 0),
-                hash: (!is_wanted).then(|| hash(&file.value)),
-                value: is_wanted.then(|| file.value.value())
-            })
-        });
-        build!(SyncRequest {
+        let options = build!(SyncRequest {
             directory: name.into(),
             cluster: files.exported.cluster.clone(),
-            files: sent.collect(),
             prune: Some(self.prune),
             project: self.project.clone()
-        })
+        });
+        let planned = Merge::new(asking, &files, options).whole().await?;
+        merge::print_notes(asking, &planned);
+        let conflict = refusal(&planned.conflicts)?;
+        let mut plan = Plan::default();
+        plan.directory = Some(name.into());
+        plan.prunes = self.prune;
+        plan.cancelled = Some(Vec::new());
+        plan.add(&files, planned)?;
+        Ok((plan, conflict))
     }
 }
 

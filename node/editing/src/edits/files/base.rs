@@ -1,7 +1,5 @@
 //! What the files said last about one object, as its history tells.
 
-use std::collections::HashSet;
-
 use pennon_client::api::Replaced;
 use pennon_raft_store::changes::fingerprint;
 use pennon_raft_store::command::ObjectId;
@@ -101,7 +99,9 @@ impl<'a> Base<'a> {
     }
 
     /// Follows an apply. Its result can include manual changes, which the files do not have.
-    pub(super) fn advance(&mut self, before: &Value, after: &Value, marks: &[u32]) {
+    ///
+    /// `marks` are hashes, in some stored changes, of the manual changes that their files had adopted.
+    fn advance(&mut self, before: &Value, after: &Value, marks: &[u32]) {
         if before.is_null() || after.is_null() || marks.contains(&self.mark(json!([]))) {
             return self.replace(after);
         }
@@ -128,7 +128,7 @@ impl<'a> Base<'a> {
             return before.clone();
         }
         let is_marked = |item: &Value| marks.contains(&self.mark(json!([name, item])));
-        // Releases before 0.6.0 marked whole lists of targets.
+        // A stored mark can name a whole list of targets, or one subject.
         let [before, base] = [before, base].map(|side| {
             list(side).iter().flat_map(|item| {
                 if is_marked(item) {
@@ -142,33 +142,6 @@ impl<'a> Base<'a> {
             .filter(|item| !is_marked(item))
             .chain(base.filter(is_marked))
             .collect()
-    }
-
-    /// The parts in which a file and the cluster agree, but not with the base.
-    pub(super) fn marks(&self, file: &Value, current: &Value) -> Vec<u32> {
-        if file.is_null() || current.is_null() || self.is(file) {
-            return Vec::new();
-        }
-        if file == current {
-            return vec![self.mark(json!([]))];
-        }
-        let mut marks = Vec::new();
-        for name in differing(&self.fields.clone().into(), file) {
-            if file[name] == current[name] {
-                marks.push(self.mark(json!([name])));
-            } else if let Some(base) = self.field(name)
-                && merge_field(name, base, &file[name], &current[name]).is_some()
-            {
-                let [base, file, current] = [base, &file[name], &current[name]]
-                    .map(|side| HashSet::<Value>::from_iter(list(side).iter().flat_map(parts)));
-                let adopted = base
-                    .symmetric_difference(&file)
-                    .filter(|item| file.contains(*item) == current.contains(*item));
-                marks.extend(adopted.map(|item| self.mark(json!([name, item]))));
-            }
-        }
-        marks.sort_unstable();
-        marks
     }
 
     /// Stored in the history, so it must never change. `part` is `[]`, `[field]` or `[field, item]`.

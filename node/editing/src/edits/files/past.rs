@@ -84,7 +84,7 @@ impl Past {
                 self.is_whole = true;
                 return true;
             }
-            // Of a change that was trimmed before feature level 14, only the value is known.
+            // A trimmed line that covers no versions has only its value.
             if covered.is_empty() && at >= retained {
                 return true;
             }

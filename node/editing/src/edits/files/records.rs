@@ -44,7 +44,7 @@ impl Applier {
 
     /// What to record of a file when these parts stay as the cluster has them. An edit that was left out must still
     /// count as one in the next run, so the record keeps the earlier value there. `None` if that is unknown.
-    pub fn applied(&self, file: &Value, kept: &[Kept]) -> Option<Value> {
+    pub(super) fn applied(&self, file: &Value, kept: &[Kept]) -> Option<Value> {
         let mut applied = file.clone();
         for kept in kept.iter().filter(|kept| kept.is_conflict) {
             let is_known = !self.is_exported_since && !kept.fields.is_empty();

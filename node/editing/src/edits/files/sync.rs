@@ -1,9 +1,13 @@
-//! Plans `pennon sync`: merges each file of a named directory with its object, on the base that the cluster has stored.
+//! Plans `pennon sync`, `apply` and `diff`: merges each file with its object, on the base that the cluster has stored.
 //!
-//! "Flags in git" in `docs/reference/guarantees.md` has the laws that this must keep.
+//! "Flags in git" in `docs/reference/guarantees.md` has the laws that this must keep. `shared.rs` has what differs
+//! for `apply` and `diff`, whose directories share one name.
+
+mod shared;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::sync::Arc;
 
 use pennon_client::api;
 use pennon_evaluator::document::IMPORTED;
@@ -14,13 +18,14 @@ use pennon_raft_store::values::AppliedFile;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_128;
 
+use self::shared::Shared;
+pub use self::shared::folder_of;
 use super::{Applier, Cause, Kept, Merged, Past, Records, means_same, project_of, spare};
 use crate::caller::Caller;
 use crate::compact::Compact;
 use crate::edits::import::keep_record;
 use crate::edits::{EditError, invalid, list};
 use crate::kinds::KindSpec;
-use crate::lint::Objects;
 use crate::present::named;
 use crate::present::words::some_of;
 use crate::stored;
@@ -45,8 +50,11 @@ struct File {
 struct Planner<'a> {
     view: &'a Machine,
     caller: &'a Caller,
-    directory: &'a str,
+    /// `None` for the shared name.
+    directory: Option<&'a str>,
     cluster: String,
+    /// Whether the files were exported from another cluster.
+    is_foreign: bool,
     read_past: ReadPast<'a>,
     /// With the removed files of the objects that the directory owns.
     files: BTreeMap<ObjectId, File>,
@@ -61,16 +69,18 @@ pub fn plan(
     request: &api::SyncRequest,
     read_past: ReadPast<'_>,
 ) -> Result<api::SyncPlan, EditError> {
-    AppliedFile::check_name(&request.directory).map_err(invalid)?;
+    let shared = Shared::read(request)?;
     // With `prune`, a failed checkout would delete everything.
     if request.files.is_empty() {
         return Err(invalid("the directory has no files"));
     }
+    let cluster = view.cluster().to_string();
     let mut planner = Planner {
         view,
         caller,
-        directory: &request.directory,
-        cluster: view.cluster().to_string(),
+        directory: shared.is_none().then_some(&request.directory),
+        is_foreign: request.cluster.as_ref().is_some_and(|id| *id != cluster),
+        cluster,
         read_past,
         files: BTreeMap::new(),
         merges: BTreeMap::new(),
@@ -80,9 +90,19 @@ pub fn plan(
     if !planner.plan.wanted.is_empty() {
         return Ok(planner.plan);
     }
-    planner.add_removed_files();
+    if let Some(shared) = shared {
+        return planner.plan_shared(&shared);
+    }
+    planner.add_removed_files(&request.directory);
     match &request.project {
-        Some(project) => planner.select(project)?,
+        Some(project) => {
+            planner.select(project);
+            if planner.files.is_empty() {
+                return Err(invalid(format!(
+                    "no flag or segment in the files has project {project}"
+                )));
+            }
+        }
         None => planner.imply_environments(),
     }
     planner.merge(request.prune == Some(true))?;
@@ -130,14 +150,33 @@ fn object_of(name: &api::ObjectName) -> Result<ObjectId, EditError> {
 
 impl Planner<'_> {
     fn records<'s>(&'s self, object: &'s ObjectId, version: u64) -> Records<'s> {
+        let shared = self.view.applied_file(AppliedFile::SHARED, object);
+        let (own, inherited) = match self.directory {
+            Some(name) => (self.view.applied_file(name, object), shared),
+            None => {
+                // The export of another cluster does not continue the files that were exported from this one.
+                let is_continued = |record: &AppliedFile| {
+                    !self.is_foreign || record.cluster.as_ref() != Some(&self.cluster)
+                };
+                (shared.filter(is_continued), None)
+            }
+        };
         Records {
-            directory: Some(self.directory),
+            directory: self.directory,
             cluster: &self.cluster,
             object,
             version,
-            own: self.view.applied_file(self.directory, object),
-            inherited: self.view.applied_file(AppliedFile::SHARED, object),
+            own,
+            inherited,
         }
+    }
+
+    /// An object that the caller may not see counts as absent. (I12)
+    fn visible(&self, object: &ObjectId) -> Option<&Arc<str>> {
+        if !self.caller.may_see(object) {
+            return None;
+        }
+        self.view.object(object).map(|found| &found.value)
     }
 
     fn read_files(&mut self, request: &api::SyncRequest) -> Result<(), EditError> {
@@ -145,10 +184,11 @@ impl Planner<'_> {
         let is_ours = request.cluster.as_ref() == Some(&self.cluster);
         for file in &request.files {
             let object = object_of(&file.object)?;
-            if !self.caller.may_see(&object) {
+            // `apply --project` may have such a file outside its project, so it checks after selecting.
+            if self.directory.is_some() && !self.caller.may_see(&object) {
                 return Err(EditError::Forbidden(object)); // I12
             }
-            let stored = self.view.object(&object).map(|found| &found.value);
+            let stored = self.visible(&object);
             let text = match (&file.value, stored) {
                 (Some(value), _) if !value.is_object() => {
                     return Err(invalid(format!(
@@ -184,8 +224,8 @@ impl Planner<'_> {
         Ok(())
     }
 
-    fn add_removed_files(&mut self) {
-        for object in self.view.applied_by(self.directory) {
+    fn add_removed_files(&mut self, directory: &str) {
+        for object in self.view.applied_by(directory) {
             if self.files.contains_key(&object) || !self.caller.may_see(&object) {
                 continue;
             }
@@ -204,12 +244,12 @@ impl Planner<'_> {
         }
     }
 
-    fn select(&mut self, project: &str) -> Result<(), EditError> {
+    fn select(&mut self, project: &str) {
         let file = |object: &ObjectId| match &self.files.get(object)?.text {
             Some(text) => Some(text.to_string()),
             None => Some(
                 self.view
-                    .applied_file(self.directory, object)?
+                    .applied_file(self.directory?, object)?
                     .value?
                     .get()
                     .into(),
@@ -217,9 +257,9 @@ impl Planner<'_> {
         };
         let (mut others, mut unowned) = (Vec::new(), Vec::new());
         for (object, own) in &self.files {
-            match project_of(object, |one| self.view.text(one), file) {
+            match project_of(object, |one| self.visible(one), file) {
                 Some(name) if name == project => continue,
-                None if own.text.is_some() && self.view.object(object).is_none() => {
+                None if own.text.is_some() && self.visible(object).is_none() => {
                     unowned.push(object.to_string());
                 }
                 _ => {}
@@ -229,11 +269,6 @@ impl Planner<'_> {
         for object in others {
             self.files.remove(&object);
         }
-        if self.files.is_empty() {
-            return Err(invalid(format!(
-                "no flag or segment in the files has project {project}"
-            )));
-        }
         self.plan.selected = Some(self.files.keys().map(named).collect());
         if !unowned.is_empty() {
             let names = some_of(&unowned, NAMED_MAX);
@@ -241,7 +276,6 @@ impl Planner<'_> {
                 "left out, because it is new and in no project: {names}"
             ));
         }
-        Ok(())
     }
 
     /// A hand-written or imported folder may have no file for its environment.
@@ -265,7 +299,7 @@ impl Planner<'_> {
             let mut differs = file.text != current;
             if differs && file.text.is_none() {
                 let mut owners = self.view.owners(&object);
-                owners.retain(|name| *name != self.directory);
+                owners.retain(|name| Some(*name) != self.directory);
                 if object.stored_kind() == Kind::Environment {
                     self.plan.kept.push(format!(
                         "{object}: it has no file, but sync deletes no environment"
@@ -403,18 +437,27 @@ impl Planner<'_> {
         for (object, file) in &self.files {
             let after = written.get(object).map(Option::as_deref);
             plan.same += usize::from(after.is_none() && file.text.is_some());
-            let stored = self.view.object(object);
-            let current = stored.map(|found| (found.version.get(), &*found.value));
-            let changes =
-                self.records(object, file.version)
-                    .changes(file.text.as_deref(), current, after);
-            if plan.conflicts.is_empty()
-                && !changes.is_empty()
-                && (after.is_some() || self.may_record(object))
-            {
-                plan.records.extend(changes);
+            if plan.conflicts.is_empty() {
+                plan.records.extend(self.record(object, file, after));
             }
         }
         plan
+    }
+
+    /// The writes that record a file. `written` is what the run writes to its object.
+    fn record(
+        &self,
+        object: &ObjectId,
+        file: &File,
+        written: Option<Option<&str>>,
+    ) -> Vec<api::Change> {
+        let stored = self.view.object(object);
+        let current = stored.map(|found| (found.version.get(), &*found.value));
+        let records = self.records(object, file.version);
+        let changes = records.changes(file.text.as_deref(), current, written);
+        if !changes.is_empty() && written.is_none() && !self.may_record(object) {
+            return Vec::new();
+        }
+        changes
     }
 }

@@ -6,13 +6,14 @@ use std::collections::BTreeSet;
 
 use pennon_evaluator::document::{Document, Policy};
 use pennon_raft_store::command::{Kind, ObjectId};
+use pennon_raft_store::values::AppliedFile;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
 use super::world::{FLAG, World, policy_id, put};
 use super::{Step, Story, rule};
-use crate::edits::files::{Merged, Past, spare};
+use crate::edits::files::{Merged, Past, Records, spare};
 use crate::edits::targeting::Edit;
 use crate::{edits::list, stored};
 
@@ -107,12 +108,26 @@ impl Repository {
         Some(commit)
     }
 
+    fn records<'a>(&self, world: &World, object: &'a ObjectId) -> Records<'a> {
+        Records {
+            directory: None,
+            cluster: "journey",
+            object,
+            version: self.version,
+            own: world.machine.applied_file(AppliedFile::SHARED, object),
+            inherited: None,
+        }
+    }
+
     fn past(&self, world: &World) -> Past {
+        let object = policy_id(ENVIRONMENT);
+        let current = world.machine.object(&object).map(|found| &*found.value);
         Past {
+            applier: self.records(world, &object).applier(current),
             changes: world.lines(&policy_id(ENVIRONMENT), self.version),
             is_whole: true,
             began_as: Some(self.exported.clone()).filter(|value| !value.is_null()),
-            ..Past::default()
+            began_like: None,
         }
     }
 
@@ -135,15 +150,22 @@ impl Repository {
     fn write(&self, world: &mut World, value: &Value, base: Option<u64>) -> Option<()> {
         let object = policy_id(ENVIRONMENT);
         let current = stored::value(&world.machine, &object);
-        let marks = self
-            .past(world)
-            .agreed(&object, &self.file, [&current, value]);
-        let is_needed = !value.is_null() && (*value != current || !marks.is_empty());
-        let writes = is_needed.then(|| vec![put(object, value)])?;
+        if value.is_null() {
+            return None;
+        }
+        let text = value.to_string();
+        let written = (*value != current).then_some(Some(&*text));
+        let stored = world.machine.object(&object);
+        let stored = stored.map(|found| (found.version.get(), &*found.value));
+        let file = self.file.to_string();
+        let records = self.records(world, &object);
+        let record = records.changes(Some(&file), stored, written).pop()?;
+        let id = AppliedFile::id(AppliedFile::SHARED, &object);
+        let mut writes = vec![put(id, record.value?)];
+        writes.extend(written.map(|_| put(object, value)));
         let done = world.commit_with(writes, |origin| {
             origin.set_from_files(true);
-            origin.agreed = Some(marks);
-            base.into_iter().for_each(|base| origin.base = Some(base));
+            origin.base = base;
         });
         done.map(drop)
     }

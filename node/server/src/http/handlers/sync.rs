@@ -1,4 +1,4 @@
-//! The plan of `pennon sync`. It writes nothing: the caller posts its change set like any other.
+//! The plan of `pennon sync`, `apply` and `diff`. It writes nothing: the caller posts its change set like any other.
 
 use std::io;
 
@@ -9,6 +9,7 @@ use pennon_raft_store::changes::Changes;
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::View;
 use pennon_raft_store::plan::Request;
+use pennon_raft_store::values::AppliedFile;
 use serde_json::json;
 
 use super::history::{self, AsOf, Values};
@@ -33,6 +34,7 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
         preview::editor(&call, view.clone(), Vec::new())?,
         core.raft.changes(),
     );
+    let is_named = request.directory != AppliedFile::SHARED;
     let planned = core.compute(move || {
         let read_past = |object: &ObjectId, since, applier| {
             past_of(&changes, &editor.view, object, since, applier)
@@ -41,7 +43,10 @@ pub(crate) async fn plan(call: Call) -> Result<Answer, Problem> {
             .map_err(|why| preview::request_problem(&editor, &why, false))
     });
     let mut plan = planned.await.map_err(|why| Problem::internal(&why))??;
-    add_warnings(&call, view, &mut plan).await?;
+    // A plan for the shared name may be only a part of a change set, so the planner has checked each value alone.
+    if is_named {
+        add_warnings(&call, view, &mut plan).await?;
+    }
     Ok(Answer::json(decided, json::text(&plan)))
 }
 

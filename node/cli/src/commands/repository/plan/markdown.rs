@@ -38,15 +38,15 @@ impl Plan {
         let mut document = Markdown::new(heading);
         document.list("Not applied", self.not_applied.iter().cloned());
         let conflicts = self.differences.iter().flat_map(|one| {
-            one.kept
+            one.overwrites
                 .iter()
-                .map(|kept| format!("{}: {kept}", one.object))
+                .map(|change| format!("{}: {}", one.object, change.text))
         });
         document.list("Manual changes that the files would overwrite", conflicts);
         let own = self.differences.iter().flat_map(|one| {
-            self.warnings(one)
-                .into_iter()
-                .map(|warning| format!("{}: {}", one.object, describe(&warning)))
+            one.warnings
+                .iter()
+                .map(|warning| format!("{}: {}", one.object, describe(warning)))
         });
         let general = review
             .warnings
@@ -65,7 +65,7 @@ impl Plan {
         );
         document.list(
             "Without a file, and deleted only with --prune",
-            self.without_file.iter().map(ToString::to_string),
+            self.owned_without_file().iter().map(ToString::to_string),
         );
         if let Some(movers) = &review.movers {
             let explanation =

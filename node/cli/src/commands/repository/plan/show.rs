@@ -1,9 +1,8 @@
 //! A plan on the terminal.
 
-use pennon_editing::edits::files::Cause;
 use pennon_editing::present::named;
-use pennon_evaluator::lint::Warning;
-use serde_json::{Value, json};
+use pennon_raft_store::command::ObjectId;
+use serde_json::json;
 
 use super::{Difference, Plan};
 use crate::failure::Failure;
@@ -14,21 +13,12 @@ use crate::remote::connection::Asking;
 use pennon_editing::compact::Compact;
 
 impl Plan {
-    pub(super) fn warnings(&self, one: &Difference) -> Vec<Warning> {
-        if let Some(warnings) = &one.warnings {
-            return warnings.clone();
-        }
-        let previous = one.now.as_ref().map(|held| &*held.value);
-        let rollout = self.rollouts.get(&one.object).cloned();
-        self.after.warnings(&one.object, previous, rollout)
-    }
-
     /// Prints it.
     pub(in crate::commands::repository) fn show(&self, asking: &Asking) -> Result<(), Failure> {
         let terminal = &asking.terminal;
         if !terminal.is_table() {
             let objects = Vec::from_iter(self.differences.iter().map(|one| self.json(one)));
-            let mut rest = json!({"same": self.same, "without_file": self.only_there, "kept": self.kept, "not_applied": self.not_applied});
+            let mut rest = json!({"same": self.same, "without_file": self.without_file.len(), "kept": self.kept, "not_applied": self.not_applied});
             if self.directory.is_some() {
                 rest["owned_without_file"] = self
                     .without_file
@@ -49,7 +39,7 @@ impl Plan {
             let kept = format!("{} {}", terminal.paint("keep", Paint::Warn), shown(kept));
             terminal.line(kept)?;
         }
-        for object in &self.without_file {
+        for object in self.owned_without_file() {
             let label = terminal.paint("no file", Paint::Warn);
             terminal.line(format!("{label} {}", shown(&object.to_string())))?;
         }
@@ -62,7 +52,7 @@ impl Plan {
         }
         for (n, one) in self.differences.iter().enumerate() {
             // By hand is never too much to say.
-            if n >= SHOWN_MAX && one.kept.is_empty() {
+            if n >= SHOWN_MAX && one.overwrites.is_empty() {
                 terminal.line(format!("… and {} more", self.differences.len() - n))?;
                 break;
             }
@@ -77,8 +67,8 @@ impl Plan {
                 Some(_) => "since the export",
                 None => "last",
             };
-            for kept in &one.kept {
-                let text = format!("  {when} {}", shown(&kept.to_string()));
+            for change in &one.overwrites {
+                let text = format!("  {when} {}", shown(&change.text));
                 terminal.line(terminal.paint(text, Paint::Warn))?;
             }
             if let [Some(now), Some(then)] = one.values() {
@@ -86,20 +76,28 @@ impl Plan {
             }
         }
         for one in &self.differences {
-            for warning in self.warnings(one) {
+            for warning in &one.warnings {
                 let label = terminal.paint("warning:", Paint::Warn);
                 terminal.line(format!(
                     "{label} {}: {}",
                     shown(&one.object.to_string()),
-                    describe(&warning)
+                    describe(warning)
                 ))?;
             }
         }
         terminal.line(self.totals())
     }
 
+    /// `apply` only counts these, because they are all other objects in its folders.
+    pub(super) fn owned_without_file(&self) -> &[ObjectId] {
+        match self.directory {
+            Some(_) => &self.without_file,
+            None => &[],
+        }
+    }
+
     pub(super) fn totals(&self) -> String {
-        let only_there = match self.only_there {
+        let only_there = match self.without_file.len() {
             0 => String::new(),
             n => format!("; {n} without a file (--prune deletes them)"),
         };
@@ -132,17 +130,12 @@ impl Plan {
         line["version"] = json!(one.now.as_ref().map(|held| held.version));
         let [now, then] = one.values();
         line["changes"] = differ::pointers(now.as_ref(), then.as_ref()).into();
-        let by_hand = one.kept.iter();
-        let by_hand = by_hand.map(|kept| {
-            let change = match &kept.cause {
-                Cause::Manual(line) | Cause::KillSwitch(_, Some(line)) => json!(line),
-                _ => Value::Null,
-            };
-            json!({"fields": kept.fields, "change": change, "text": kept.to_string(),
-                "conflicts": kept.is_conflict})
+        let by_hand = one.overwrites.iter().map(|one| {
+            json!({"fields": one.fields, "change": one.change, "text": one.text,
+                "conflicts": one.conflicts})
         });
         line["by_hand"] = by_hand.collect();
-        line["warnings"] = json!(self.warnings(one));
+        line["warnings"] = json!(one.warnings);
         line.into()
     }
 }

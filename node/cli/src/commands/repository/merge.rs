@@ -1,0 +1,237 @@
+//! Has the node merge a directory with the cluster. It gets a hash of each file, and the values that it asks for.
+
+use std::collections::BTreeSet;
+
+use pennon_client::api::{SyncFile, SyncPlan, SyncRequest, ops};
+use pennon_editing::edits::files::sync::hash;
+use pennon_editing::present::named;
+use pennon_evaluator::Code;
+use pennon_raft_store::command::ObjectId;
+use pennon_raft_store::plan::WRITES_MAX;
+use pennon_raft_store::values::AppliedFile;
+
+use super::ScopeArgs;
+use super::files::{File, Files};
+use super::plan::Plan;
+use crate::commands::change_sets::SINGLE_BYTES_MAX;
+use crate::failure::{Exit, Failure};
+use crate::output::terminal::shown;
+use crate::remote::connection::Asking;
+use crate::remote::documents::id_of;
+
+/// An object that is edited between two requests is wanted in the next.
+const REQUESTS_MAX: usize = 5;
+/// A node refuses a larger request from a viewer.
+const VIEWER_BYTES_MAX: usize = 1 << 20;
+
+/// What the writes of a plan do to manual changes.
+#[derive(Clone, Copy)]
+pub(super) enum ManualChanges {
+    Keep,
+    Overwrite,
+}
+
+/// The plan of `apply` and `diff`.
+pub(super) async fn under_shared_name(
+    asking: &Asking,
+    scope: &ScopeArgs,
+    choice: ManualChanges,
+) -> Result<Plan, Failure> {
+    let root = &scope.directory.path;
+    let files = Files::read(root)?.non_empty(root)?;
+    if scope.prune {
+        let cluster = asking.admin.cluster().await?.cluster_id;
+        if files.exported.cluster != Some(cluster) || files.exported.is_unfinished {
+            let root = root.display();
+            let text = format!("{root} is not a complete export of this cluster");
+            let hint = "--prune requires a complete export. Run pennon export first.";
+            return Err(Failure::usage(text).hint(hint));
+        }
+    }
+    let manual_changes = match choice {
+        ManualChanges::Keep => "keep",
+        ManualChanges::Overwrite => "overwrite",
+    };
+    let options = build!(SyncRequest {
+        directory: AppliedFile::SHARED.into(),
+        cluster: files.exported.cluster.clone(),
+        prune: Some(scope.prune),
+        project: scope.project.clone(),
+        manual_changes: Some(manual_changes.into()),
+        folders: Some(files.claimed_folders().into_iter().collect())
+    });
+    let mut merge = Merge::new(asking, &files, options);
+    let mut plan = Plan::default();
+    let mut unowned = Vec::new();
+    let mut parts = vec![Keys::default()];
+    while let Some(keys) = parts.pop() {
+        match merge.part(keys).await? {
+            Merged::Planned(mut planned) => {
+                print_notes(asking, &planned);
+                unowned.extend(planned.unowned.take().unwrap_or_default());
+                plan.add(&files, *planned)?;
+            }
+            Merged::Split([first, second]) => parts.extend([second, first]),
+        }
+    }
+    if let Some(project) = &scope.project
+        && plan.files.is_empty()
+    {
+        let text = format!("no flag or segment in the files or the cluster has project {project}");
+        return Err(Failure::new(Exit::NotFound, text));
+    }
+    // The project's other objects may belong to another directory, and so may their pending changes.
+    plan.files
+        .retain(|object| files.objects.contains_key(object));
+    plan.note_unowned(&unowned)?;
+    plan.prunes = scope.prune;
+    Ok(plan)
+}
+
+pub(super) fn print_notes(asking: &Asking, planned: &SyncPlan) {
+    for note in &planned.notes {
+        asking.terminal.note(shown(&format!("note: {note}")));
+    }
+}
+
+/// A range of keys. A flag and its policies have the same key, so they are always merged together.
+#[derive(Clone, Copy, Default)]
+struct Keys<'a> {
+    from: Option<&'a str>,
+    before: Option<&'a str>,
+}
+
+enum Merged<'a> {
+    Planned(Box<SyncPlan>),
+    /// The files are too many for one request.
+    Split([Keys<'a>; 2]),
+}
+
+pub(super) struct Merge<'a> {
+    asking: &'a Asking,
+    files: &'a Files,
+    /// The request without files and keys.
+    options: SyncRequest,
+    /// The files whose values the node has asked for.
+    wanted: BTreeSet<ObjectId>,
+}
+
+impl<'a> Merge<'a> {
+    pub(super) fn new(asking: &'a Asking, files: &'a Files, options: SyncRequest) -> Self {
+        Self {
+            asking,
+            files,
+            options,
+            wanted: BTreeSet::new(),
+        }
+    }
+
+    /// Merges all files at one version.
+    pub(super) async fn whole(mut self) -> Result<SyncPlan, Failure> {
+        for _ in 0..REQUESTS_MAX {
+            if let Some(planned) = self.send(&self.request(Keys::default())).await? {
+                return Ok(planned);
+            }
+        }
+        Err(kept_changing())
+    }
+
+    /// Merges the files in a range, unless they have to be split.
+    async fn part(&mut self, keys: Keys<'a>) -> Result<Merged<'a>, Failure> {
+        for _ in 0..REQUESTS_MAX {
+            if self.exceeds_one_change_set(keys)
+                && let Some(halves) = self.halves(keys)
+            {
+                return Ok(Merged::Split(halves));
+            }
+            let request = self.request(keys);
+            match self.send(&request).await {
+                Ok(Some(planned)) => return Ok(Merged::Planned(planned.into())),
+                Ok(None) => {}
+                Err(failure) if is_refused_for_size(&failure, &request) => {
+                    return self.halves(keys).map(Merged::Split).ok_or(failure);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Err(kept_changing())
+    }
+
+    /// `None` if the node wants more values.
+    async fn send(&mut self, request: &SyncRequest) -> Result<Option<SyncPlan>, Failure> {
+        let response = self.asking.question(ops::PlanSync::new(request)).await?;
+        let planned = response.into_inner();
+        if planned.wanted.is_empty() {
+            return Ok(Some(planned));
+        }
+        for object in &planned.wanted {
+            self.wanted.insert(id_of(object)?);
+        }
+        Ok(None)
+    }
+
+    fn files_in(&self, keys: Keys<'a>) -> impl Iterator<Item = (&'a ObjectId, &'a File)> {
+        self.files.objects.iter().filter(move |(object, _)| {
+            let key = object.key();
+            keys.from.is_none_or(|from| key >= from)
+                && keys.before.is_none_or(|before| key < before)
+        })
+    }
+
+    fn exceeds_one_change_set(&self, keys: Keys<'a>) -> bool {
+        let (mut count, mut bytes) = (0, 0);
+        for (object, file) in self.files_in(keys) {
+            if self.wanted.contains(object) {
+                count += 1;
+                bytes += file.value.len();
+            }
+        }
+        count > WRITES_MAX || bytes > SINGLE_BYTES_MAX
+    }
+
+    /// `None` if all files in the range have one key.
+    fn halves(&self, keys: Keys<'a>) -> Option<[Keys<'a>; 2]> {
+        let all = BTreeSet::from_iter(self.files_in(keys).map(|(object, _)| object.key()));
+        if all.len() < 2 {
+            return None;
+        }
+        let middle = all.iter().nth(all.len() / 2).copied();
+        let first = Keys {
+            before: middle,
+            ..keys
+        };
+        let second = Keys {
+            from: middle,
+            ..keys
+        };
+        Some([first, second])
+    }
+
+    fn request(&self, keys: Keys<'a>) -> SyncRequest {
+        let mut request = self.options.clone();
+        request.keys_from = keys.from.map(String::from);
+        request.keys_before = keys.before.map(String::from);
+        for (object, file) in self.files_in(keys) {
+            let is_wanted = self.wanted.contains(object);
+            request.files.push(build!(SyncFile {
+                object: named(object),
+                exported_version: Some(file.version).filter(|version| *version > 0),
+                hash: (!is_wanted).then(|| hash(&file.value)),
+                value: is_wanted.then(|| file.value.value())
+            }));
+        }
+        request
+    }
+}
+
+fn is_refused_for_size(failure: &Failure, request: &SyncRequest) -> bool {
+    if failure.exit() == Exit::Denied {
+        return serde_json::to_vec(request).is_ok_and(|body| body.len() > VIEWER_BYTES_MAX);
+    }
+    failure.is(Code::TooLarge)
+}
+
+fn kept_changing() -> Failure {
+    let text = "the cluster kept changing while it was compared; run the command again";
+    Failure::new(Exit::Conflict, text)
+}
