@@ -24,6 +24,8 @@ api_types! {
         promote?: PromoteEdit,
         /// Copies a flag under a new key.
         duplicate?: DuplicateEdit,
+        /// Deletes a flag with its policies.
+        delete_flag?: DeleteFlagEdit,
         /// Creates an environment with the policies and segments of another.
         copy_environment?: CopyEnvironmentEdit,
         /// Deletes an environment with its policies, segments and experiments.
@@ -66,7 +68,7 @@ api_types! {
         edit: super::TargetingEdit,
     }
 
-    /// A policy as it was, without a rollout that has been cancelled since.
+    /// A policy as it was, with the kill switch that it had, but without a rollout that has been cancelled since.
     #[serde(deny_unknown_fields)]
     struct UndoToEdit {
         /// The environment.
@@ -141,6 +143,13 @@ api_types! {
     struct DeleteEnvironmentEdit {
         /// The environment.
         environment: String,
+    }
+
+    /// A flag to delete with its policies in all environments.
+    #[serde(deny_unknown_fields)]
+    struct DeleteFlagEdit {
+        /// The flag.
+        flag: String,
     }
 
     /// A flag to copy with its targeting. The copy is disabled everywhere, and has new salts.
@@ -244,15 +253,14 @@ api_types! {
         environment: String,
         /// The flag.
         flag: String,
-        /// The share of 10,000 sample keys without attributes whose result changes.
+        /// The share of 10,000 sample keys without attributes whose result changes. It will be removed; use `movers`.
+        #[serde(default)]
         moved_percent: f64,
-        /// The rules and the default whose split changes.
+        /// The rules and the default whose split changes. It will be removed; use `movers`.
+        #[serde(default)]
         audiences: Vec<AudienceEffect>,
         /// The test subjects.
         subjects: Vec<SubjectEffect>,
-        /// Who moves, in sentences. All but the first are details of it.
-        #[serde(default)]
-        lines: Vec<String>,
     }
 
     /// The effect on the subjects of one rule while the flag is on.

@@ -7,6 +7,7 @@ use pennon_evaluator::{EnvironmentKey, Setting, Version};
 use pennon_raft_store::command::{Kind, ObjectId};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::KillSwitch;
+use serde_json::Value;
 
 use crate::stored::used_by;
 
@@ -26,6 +27,16 @@ pub fn concerns(object: &ObjectId, environment: &EnvironmentKey) -> bool {
 /// Whether the undo of a period only names such an object, because writing it would change all environments.
 pub fn is_only_named(object: &ObjectId) -> bool {
     matches!(object.stored_kind(), Kind::Application | Kind::Setting)
+}
+
+/// One policy as it was.
+#[derive(Clone, Debug)]
+pub struct EarlierPolicy {
+    pub value: Value,
+    /// The version that wrote that value.
+    pub written_at: Version,
+    /// The record of the kill switch that it had.
+    pub kill_switch: Option<Value>,
 }
 
 /// The difference between then and a current view.

@@ -14,8 +14,8 @@ use clap::Args;
 use pennon_client::Version;
 use pennon_client::admin::{self, Response};
 use pennon_client::api::{
-    Approval, Change, ChangesWritten, DryRun, Expected, ObjectName, Operation, WriteOperation,
-    Written, ops,
+    Approval, Change, ChangesWritten, DeleteFlagEdit, DryRun, Expected, ObjectName, Operation,
+    PreviewRequest, WriteOperation, Written, ops,
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
@@ -30,7 +30,7 @@ use crate::input::document::read_file;
 use crate::input::values::{InputArgs, future_time};
 use crate::output::terminal::{object_name, shown};
 use crate::output::{review, warnings};
-use crate::remote::connection::Asking;
+use crate::remote::connection::{Asking, decode};
 use crate::remote::hints;
 
 pub(crate) const DRY_RUN: &str = "dry run: nothing was changed";
@@ -260,24 +260,24 @@ impl DeleteCommand {
 
     /// Deletes a flag and its policies in one change set.
     pub(crate) async fn run_with_policies(&self, asking: &Asking) -> Result<(), Failure> {
-        let delete =
-            |object, version| Change::new(object, None, Some(version).filter(|_| !self.force));
-        let flag = ObjectName::new(Kind::Flag.as_str(), None, &self.key);
-        let current = asking.get(&flag).await?.version;
-        let mut changes = Vec::new();
-        let environments = asking.list(Kind::Environment, None).await?;
-        // The node takes the flag out of previews by itself, also for a token without a role there.
-        for environment in environments
-            .items
-            .iter()
-            .filter(|one| one.value["preview"] != true || one.value["require_approval"] == true)
-        {
-            let policy = ObjectName::policy(&environment.key, &self.key);
-            if let Some(found) = asking.find(&policy).await? {
-                changes.push(delete(policy, found.version));
+        let delete_flag = Some(build!(DeleteFlagEdit {
+            flag: self.key.clone()
+        }));
+        let request = build!(PreviewRequest {
+            delete_flag,
+            at: self.why.at.clone(),
+            request_approval: self.why.request_approval.then_some(true)
+        });
+        let preview = asking.question(ops::PreviewChanges::new(&request)).await;
+        let preview = preview.map_err(|failure| failure.with_option("at"))?;
+        let mut changes: Vec<Change> = decode(&json!(preview.changes))?;
+        for change in &mut changes {
+            if self.force {
+                change.expected_version = None;
+            } else if change.object.kind == Kind::Flag.as_str() {
+                change.expected_version = self.if_version.or(change.expected_version);
             }
         }
-        changes.push(delete(flag, self.if_version.unwrap_or(current)));
         post_and_report(asking, &json!(changes), &self.why, self.yes).await
     }
 }

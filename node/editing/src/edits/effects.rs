@@ -10,8 +10,8 @@ use pennon_raft_store::machine::Machine;
 
 use super::review::Editor;
 use crate::movers::{self, Versions};
+use crate::present::status;
 use crate::present::words::{self, condition, rounded};
-use crate::present::{self, status};
 use crate::reassignment::moved_percent;
 use crate::stored::{document, flag_of};
 
@@ -207,12 +207,6 @@ impl Editor {
                 before,
                 after
             }));
-        }
-        for entry in entries {
-            effect.lines.push(entry.title.clone());
-            effect
-                .lines
-                .extend(present::movers::lines(entry, usize::MAX));
         }
         effect
     }

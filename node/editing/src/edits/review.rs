@@ -17,7 +17,6 @@ use pennon_evaluator::{
     EnvironmentKey, MemberAction, MemberEdit, Patch, StateKey, StateKind, Subject, Version,
 };
 use pennon_raft_store::command::{Expected, Kind, ObjectId, Origin, Refusal};
-use pennon_raft_store::level::LARGE_VALUES;
 use pennon_raft_store::machine::{Machine, View};
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite, RuleShare, merge_edit};
 use serde_json::{Value, json};
@@ -272,7 +271,6 @@ impl Editor {
 
     fn is_large_segment(&self, object: &ObjectId) -> bool {
         object.stored_kind() == Kind::Segment
-            && self.view.level() >= LARGE_VALUES
             && self
                 .view
                 .object(object)
@@ -334,6 +332,26 @@ impl Editor {
         }
         self.check_exists(&ObjectId::environment_object(from.shared()))?;
         self.review(promote::promote(self, &source, &target, edit)?)
+    }
+
+    /// Deletes a flag with its policies. One in an environment that the caller cannot see refuses that.
+    pub fn delete_flag(&self, edit: &api::DeleteFlagEdit) -> Result<api::Preview, EditError> {
+        let flag = self.object(Kind::Flag, None, &edit.flag)?;
+        self.check_exists(&flag)?;
+        let mut edited = Edited::default();
+        for environment in self.view.environments() {
+            // The leader takes the flag out of previews by itself, also for a token without a role there.
+            if self.view.is_preview(environment.as_str()) {
+                continue;
+            }
+            let policy = ObjectId::policy(environment.clone(), flag.key_arc());
+            if self.caller.may_see(&policy) && self.view.object(&policy).is_some() {
+                self.check_access(&policy)?;
+                edited.values.push((policy, Value::Null));
+            }
+        }
+        edited.values.push((flag, Value::Null));
+        self.review_as(edited, Naming::Object, None)
     }
 
     /// Copies a flag under a new key.

@@ -14,7 +14,6 @@ use pennon_client::api::{
 };
 use pennon_evaluator::Code;
 use pennon_raft_store::command::Kind;
-use pennon_raft_store::level::RESTORED_KILL_SWITCHES;
 use serde_json::{Value, json};
 
 use crate::commands::delivery;
@@ -25,7 +24,7 @@ use crate::failure::{Exit, Failure};
 use crate::output::differ::{self, print_lines};
 use crate::output::terminal::{Paint, shown};
 use crate::output::warnings;
-use crate::remote::connection::Asking;
+use crate::remote::connection::{Asking, decode};
 use crate::remote::hints;
 
 #[derive(Args, Clone, Debug)]
@@ -138,17 +137,20 @@ impl RevertCommand {
             Some(version) => Expected::At(version),
             None => write::current(asking, place).await?,
         };
-        let value = standing(asking, place, self.to)
-            .await?
-            .or(then.value)
-            .unwrap_or_default();
+        let Undone { value, kill_switch } = match undone_policy(asking, place, self.to).await? {
+            Some(undone) => undone,
+            None => Undone {
+                value: then.value.unwrap_or_default(),
+                kill_switch: None,
+            },
+        };
         let why = self
             .why
             .with_review(Review::Print { yes: self.yes })
             .with_live(self.live.clone())
             .or(format!("revert to version {}", self.to));
         let retry = format!("{} --to {}", hints::command(place, "undo"), self.to);
-        let put = match lifted_since(asking, place, self.to).await? {
+        let put = match kill_switch {
             None => write::put(asking, place, &value, Some(precondition), &why).await,
             Some(record) => {
                 let expected = match precondition {
@@ -170,12 +172,19 @@ impl RevertCommand {
     }
 }
 
-/// What the node brings back of a policy's earlier value. `None` if that is written as it was.
-async fn standing(
+/// What goes back to an earlier version.
+struct Undone {
+    value: Value,
+    /// The write that brings back the kill switch of a policy.
+    kill_switch: Option<Change>,
+}
+
+/// What the node brings back of a policy. `None` for another object, which is written as it was.
+async fn undone_policy(
     asking: &Asking,
     place: &ObjectName,
     version: Version,
-) -> Result<Option<Value>, Failure> {
+) -> Result<Option<Undone>, Failure> {
     let (Ok(Kind::Policy), Some(environment)) = (place.kind.parse(), place.environment.clone())
     else {
         return Ok(None);
@@ -186,7 +195,7 @@ async fn standing(
         version: version.get()
     }));
     let request = build!(PreviewRequest { undo_to });
-    let mut preview = asking
+    let preview = asking
         .question(ops::PreviewChanges::new(&request))
         .await?
         .into_inner();
@@ -196,33 +205,19 @@ async fn standing(
             preview.warnings.iter().filter(|one| one.is(Code::Note)),
         );
     }
-    Ok(Some(match preview.changes.pop() {
-        Some(mut change) => change["value"].take(),
-        None => asking.get(place).await?.value,
-    }))
-}
-
-/// The write that brings back the kill switch which a policy had at a version, unless it has one now.
-async fn lifted_since(
-    asking: &Asking,
-    place: &ObjectName,
-    version: Version,
-) -> Result<Option<Change>, Failure> {
-    if place.kind != Kind::Policy.as_str() {
-        return Ok(None);
+    let (mut value, mut kill_switch) = (None, None);
+    for change in decode::<Vec<Change>>(&json!(preview.changes))? {
+        if change.object == *place {
+            value = change.value;
+        } else {
+            kill_switch = Some(change);
+        }
     }
-    let name = ObjectName::new(
-        Kind::KillSwitch.as_str(),
-        place.environment.as_deref(),
-        &place.key,
-    );
-    let record = match as_of(asking, &name, version).await {
-        Err(failure) if failure.exit() == Exit::NotFound => return Ok(None),
-        found => found?.value,
+    let value = match value {
+        Some(value) => value,
+        None => asking.get(place).await?.value,
     };
-    let can_return = asking.find(&name).await?.is_none()
-        && asking.admin.cluster().await?.feature_level >= RESTORED_KILL_SWITCHES;
-    Ok(can_return.then(|| Change::new(name, record, None)))
+    Ok(Some(Undone { value, kill_switch }))
 }
 
 /// Writes a policy and its record in one change set, and prints the result of a put of the policy.

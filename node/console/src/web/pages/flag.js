@@ -20,7 +20,6 @@ import {
   variantLabel,
 } from '../ui/description.js';
 import { unsavedNotice } from '../ui/draft.js';
-import { policyDeletions } from '../ui/followers.js';
 import { icon } from '../ui/icons.js';
 import {
   badge,
@@ -381,9 +380,7 @@ export async function flagPage(page, key, tab) {
     watch(page, async () => (await describe(page, page.env, [key], { detailed: true }))[0]),
     lackedRole(page, object),
   ]);
-  const deletion = async () => ({
-    drafts: [...(await policyDeletions(page, key)), { object, base: now().value }],
-  });
+  const deletion = () => ({ delete_flag: { flag: key } });
   const actions =
     !lacked &&
     menu('More actions', () => [

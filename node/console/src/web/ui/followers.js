@@ -4,7 +4,7 @@
 import { counted } from '../dom.js';
 import { parse } from '../json.js';
 import { hint } from './layout.js';
-/** @import { DraftEdit, FlagConfig, TargetingPolicy } from '../openapi.js' */
+/** @import { FlagConfig, TargetingPolicy } from '../openapi.js' */
 /** @import { Json, Name, Page } from '../store.js' */
 
 /** Every policy that the user can see. @param {Page} page */
@@ -19,10 +19,6 @@ async function allPolicies(page) {
   );
   return lists.flat();
 }
-
-/** The edits that delete a flag's policies. @type {(page: Page, key: string) => Promise<DraftEdit[]>} */
-export const policyDeletions = async (page, key) =>
-  (await allPolicies(page)).filter(({ object }) => object.key === key);
 
 /** For the draft of a flag: the name that each variant had when the form first showed it, by its current name. @type {WeakMap<object, Map<string, string>>} */
 const firstNames = new WeakMap();

@@ -7,7 +7,6 @@ use pennon_evaluator::document::{Document, Policy, Segment};
 use pennon_evaluator::lint::Warning;
 use pennon_evaluator::{Code, MemberAction, MemberEdit, Version};
 use pennon_raft_store::command::{Change, Kind, ObjectId};
-use pennon_raft_store::level::{RESTORED_KILL_SWITCHES, SPARED_HISTORY};
 use pennon_raft_store::merge::merge;
 use pennon_raft_store::plan::merge_edit;
 use pennon_raft_store::values::{KillSwitch, PendingState};
@@ -15,9 +14,9 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::Editor;
+use crate::earlier::EarlierPolicy;
 use crate::edits::targeting::{initial_policy, refuse};
 use crate::edits::{EditError, Edited, invalid, note};
-use crate::version::UNTIL_UPGRADED;
 use crate::warnings::Naming;
 use crate::{managed, placeholder, rollouts, stored};
 
@@ -126,8 +125,7 @@ impl Editor {
             None => stored::document(&self.view, &policy),
         };
         let flag = object.key();
-        if after.is_some_and(|after| !after.enabled) && self.view.level() >= RESTORED_KILL_SWITCHES
-        {
+        if after.is_some_and(|after| !after.enabled) {
             edited.notes.push(note(format!(
                 "{flag} gets back its kill switch: it was {record}"
             )));
@@ -149,11 +147,9 @@ impl Editor {
         let object = &change.object;
         self.check_access(object)?;
         if *before == api::Replaced::NotRetained {
-            let mut why = format!("the previous value of {object} is no longer retained");
-            if self.view.level() < SPARED_HISTORY {
-                why += &format!("; such values are trimmed {UNTIL_UPGRADED}");
-            }
-            return Err(invalid(why));
+            return Err(invalid(format!(
+                "the previous value of {object} is no longer retained"
+            )));
         }
         let written = change
             .value
@@ -234,24 +230,34 @@ impl Editor {
         Ok(merged)
     }
 
-    /// Gives a policy the value that was written at a version.
+    /// Gives a policy an earlier value, and the kill switch that it had then unless it has one now.
     pub fn undo_to(
         &self,
         edit: &api::UndoToEdit,
-        written_at: Version,
-        then: &Value,
+        then: &EarlierPolicy,
     ) -> Result<api::Preview, EditError> {
         let object = self.object(Kind::Policy, Some(&edit.environment), &edit.flag)?;
-        let mut notes = Vec::new();
+        let mut edited = Edited::default();
         let value = self.standing(
             &object,
-            then,
-            written_at,
+            &then.value,
+            then.written_at,
             UndoScope::WholePolicy,
-            &mut notes,
+            &mut edited.notes,
         )?;
-        let values = vec![(object, value)];
-        self.review(Edited { values, notes })
+        edited.values.push((object.clone(), value.clone()));
+        if let Some(record) = &then.kill_switch {
+            let id = object.sibling(Kind::KillSwitch);
+            self.restore_kill_switch(&id, record.clone(), &mut edited);
+        }
+        // Callers take the last change for the policy. So it follows the record, even if it is unchanged.
+        edited.values.reverse();
+        let has_record = edited.values.len() > 1;
+        let mut preview = self.review(edited)?;
+        if has_record && preview.changes.len() == 1 {
+            preview.changes.push(self.change(object, value).0);
+        }
+        Ok(preview)
     }
 
     /// What still stands of an earlier value of a policy: neither an unchosen default, nor a rollout that was taken back (E1, E3).

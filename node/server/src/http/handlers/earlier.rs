@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use pennon_client::api;
-use pennon_editing::earlier::{Earlier, concerns, is_only_named};
+use pennon_editing::earlier::{Earlier, EarlierPolicy, concerns, is_only_named};
 use pennon_editing::edits::files::is_applied;
 use pennon_evaluator::document::is_enabled;
 use pennon_evaluator::lint::Warning;
@@ -56,7 +56,6 @@ pub(super) async fn before_period(
     }
     view.object(&settings)
         .ok_or_else(|| Problem::missing(&settings))?;
-    // Without records, it could not tell kill switches from other changes.
     let point = match (&since.time, since.version.and_then(Version::new)) {
         (Some(time), None) => Point::Time(parse::moment(time).map_err(invalid)?),
         (None, Some(version)) => Point::Version(version),
@@ -93,17 +92,28 @@ pub(super) async fn policy(
     call: &Call,
     view: &View,
     edit: &api::UndoToEdit,
-) -> Result<api::Object, Problem> {
+) -> Result<EarlierPolicy, Problem> {
     let environment = visible_environment(call, view, &edit.environment)?;
     let object = ObjectId::of_kind(Kind::Policy, Some(environment), &edit.flag).map_err(invalid)?;
     let version = Version::new(edit.version).filter(|version| *version <= view.version());
     let version = version.ok_or_else(|| invalid("that version is in the future"))?;
     let view = view.clone();
     let found = call.core()?.consult(move |changes| {
-        Ok(match AsOf::find(changes, &view, &object, version)? {
-            AsOf::There(_, then) => Ok(then),
-            missing => Err(missing.problem(&object, version)),
-        })
+        let then = match AsOf::find(changes, &view, &object, version)? {
+            AsOf::There(_, then) => then,
+            missing => return Ok(Err(missing.problem(&object, version))),
+        };
+        let record = object.sibling(Kind::KillSwitch);
+        let kill_switch = match AsOf::find(changes, &view, &record, version)? {
+            AsOf::There(_, record) => Some(record.value),
+            // Most policies never had a record, which a trimmed history cannot tell from one that is gone.
+            AsOf::Deleted(_) | AsOf::Never | AsOf::NotRetained(_) => None,
+        };
+        Ok(Ok(EarlierPolicy {
+            value: then.value,
+            written_at: then.version,
+            kill_switch,
+        }))
     });
     found.await.map_err(|why| Problem::unread(&why))?
 }

@@ -108,6 +108,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             request.segment_rule.is_some(),
             request.promote.is_some(),
             request.duplicate.is_some(),
+            request.delete_flag.is_some(),
             request.copy_environment.is_some(),
             request.delete_environment.is_some(),
             undone.is_some(),
@@ -116,7 +117,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             reverted.is_some(),
         ];
         let names = "edit, draft, drafts, members, segment_rule, promote, duplicate, \
-            copy_environment, delete_environment, undo, undo_since and undo_to";
+            delete_flag, copy_environment, delete_environment, undo, undo_since and undo_to";
         let preview = match given.iter().filter(|is_given| **is_given).count() {
             1 if let Some(edit) = request.edit => Ok(editor
                 .edit(&edit)
@@ -129,6 +130,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
             1 if let Some(edit) = request.members => editor.members(&edit),
             1 if let Some(edit) = request.promote => editor.promote(&edit),
             1 if let Some(edit) = request.duplicate => editor.duplicate(&edit),
+            1 if let Some(edit) = request.delete_flag => editor.delete_flag(&edit),
             1 if let Some(edit) = request.copy_environment => editor.copy_environment(&edit),
             1 if let Some(edit) = request.delete_environment => editor.delete_environment(&edit),
             1 if let Some(changes) = undone => editor.undo(changes, is_forced),
@@ -139,9 +141,7 @@ pub(crate) async fn post(call: Call) -> Result<Answer, Problem> {
                     preview
                 })
             }
-            1 if let Some((then, edit)) = reverted => {
-                editor.undo_to(&edit, then.version, &then.value)
-            }
+            1 if let Some((then, edit)) = reverted => editor.undo_to(&edit, &then),
             _ => return Err(invalid(format!("give exactly one of {names}"))),
         };
         let preview = preview.map_err(|why| problem(&editor, &why))?;

@@ -273,13 +273,16 @@ impl Cluster {
             ),
             Command::UndoSince(back) => undo_since(world, here, &past(back).0),
             Command::UndoTo(back) => {
-                let version = past(back).0.object(&policy)?.version;
-                let then = stored::value(&past(back).0, &policy);
+                let then = crate::earlier::EarlierPolicy {
+                    written_at: past(back).0.object(&policy)?.version,
+                    value: stored::value(&past(back).0, &policy),
+                    kill_switch: None,
+                };
                 let edit = build!(api::UndoToEdit {
                     environment: here.into(),
                     flag: FLAG.into()
                 });
-                world.save(world.editor().undo_to(&edit, version, &then).ok()?)
+                world.save(world.editor().undo_to(&edit, &then).ok()?)
             }
         }
     }
