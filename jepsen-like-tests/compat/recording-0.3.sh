@@ -103,7 +103,7 @@ note_additions() {
 
 # clickhouse NAME [RESPONSES]: lets that mock server accept rows, and answer the statements that start with these keys.
 clickhouse() {
-    jq -n '{EXISTS: "1", DESCRIBE: "id_scope\t", INSERT: ""} + '"${2:-null}" >responses
+    jq -n '{EXISTS: "1", DESCRIBE: "id_scope\t", INSERT: "", "SELECT engine": "Atomic", "SELECT count() FROM system.settings": "0"} + '"${2:-null}" >responses
     mv responses "$1.json"
 }
 
