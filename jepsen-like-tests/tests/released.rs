@@ -1,13 +1,15 @@
 //! What each release stored opens whole. `compat/record-COMMIT` wrote each archive with that release.
-//!
-//! `PENNON_RELEASED` names a folder of other archives; `scripts/compat` records new ones there.
 
 mod common;
+mod digests;
 mod mid_life;
 mod mock;
+mod rollouts;
 mod since_0_3;
 mod since_0_4;
 mod since_0_5;
+mod since_0_6;
+mod three_nodes;
 mod transcript;
 mod unfinished;
 mod v0_1;
@@ -16,6 +18,7 @@ mod v0_3;
 mod v0_4;
 mod v0_5;
 mod v0_6;
+mod v0_7;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,8 +52,7 @@ impl Drop for Released {
 
 impl Released {
     fn unpack(commit: &'static str) -> Released {
-        let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat");
-        let folder = std::env::var_os("PENNON_RELEASED").map_or(frozen, PathBuf::from);
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("compat");
         let dir = TempDir::new().unwrap();
         let tar = Command::new("tar")
             .arg("-xzf")
@@ -177,6 +179,23 @@ impl Released {
             body => Err(body.to_string()),
         });
         response.await.unwrap()
+    }
+
+    /// Waits for the node's own feature level, so that the commands of a test never race with the raise.
+    async fn await_raise(&self) {
+        self.get_when("/v1/cluster", |cluster| {
+            let members = cluster["members"].as_array().unwrap().iter();
+            let highest = members.filter_map(|member| member["feature_level"].as_u64());
+            cluster["feature_level"].as_u64() == highest.max()
+        })
+        .await;
+    }
+
+    /// A node does not report that its self-check has passed. `backup verify` runs the same check on the same state.
+    async fn assert_self_check_passes(&self) {
+        self.await_raise().await;
+        self.run("backup --force raised");
+        self.run("backup verify raised");
     }
 
     /// A client of this tree. Without a node, it has only what is in the cache file.

@@ -16,11 +16,13 @@ COMMITS = {
     "0.4.0": "d991aeac",
     "0.5.0": "b3288691",
     "0.6.0": "869f8c9d",
+    "0.7.0": "50a34f4a",
 }
 # Today's client, the release, and its client that wrote the cache. Each pair of languages shares a format.
 CASES = [
     *product(["python", "node"], COMMITS, ["python", "js"]),
-    *product(["golang", "java"], ["0.3.0", "0.4.0", "0.5.0", "0.6.0"], ["go", "java"]),
+    # 0.2.0 had no Go or Java client.
+    *product(["golang", "java"], list(COMMITS)[1:], ["go", "java"]),
 ]
 
 

@@ -21,6 +21,8 @@ macro_rules! tests {
         }
 
         super::common::tests!(common, $commit:
+            its_snapshot_and_log_give_the_same_without_the_history_database
+            its_data_directory_recovers_a_cluster_with_its_events
             its_backup_compiles_to_the_same_states_and_recovers_a_cluster
             its_backup_and_its_export_fill_an_empty_cluster
             the_caches_of_its_rust_python_and_javascript_clients_serve_without_a_node
@@ -94,11 +96,33 @@ pub(super) async fn its_data_directory_opens_with_every_object_digest_and_event(
     commit: &'static str,
 ) {
     let released = open(commit).await;
+    assert_whole(&released).await;
+    assert_assignments(&released, "new-cache").await;
+}
+
+/// The node has the recorded objects, history, events, results and assignments.
+async fn assert_whole(released: &Released) {
     released.replay("objects").await;
     released.replay("events").await;
     released.replay("assignments").await;
     released.run("diff --prune -f export");
-    assert_assignments(&released, "new-cache").await;
+    released.assert_self_check_passes().await;
+}
+
+pub(super) async fn its_snapshot_and_log_give_the_same_without_the_history_database(
+    commit: &'static str,
+) {
+    let mut released = unpack(commit);
+    fs::remove_dir_all(released.path("data/state")).unwrap();
+    released.serve("data").await;
+    assert_whole(&released).await;
+}
+
+pub(super) async fn its_data_directory_recovers_a_cluster_with_its_events(commit: &'static str) {
+    let mut released = unpack(commit);
+    released.run("recover --survivor data --data recovered");
+    released.serve("recovered").await;
+    assert_whole(&released).await;
 }
 
 pub(super) async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluster(
@@ -109,6 +133,8 @@ pub(super) async fn its_backup_compiles_to_the_same_states_and_recovers_a_cluste
     released.run("recover --backup backup --data recovered");
     released.serve("recovered").await;
     released.replay("objects").await;
+    released.replay("assignments").await;
+    released.assert_self_check_passes().await;
 }
 
 pub(super) async fn its_backup_and_its_export_fill_an_empty_cluster(commit: &'static str) {

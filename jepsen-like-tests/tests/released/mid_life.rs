@@ -6,11 +6,10 @@ use std::fs;
 use std::time::Duration;
 
 use jepsen_like_tests::http1::Call;
-use jepsen_like_tests::until;
 use serde_json::Value;
 
+use super::Released;
 use super::common::LATER;
-use super::{DEADLINE, Released};
 
 /// Declares the tests of this module for one release.
 macro_rules! tests {
@@ -49,17 +48,11 @@ const RUNNING: [&str; 9] = [
 const NEXT_STEP: Duration = Duration::from_secs(24 * 3600 + 10 * 60);
 
 /// For each flag, the variant of each subject.
-type Assignments = BTreeMap<String, Vec<Value>>;
+pub(super) type Assignments = BTreeMap<String, Vec<Value>>;
 
-/// Waits for the node's own feature level, so that the commands of a test never race with the rise.
 async fn serve(released: &mut Released, data: &str) {
     released.serve(data).await;
-    let risen = until("the node's feature level", DEADLINE, async || {
-        let cluster = released.get("/v1/cluster").await;
-        let is_risen = cluster["feature_level"] == cluster["members"][0]["feature_level"];
-        is_risen.then_some(()).ok_or(cluster.to_string())
-    });
-    risen.await.unwrap();
+    released.await_raise().await;
 }
 
 pub(super) async fn open(commit: &'static str) -> Released {
@@ -75,8 +68,12 @@ fn recorded(released: &Released, stage: &str) -> Assignments {
 async fn served(released: &Released) -> Assignments {
     let subjects: Vec<Value> =
         serde_json::from_str(&released.text("mid-life/subjects.json")).unwrap();
+    served_to(released, &subjects).await
+}
+
+pub(super) async fn served_to(released: &Released, subjects: &[Value]) -> Assignments {
     let mut served = Assignments::new();
-    for subject in &subjects {
+    for subject in subjects {
         let call = Call::post("/v1/environments/compat/evaluate", subject);
         let response = released.send("token", call).await.json();
         for item in response["items"].as_array().unwrap() {
@@ -159,6 +156,7 @@ pub(super) async fn the_upgrade_changes_no_policy_and_no_variant(commit: &'stati
     assert_serves(&released, "stored").await;
     released.replay("mid-life").await;
     released.run("diff -f mid-life/export");
+    released.assert_self_check_passes().await;
 }
 
 pub(super) async fn replaying_the_log_changes_no_policy_and_no_variant(commit: &'static str) {

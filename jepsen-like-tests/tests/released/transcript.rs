@@ -5,7 +5,7 @@ use jepsen_like_tests::until;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{DEADLINE, Released, since_0_4, v0_2, v0_3, v0_4, v0_5, v0_6};
+use super::{DEADLINE, Released, since_0_4, v0_2, v0_3, v0_4, v0_5, v0_6, v0_7};
 
 /// One line of `transcripts/NAME.jsonl`.
 #[derive(Deserialize)]
@@ -30,7 +30,9 @@ impl Released {
             match self.commit {
                 v0_2::COMMIT => v0_2::adapt(exchange),
                 v0_3::COMMIT => v0_3::adapt(exchange),
-                v0_4::COMMIT | v0_5::COMMIT | v0_6::COMMIT => since_0_4::adapt(exchange),
+                v0_4::COMMIT | v0_5::COMMIT | v0_6::COMMIT | v0_7::COMMIT => {
+                    since_0_4::adapt(exchange)
+                }
                 _ => {}
             }
             let is_before_0_5 = matches!(self.commit, v0_2::COMMIT | v0_3::COMMIT | v0_4::COMMIT);

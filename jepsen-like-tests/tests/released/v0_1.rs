@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{DEADLINE, Released};
 
-const COMMIT: &str = "51d35dc";
+pub(super) const COMMIT: &str = "51d35dc";
 
 async fn assert_items(released: &Released, path: &str, file: &str) {
     let anonymous = Call::get(path).to(&released.address, DEADLINE).await;
@@ -34,15 +34,36 @@ async fn assert_assignments(released: &Released, cache: &str) {
     );
 }
 
+async fn assert_whole(released: &Released) {
+    assert_items(released, "/v1/audit", "audit.json").await;
+    let exposures = "/v1/environments/compat/exposures";
+    assert_items(released, exposures, "exposures.json").await;
+    released.run("diff --prune -f export");
+    assert_assignments(released, "new-cache").await;
+    released.assert_self_check_passes().await;
+}
+
 #[tokio::test]
 async fn its_data_directory_opens_with_tokens_history_and_exposures() {
     let mut released = Released::unpack(COMMIT);
     released.serve("data").await;
-    assert_items(&released, "/v1/audit", "audit.json").await;
-    let exposures = "/v1/environments/compat/exposures";
-    assert_items(&released, exposures, "exposures.json").await;
-    released.run("diff --prune -f export");
-    assert_assignments(&released, "new-cache").await;
+    assert_whole(&released).await;
+}
+
+#[tokio::test]
+async fn its_snapshot_and_log_give_the_same_without_the_history_database() {
+    let mut released = Released::unpack(COMMIT);
+    std::fs::remove_dir_all(released.path("data/state")).unwrap();
+    released.serve("data").await;
+    assert_whole(&released).await;
+}
+
+#[tokio::test]
+async fn its_data_directory_recovers_a_cluster_with_its_exposures() {
+    let mut released = Released::unpack(COMMIT);
+    released.run("recover --survivor data --data recovered");
+    released.serve("recovered").await;
+    assert_whole(&released).await;
 }
 
 #[tokio::test]
@@ -52,6 +73,8 @@ async fn its_backup_recovers_a_cluster() {
     released.serve("recovered").await;
     assert_items(&released, "/v1/audit", "audit.json").await;
     released.run("diff -f export");
+    assert_assignments(&released, "new-cache").await;
+    released.assert_self_check_passes().await;
 }
 
 #[tokio::test]

@@ -1,12 +1,41 @@
 //! The data of 0.2.0, and the two ways in which later releases respond differently on purpose.
 
-use serde_json::Value;
+use jepsen_like_tests::http1::Call;
+use serde_json::{Value, json};
 
+use super::common::unpack;
+use super::since_0_3::{PLACES, find};
 use super::transcript::Exchange;
 
 pub(super) const COMMIT: &str = "bebf037";
 
+/// Each of its two data directories has an environment that was deleted and created again, with events from both times.
+const RECREATED: &str = "bebf037-recreated";
+
 super::common::tests!(COMMIT);
+
+/// Later releases drop the events of an environment that is deleted. Replaying an old deletion must not.
+#[tokio::test]
+async fn a_recreated_environment_keeps_its_events() {
+    for place in PLACES {
+        let mut released = unpack(RECREATED);
+        released.serve(place).await;
+        released.assert_self_check_passes().await;
+        released.replay(place).await;
+        let events = "/v1/environments/compat/events";
+        let recorded = released.get(&format!("{events}?limit=1000")).await;
+
+        // A write makes the event store compare its epoch with the environment's.
+        let event = json!({"id": "new", "subject_key": "user-1", "metric": "purchase"});
+        let post = Call::post(events, &json!({"events": [event]}));
+        assert_eq!(released.send("token", post).await.json()["accepted"], 1);
+
+        let listed = released.get(&format!("{events}?limit=1000")).await;
+        let count = |page: &Value| page["items"].as_array().unwrap().len();
+        assert_eq!(count(&listed), count(&recorded) + 1, "{place}");
+        find(&listed["items"], "id", "after-a-on-0");
+    }
+}
 
 /// Turns a recorded exchange into the one that is expected today.
 pub(super) fn adapt(exchange: &mut Exchange) {

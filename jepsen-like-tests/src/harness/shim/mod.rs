@@ -50,7 +50,8 @@ impl Library {
         }
         let built = binary::between()?;
         let path = directory.join("between.so");
-        if std::fs::hard_link(&built, &path).is_err() {
+        // Copying onto an earlier link would empty the built file.
+        if !path.exists() && std::fs::hard_link(&built, &path).is_err() {
             std::fs::copy(built, &path)?;
         }
         Ok(Library { path })
