@@ -94,6 +94,10 @@ pub const WRITES_MAX: usize = 10_000;
 
 /// What to do about a change set.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "nearly every change set is batched, and a box would cost each an allocation"
+)]
 pub enum Planned {
     /// It goes into this batch, and this will be the answer.
     Batched(Item, Outcome),

@@ -5,10 +5,6 @@ use std::collections::BTreeMap;
 use pennon_client::api::{Cluster, Member};
 use pennon_raft_store::level::FEATURE_LEVEL;
 
-/// Ends a sentence about what differs below this release's feature level.
-pub const UNTIL_UPGRADED: &str =
-    "until all nodes are upgraded and none holds the feature level with PENNON_MAX_FEATURE_LEVEL";
-
 /// Whether a member reports a lower feature level than its release has, and thereby holds the cluster.
 pub fn holds_level(member: &Member) -> bool {
     member.release.as_deref() == Some(env!("CARGO_PKG_VERSION"))

@@ -275,7 +275,7 @@ fn check_complaints(refusal: &Refusal, request: &Request, next: &Ground) {
         panic!("{refusal:?}")
     };
     let object = &request.writes[*write as usize].object;
-    assert_eq!(object.stored_kind(), Kind::Policy.into());
+    assert_eq!(object.stored_kind(), Kind::Policy);
     let ours = &next.policies[object.key()];
     for fault in faults {
         let rule = fault.pointer.split('/').nth(2).unwrap();

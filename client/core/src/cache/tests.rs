@@ -156,7 +156,7 @@ fn bootstrap_data_with_an_archived_substitute_gives_a_warning() {
     for (at, replaced, lacks) in [(5, "dark", true), (5, "none", false), (4, "dark", false)] {
         let mut states = snapshot(0, at).states().to_vec();
         for state in states.iter_mut().filter(|state| state.key() == replaced) {
-            let mut substitute = state.decode().unwrap();
+            let mut substitute = state.decode_extended().unwrap().base;
             if let EvaluationState::Flag(flag) = &mut substitute {
                 flag.salt = "pennon:needs-state-format-2".into();
                 flag.archived = flag.enabled;

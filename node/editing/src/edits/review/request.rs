@@ -285,7 +285,7 @@ impl Editor {
     pub fn check_projects(&self, request: &Request) -> Result<(), EditError> {
         let mut request = request.clone();
         request.writes.extend(self.caller.relies_on());
-        check_projects(&self.view, &request).map_err(|why| EditError::Refused(Box::new(why.into()))) // I12
+        check_projects(&self.view, &request).map_err(|why| EditError::Refused(Box::new(why))) // I12
     }
 
     pub(super) fn add_missing_role(&self, request: &Request, preview: &mut api::Preview) {
