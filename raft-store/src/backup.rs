@@ -190,23 +190,11 @@ pub struct Recovered {
 }
 
 /// Makes the data directory of a new cluster of one node. The identity comes last: a directory
-/// without one was not finished.
+/// without one was not finished. The second value says why a survivor's events, or some of them, could not be kept.
 ///
 /// # Errors
 /// The source cannot be read, the directory is not empty, or the versions are used up.
 pub fn recover(
-    source: &Source<'_>,
-    to: &Arc<dyn Disk>,
-    first: &FirstNode,
-) -> io::Result<Recovered> {
-    recover_checked(source, to, first).map(|(recovered, _)| recovered)
-}
-
-/// As [`recover`]. The second value says why a survivor's events, or some of them, could not be kept.
-///
-/// # Errors
-/// As [`recover`].
-pub fn recover_checked(
     source: &Source<'_>,
     to: &Arc<dyn Disk>,
     first: &FirstNode,
@@ -285,7 +273,7 @@ impl<'a> Remains<'a> {
             .collect()
     }
 
-    /// As [`recover_checked`], with amendments. Nothing is written if one of them is refused.
+    /// As [`recover`], with amendments. Nothing is written if one of them is refused.
     ///
     /// # Errors
     /// As there.

@@ -60,11 +60,11 @@ use crate::model::window::Known;
 
 use self::approvals::Approved;
 pub use self::binding::{expected_effect, expected_effects};
+pub use self::derive::compile_one;
 use self::derive::{
     StateFault, affected, compile_state, depth_below, name_of, object_of, user_too_far_above,
     users_left,
 };
-pub use self::derive::{compile_extended, compile_one};
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
 #[doc(hidden)]

@@ -21,7 +21,6 @@ pub enum Caller {
     Holder(Arc<Token>),
 }
 
-// The type is released, and its methods are not.
 #[doc(hidden)]
 impl Caller {
     /// The credential in the URL of an OFREP event stream, where a browser can send no header. It is derived from a

@@ -167,9 +167,7 @@ fn size_or_bytes<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Str
     }))
 }
 
-/// Further settings. [`Given`] cannot gain fields, because programs may construct it.
-///
-/// `pennon serve` and `pennon dev` both accept them, and read them only through `serve::configure`.
+/// The settings that `pennon dev` accepts as well as `pennon serve`. Both read them only through `serve::configure`.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 #[doc(hidden)]

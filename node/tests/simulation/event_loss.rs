@@ -1,6 +1,6 @@
 //! Events are kept, or the results say that they are not.
 
-use pennon_raft_store::backup::{Source, recover_checked};
+use pennon_raft_store::backup::{Source, recover};
 use pennon_raft_store::disk::{Disk, Open};
 
 use super::*;
@@ -138,7 +138,7 @@ async fn a_recovery_says_that_the_survivor_has_lost_events() {
         }
         let from: Arc<dyn Disk> = Arc::new(cluster.disks[0].copy());
         let to: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-        let (_, damage) = recover_checked(&Source::Node(&from), &to, &recover::first()).unwrap();
+        let (_, damage) = recover(&Source::Node(&from), &to, &recover::first()).unwrap();
         assert_eq!(damage.is_some(), is_truncated, "{damage:?}");
     }
 }

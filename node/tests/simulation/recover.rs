@@ -31,7 +31,7 @@ fn recovered(source: &Source<'_>) -> (MemoryDisk, Recovered) {
 pub(crate) fn recovered_as(source: &Source<'_>, first: &FirstNode) -> (MemoryDisk, Recovered) {
     let disk = MemoryDisk::new();
     let to: Arc<dyn Disk> = Arc::new(disk.clone());
-    let recovered = recover(source, &to, first).unwrap();
+    let (recovered, _) = recover(source, &to, first).unwrap();
     // What it says is there is there after a power cut.
     (disk.crash_synced(), recovered)
 }

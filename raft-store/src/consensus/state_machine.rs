@@ -630,8 +630,8 @@ pub(crate) fn load_machine(
     let mut machine = Machine::from_head(head).with_features(features);
     for record in reader.records() {
         match parse_record(&record.map_err(io::Error::other)?)? {
-            Record::Released(SnapshotRecord::History(..)) => break, // The machine's records come first.
-            Record::Released(record) => machine.load(record),
+            Record::Untagged(SnapshotRecord::History(..)) => break, // The machine's records come first.
+            Record::Untagged(record) => machine.load(record),
             Record::Deletions(environment, count) => {
                 machine.deletions.insert(environment, count);
             }
@@ -654,7 +654,7 @@ pub(crate) fn refill(
             .map_err(io::Error::other)
             .and_then(|bytes| parse_record(&bytes));
         match record {
-            Ok(Record::Released(SnapshotRecord::History(object, version, body))) => {
+            Ok(Record::Untagged(SnapshotRecord::History(object, version, body))) => {
                 Some(Ok(HistoryRecord {
                     object,
                     version,
@@ -674,9 +674,9 @@ fn record_bytes(record: &SnapshotRecord) -> io::Result<Vec<u8>> {
         .map_err(io::Error::other)
 }
 
-/// A record of a snapshot. [`SnapshotRecord`] is released, and cannot gain variants.
+/// A record of a snapshot. Two kinds are stored under a tag of their own, outside the variants of [`SnapshotRecord`].
 enum Record {
-    Released(SnapshotRecord),
+    Untagged(SnapshotRecord),
     /// How often an environment was deleted.
     Deletions(pennon_evaluator::EnvironmentKey, u32),
     /// Who created a flag.
@@ -698,7 +698,7 @@ fn parse_record(bytes: &Bytes) -> io::Result<Record> {
     }
     codec::bincode_options(bytes.len())
         .deserialize(bytes)
-        .map(Record::Released)
+        .map(Record::Untagged)
         .map_err(io::Error::other)
 }
 

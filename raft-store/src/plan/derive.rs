@@ -58,16 +58,6 @@ pub fn compile_one(
     environment: &EnvironmentKey,
     key: &StateKey,
     changed_at: Version,
-) -> Result<Option<EvaluationState>, String> {
-    Ok(compile_extended(machine, environment, key, changed_at)?.map(|state| state.base))
-}
-
-/// As [`compile_one`], including the options of state format 2.
-pub fn compile_extended(
-    machine: &Machine,
-    environment: &EnvironmentKey,
-    key: &StateKey,
-    changed_at: Version,
 ) -> Result<Option<Extended<EvaluationState>>, String> {
     compile_state(machine, environment, key, changed_at, &Limits::GREATEST).map_err(
         |StateFault::In(object, faults)| {

@@ -4,7 +4,7 @@ use pennon_evaluator::{MemberAction, MemberEdit, StateKey, StateKind, Version};
 use pennon_raft_store::command::{Batch, ClusterId, Command, Expected, Outcome, Refusal};
 use pennon_raft_store::level::FEATURE_LEVEL;
 use pennon_raft_store::machine::{Answer, Machine};
-use pennon_raft_store::plan::{Draft, Operation, Planned, RequestedWrite, compile_extended};
+use pennon_raft_store::plan::{Draft, Operation, Planned, RequestedWrite, compile_one};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
@@ -193,7 +193,7 @@ proptest! {
                 prop_assert_eq!(&stored[name].as_array().cloned().unwrap_or_default(), &keys);
                 expected[name] = keys.into();
             }
-            let compiled = compile_extended(&cluster.machine, &e(), &key(), object.version).unwrap().unwrap();
+            let compiled = compile_one(&cluster.machine, &e(), &key(), object.version).unwrap().unwrap();
             prop_assert_eq!(compiled.encode(), state(&cluster));
         }
     }

@@ -156,7 +156,7 @@ fn check_compiled(machine: &Machine) {
                 .unwrap()
                 .unwrap();
             assert_eq!(
-                EvaluationState::encode(&again),
+                again.encoded(environment).bytes(),
                 state.encoded.bytes(),
                 "{key}"
             );

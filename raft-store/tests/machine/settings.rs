@@ -116,14 +116,8 @@ fn lowered_limits_leave_alone_what_is_there() {
         for key in ["f", "g"] {
             let key = StateKey::new(StateKind::Flag, key).unwrap();
             let here = cluster.machine.compiled(&e()).unwrap();
-            let served = here
-                .state(&key)
-                .unwrap()
-                .encoded
-                .decode_extended()
-                .unwrap()
-                .base;
-            let again = compile_one(&cluster.machine, &e(), &key, served.changed_at());
+            let served = here.state(&key).unwrap().encoded.decode_extended().unwrap();
+            let again = compile_one(&cluster.machine, &e(), &key, served.base.changed_at());
             assert_eq!(again, Ok(Some(served)));
         }
     };

@@ -75,7 +75,7 @@ pub enum EventCopy {
     Percent(u8),
 }
 
-/// What a node says of its health beside [`PeerStatus`], which cannot gain fields.
+/// What a node says of its health beside [`PeerStatus`], whose bytes are frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Vitals {
     pub events: EventCopy,

@@ -13,7 +13,7 @@ use pennon_evaluator::{EnvironmentKey, StateKey, StateKind, Version};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::legacy::replay::matches_stored_state;
 use pennon_raft_store::machine::{CompiledState, Machine, Since, View};
-use pennon_raft_store::plan::compile_extended;
+use pennon_raft_store::plan::compile_one;
 use pennon_raft_store::raft::{Blocking, Raft};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -147,7 +147,7 @@ fn compare(
     served: Option<&CompiledState>,
 ) -> Option<String> {
     let changed_at = served.and_then(|served| served.encoded.changed_at());
-    let here = compile_extended(
+    let here = compile_one(
         machine,
         environment,
         key,

@@ -118,19 +118,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Starts the Writer; it idles while this node does not lead.
+    /// Starts the Writer; it idles while this node does not lead. It awaits `first` before its first write.
     pub fn start(
-        raft: Raft,
-        clock: Arc<dyn Clock>,
-        space: Arc<SpaceWatch>,
-        stop: CancellationToken,
-    ) -> Self {
-        Self::start_after(raft, clock, space, stop, Box::pin(async {}))
-    }
-
-    /// The same, with something to wait for once this node leads, before its first write.
-    #[doc(hidden)]
-    pub fn start_after(
         raft: Raft,
         clock: Arc<dyn Clock>,
         space: Arc<SpaceWatch>,

@@ -116,27 +116,7 @@ impl Node {
         options: NodeOptions,
         surroundings: Surroundings,
     ) -> Result<Self, NodeError> {
-        Self::start_with_hosts(options, surroundings, Vec::new()).await
-    }
-
-    /// As [`Node::start`], with the names of `--allowed-host`.
-    ///
-    /// # Errors
-    /// As [`Node::start`].
-    pub async fn start_with_hosts(
-        options: NodeOptions,
-        surroundings: Surroundings,
-        allowed_hosts: Vec<String>,
-    ) -> Result<Self, NodeError> {
-        Self::start_with(
-            options,
-            surroundings,
-            Extensions {
-                allowed_hosts,
-                ..Extensions::default()
-            },
-        )
-        .await
+        Self::start_with(options, surroundings, Extensions::default()).await
     }
 
     /// As [`Node::start`], with further options.
@@ -625,7 +605,7 @@ impl Shared {
         let complaint = verify::start(raft.clone(), confirm.clone(), blocking, stop());
         let unchecked = agreed.clone();
         let checked = Box::pin(async move { unchecked.checked().await });
-        let writer = Writer::start_after(raft.clone(), clock(), space.clone(), stop(), checked);
+        let writer = Writer::start(raft.clone(), clock(), space.clone(), stop(), checked);
         let (connect, heartbeat) = (self.connect.clone(), self.options.raft.heartbeat);
         let mut failover = Failover::new(
             raft.clone(),

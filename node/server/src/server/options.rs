@@ -92,7 +92,7 @@ impl NodeOptions {
     }
 }
 
-/// Further options. [`NodeOptions`] cannot gain fields, because programs may construct it.
+/// The options that [`Node::start`](super::Node::start) leaves at their defaults, such as those for other systems.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct Extensions {
