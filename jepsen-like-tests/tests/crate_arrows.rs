@@ -52,12 +52,12 @@ const ARROWS: &[(&str, &str)] = &[
     ),
     (
         "pennon-node",
-        "evaluator raft-store client editing analysis fleet server cli",
+        "evaluator raft-store client editing analysis cluster events fleet server cli",
     ),
     ("jepsen-like-tests", "evaluator raft-store client"),
     (
         "pennon-simulation",
-        "evaluator raft-store client server jepsen-like-tests",
+        "evaluator raft-store client cluster events server jepsen-like-tests",
     ),
     ("pennon-between", ""),
     ("pennon-shared-build", "client client-core evaluator node"),

@@ -219,7 +219,6 @@ fn check_empty(disk: &dyn Disk) -> io::Result<()> {
 }
 
 /// What a [`Source`] has of the old cluster.
-#[doc(hidden)]
 pub struct Remains<'a> {
     source: &'a Source<'a>,
     machine: Machine,

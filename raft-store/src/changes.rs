@@ -11,7 +11,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use pennon_evaluator::{Patch, Retention, Version};
 use tokio::sync::watch;
 
-#[doc(hidden)]
 pub use crate::history::spared::{Horizon, Spared, fingerprint};
 use crate::history::{Extent, History, HistoryRecord, Keep, spared};
 use crate::machine::View;
@@ -184,7 +183,6 @@ impl Changes {
     }
 
     /// The last change of an object up to a version, if that is retained or is the last one that was trimmed.
-    #[doc(hidden)]
     pub fn as_of(&self, object: &ObjectId, version: Version) -> io::Result<Option<Change>> {
         self.line_before(object, version.checked_add(1))?
             .map(|line| self.resolve(line))
@@ -192,7 +190,6 @@ impl Changes {
     }
 
     /// As [`Changes::as_of`], but below a version, and a large value may be omitted.
-    #[doc(hidden)]
     pub fn line_before(
         &self,
         object: &ObjectId,
@@ -209,7 +206,6 @@ impl Changes {
     }
 
     /// What stays of an object's trimmed changes.
-    #[doc(hidden)]
     pub fn spared(&self, object: &ObjectId) -> io::Result<Spared> {
         self.history
             .spared(&object.history_key())?
@@ -217,7 +213,6 @@ impl Changes {
     }
 
     /// `None` until the cluster is raised to the floor.
-    #[doc(hidden)]
     pub fn horizon(&self) -> io::Result<Option<Horizon>> {
         self.history
             .spared(spared::HORIZON)?
@@ -226,7 +221,6 @@ impl Changes {
     }
 
     /// How many changes a retention would trim now, and how many there are.
-    #[doc(hidden)]
     pub fn losses(&self, retention: &Retention, now_ms: u64) -> io::Result<(u64, u64)> {
         Keep::of(retention, now_ms).losses(&*self.history)
     }

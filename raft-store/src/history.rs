@@ -279,7 +279,6 @@ pub trait History: Send + Sync + 'static {
     fn latest(&self, before: Option<u64>, limit: usize) -> io::Result<Vec<HistoryRecord>>;
 
     /// What stays of an object's trimmed records.
-    #[doc(hidden)]
     fn spared(&self, _object: &[u8]) -> io::Result<Option<Bytes>> {
         Ok(None)
     }
@@ -325,7 +324,6 @@ pub trait History: Send + Sync + 'static {
     fn failed(&self) -> Option<String>;
 
     /// While a write is unfinished, a number that changes whenever writing makes progress.
-    #[doc(hidden)]
     fn unfinished_write(&self) -> Option<u64> {
         None
     }

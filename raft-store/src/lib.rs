@@ -32,7 +32,6 @@ pub mod plan;
 mod storage;
 
 pub use consensus::{dice, raft};
-#[doc(hidden)]
 pub use model::fields::raw_fields;
 pub use model::{command, level, merge, values, window};
 pub use storage::{codec, directory, disk, identity, log, snapshot_file, tail, vote};

@@ -50,7 +50,6 @@ pub(crate) use self::large::is_large;
 pub(crate) use self::packed::{UNPACKED_LEN_MAX, is_costly};
 pub use self::projects::{Creation, project_in};
 pub use self::records::SnapshotRecord;
-#[doc(hidden)]
 pub use self::releases::refuses_more_subjects;
 
 /// Format of an encoded [`Command`].
@@ -687,7 +686,6 @@ impl Machine {
     }
 
     /// A copy that does not list some environments, so that nothing leads from a shared object to them. Only for reading.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_environments(&self, hidden: &[&EnvironmentKey]) -> Self {
         let mut part = self.clone();

@@ -67,17 +67,13 @@ use self::derive::{
 };
 pub use self::forecast::{Clash, clashes};
 pub use self::kill_switches::{Lift, Lifted, lifted};
-#[doc(hidden)]
 pub use self::phases::keeps_subjects;
 pub use self::projects::check_projects;
 pub use self::reach::unreached;
 pub use self::rebuilt::rebuilt;
 pub use self::rule_shares::RuleShare;
-#[doc(hidden)]
 pub use self::value_schemas::unchecked_formats;
-#[doc(hidden)]
 pub use self::{approvals::is_kill_switch, displacement::merge_edit, forecast::expected_at};
-#[doc(hidden)]
 pub use crate::model::course::ending::release_rule;
 pub use crate::model::origin::Approval;
 pub use crate::model::request::{Operation, Request, RequestedWrite};

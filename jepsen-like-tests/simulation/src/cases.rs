@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use pennon_events::exposures::HELD_DEFAULT;
 use pennon_raft_store::raft::RaftOptions;
-use pennon_server::exposures::HELD_DEFAULT;
 
 use super::control::Control;
 use super::episodes::Scenario;

@@ -545,8 +545,10 @@ impl Life {
             api: Box::new(self.wires.listen(API)),
             peer: Box::new(self.wires.listen(self.peer_port)),
         };
-        let mut extensions = Extensions::default();
-        extensions.autopilot = self.autopilot;
+        let extensions = Extensions {
+            autopilot: self.autopilot,
+            ..Extensions::default()
+        };
         let node = match Node::start_with(self.options, surroundings, extensions).await {
             Ok(node) => node,
             Err(why) => {

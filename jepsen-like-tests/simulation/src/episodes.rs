@@ -119,7 +119,7 @@ impl Parameters {
                 ..RaftOptions::default()
             },
             // Faults here outlast the time for which few events are held.
-            exposures_held: pennon_server::exposures::HELD_DEFAULT,
+            exposures_held: pennon_events::exposures::HELD_DEFAULT,
             // The episodes bring writers of their own.
             clients: 2,
             evaluators: 1,

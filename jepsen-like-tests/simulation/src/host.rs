@@ -49,7 +49,7 @@ impl Clocks {
     }
 }
 
-impl pennon_server::clock::Clock for Clocks {
+impl pennon_cluster::clock::Clock for Clocks {
     fn monotonic(&self) -> Duration {
         self.boot()
     }
@@ -235,7 +235,7 @@ impl Host {
 mod tests {
     use super::*;
     use crate::trace::Trace;
-    use pennon_server::clock::Clock as _;
+    use pennon_cluster::clock::Clock as _;
     use std::sync::Mutex;
 
     /// Counts its own milliseconds and says what its clock said last.

@@ -16,7 +16,7 @@ use std::task::{Context, Poll, Waker};
 
 use bytes::{Buf, Bytes};
 use pennon_client::{Connecting, Connector, Endpoint};
-use pennon_server::net::{BoxFuture, BoxedIo, Connect, Listen};
+use pennon_cluster::net::{BoxFuture, BoxedIo, Connect, Listen};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};

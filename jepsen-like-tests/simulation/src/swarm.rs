@@ -9,8 +9,8 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use pennon_events::exposures::HELD_DEFAULT;
 use pennon_raft_store::raft::RaftOptions;
-use pennon_server::exposures::HELD_DEFAULT;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};

@@ -95,7 +95,6 @@ impl AdminTokens {
     }
 
     /// Finds out who shows this text; `None` when nobody is known by it here.
-    #[doc(hidden)]
     pub fn caller(&self, text: &str, view: Option<&View>) -> Option<Caller> {
         let hash = SecretHash::of(text);
         if self.has(hash) {
@@ -155,7 +154,6 @@ impl fmt::Debug for AdminTokens {
 }
 
 /// Whether their token has expired, by this node's wall clock. The log's time would keep a leader's wrong clock.
-#[doc(hidden)]
 pub fn is_expired(caller: &Caller, clock: &dyn Clock) -> bool {
     caller
         .token()

@@ -4,7 +4,6 @@
 //! monotonic one that runs while the machine is suspended, for ages (I5), and the time of day, for
 //! the stamp a leader puts on its entries, for schedules and for expiry. No invariant rests on the latter.
 
-#[doc(hidden)]
 pub mod agreed;
 
 use std::fmt;

@@ -21,7 +21,6 @@ pub enum Caller {
     Holder(Arc<Token>),
 }
 
-#[doc(hidden)]
 impl Caller {
     /// The credential in the URL of an OFREP event stream, where a browser can send no header. It is derived from a
     /// token, opens only that stream, and ends with the token.

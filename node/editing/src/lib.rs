@@ -44,7 +44,6 @@ pub mod stored;
 mod subjects;
 pub mod table;
 pub mod time;
-#[doc(hidden)]
 pub mod tolerant;
 pub mod version;
 pub mod warnings;

@@ -2,8 +2,6 @@
 //!
 //! Every source of IO, time and randomness is handed in (`net`, `clock`, `Surroundings`), so that
 //! the whole node runs in a simulation.
-//!
-//! `pennon-node` re-exports the released modules. In those, what only the binary needs is `#[doc(hidden)]`.
 
 #![allow(
     missing_docs,
@@ -13,7 +11,6 @@
 #[macro_use(build)]
 extern crate pennon_evaluator;
 
-#[doc(hidden)]
 pub mod broken;
 pub mod core;
 pub mod http;
@@ -31,10 +28,3 @@ mod webhook_queues;
 pub mod workloads;
 
 pub use metrics::LOG_LINES_DROPPED;
-pub use pennon_cluster::cluster::{bootstrap as formation, membership, status as overview};
-pub use pennon_cluster::net::tls;
-pub use pennon_cluster::store::verify;
-pub use pennon_cluster::store::{read_index as confirm, space, writer};
-pub use pennon_cluster::{auth, clock, net, outbound, peer};
-pub use pennon_events::{exposures, sinks};
-pub use pennon_fleet::streams::delivery;

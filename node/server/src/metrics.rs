@@ -175,7 +175,6 @@ impl Metrics {
         certificate.set(end.as_secs_f64());
     }
 
-    #[doc(hidden)]
     pub fn certificate_reloaded(&self, purpose: &'static str, has_succeeded: bool) {
         self.failed_reloads
             .get_or_create(&[("for", purpose.to_owned())])

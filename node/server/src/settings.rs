@@ -170,7 +170,6 @@ fn size_or_bytes<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Option<Str
 /// The settings that `pennon dev` accepts as well as `pennon serve`. Both read them only through `serve::configure`.
 #[derive(Args, Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
-#[doc(hidden)]
 pub struct Additional {
     /// Host name to accept while authentication is off, such as that of a proxy. Loopback listeners
     /// otherwise accept only localhost, IP addresses and --advertise, to prevent DNS rebinding
@@ -259,7 +258,6 @@ pub struct Additional {
 
 #[derive(Clone, Copy, Debug, Default, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-#[doc(hidden)]
 pub enum LogFormat {
     #[default]
     Text,
@@ -269,7 +267,6 @@ pub enum LogFormat {
 /// The values of `--ofrep-disabled-reason`.
 #[derive(Clone, Copy, Debug, Default, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
-#[doc(hidden)]
 pub enum DisabledReason {
     #[default]
     Auto,
@@ -304,13 +301,11 @@ fn cors_origin(given: &str) -> Result<String, SettingsError> {
 }
 
 /// Checks and normalizes the values of `--cors-origin`.
-#[doc(hidden)]
 pub fn cors_origins(given: &[String]) -> Result<Vec<String>, SettingsError> {
     non_empty(given).map(cors_origin).collect()
 }
 
 /// Checks the values of `--allowed-host`.
-#[doc(hidden)]
 pub fn allowed_hosts(given: &[String]) -> Result<Vec<String>, SettingsError> {
     if let Some(host) = non_empty(given).find(|host| host.contains(['/', '*', ' ', ','])) {
         return refused(format!(
@@ -351,7 +346,6 @@ impl Additional {
 }
 
 /// Reads a settings file.
-#[doc(hidden)]
 pub fn read_file(file: &Path) -> Result<(Given, Additional), SettingsError> {
     let name = file.display();
     let text = pennon_client::read_text(file)

@@ -7,7 +7,7 @@ use http::Request;
 use http::header::AUTHORIZATION;
 use pennon_cli::output::terminal::Terminal;
 use pennon_client::admin::RenewedToken;
-use pennon_server::outbound::{self, OutboundError, Sender, attempt, excerpt};
+use pennon_cluster::outbound::{self, OutboundError, Sender, attempt, excerpt};
 use pennon_server::workloads;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;

@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
 
-use pennon_node::settings::Given;
-use pennon_node::tls::{Files, Identity};
+use pennon_cluster::net::tls::{Files, Identity};
+use pennon_server::settings::Given;
 
 use crate::support::{Folder, Signal, Single, free_address};
 

@@ -8,9 +8,9 @@ use http::StatusCode;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use pennon_client::admin::NewToken;
-use pennon_node::auth::AdminTokens;
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::{Node, NodeOptions};
+use pennon_cluster::auth::AdminTokens;
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::{Node, NodeOptions};
 use serde_json::{Value, json};
 
 use crate::support::{Api, PATIENCE, Reply, flag, options, serving, start};

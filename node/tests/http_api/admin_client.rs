@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use pennon_client::admin::{Admin, Cluster, Resource};
 use pennon_client::{Connecting, Connector, Endpoint, Io};
-use pennon_node::net::{Connect, MemoryNetwork};
+use pennon_cluster::net::{Connect, MemoryNetwork};
 
 use crate::support::{Api, PATIENCE};
 

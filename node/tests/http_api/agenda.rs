@@ -7,7 +7,7 @@ use crate::support::{Api, flag, furnished, serving};
 const PROD: &str = "/v1/environments/prod";
 
 /// `pay` needs the flag `base` and the segment `beta`; `other` has nothing to do with it.
-async fn with_inputs() -> (pennon_node::server::Node, Api) {
+async fn with_inputs() -> (pennon_server::server::Node, Api) {
     let (node, api) = furnished().await;
     api.upgraded().await;
     let members = json!({"included": ["ada"]});

@@ -9,7 +9,7 @@ use crate::support::{Api, PATIENCE, Reply, clock, flag, furnished, serving};
 const PROD: &str = "/v1/environments/prod";
 
 /// A node whose flag `pay` serves `on` if the subject's `email` matches.
-async fn with_pay() -> (pennon_node::server::Node, Api) {
+async fn with_pay() -> (pennon_server::server::Node, Api) {
     let (node, api) = furnished().await;
     api.upgraded().await;
     api.create("/v1/flags/pay", flag()).await;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::{Node, NodeOptions};
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::{Node, NodeOptions};
 use serde_json::json;
 
 use crate::codes::assert_says;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::{Node, NodeOptions};
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::{Node, NodeOptions};
 use serde_json::{Value, json};
 
 use crate::backup::{backup_of, body_of};

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use pennon_node::server::Node;
+use pennon_server::server::Node;
 use serde_json::{Value, json};
 
 use crate::support::{Api, Reply, flag, furnished, serving};

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::NodeOptions;
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::NodeOptions;
 use serde_json::{Value, json};
 
 use crate::support::{Api, Reply, furnished, options, start};

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::NodeOptions;
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::NodeOptions;
 use serde_json::{Value, json};
 
 use crate::support::{Api, flag, options, start};

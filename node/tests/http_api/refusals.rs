@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use pennon_node::net::{Connect, MemoryNetwork};
+use pennon_cluster::net::{Connect, MemoryNetwork};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use pennon_client::admin::NewToken;
-use pennon_node::server::Node;
+use pennon_server::server::Node;
 use serde_json::{Value, json};
 
 use crate::access::Holder;

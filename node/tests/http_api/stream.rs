@@ -7,12 +7,12 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use pennon_cluster::net::Connect;
 use pennon_evaluator::Version;
 use pennon_evaluator::wire::{
     Ages, FrameDecoder, MEDIA_TYPE_EVENTS, MEDIA_TYPE_FRAMES, PROTOCOL_FRAMES, SharedFrame,
     StreamMessage,
 };
-use pennon_node::net::Connect;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -97,7 +97,7 @@ impl Events {
     }
 }
 
-async fn furnished() -> (pennon_node::server::Node, Api) {
+async fn furnished() -> (pennon_server::server::Node, Api) {
     let (node, api) = Api::single().await;
     api.create("/v1/environments/e", json!({"staleness_bound_ms": 1_000}))
         .await;

@@ -10,11 +10,11 @@ use http::{HeaderMap, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use pennon_node::clock::{Clock, TokioClock};
-use pennon_node::net::{Connect, MemoryNetwork};
-use pennon_node::server::{Node, NodeOptions, Storage, Surroundings};
+use pennon_cluster::clock::{Clock, TokioClock};
+use pennon_cluster::net::{Connect, MemoryNetwork};
 use pennon_raft_store::disk::MemoryDisk;
 use pennon_raft_store::raft::RaftOptions;
+use pennon_server::server::{Node, NodeOptions, Storage, Surroundings};
 use serde_json::{Value, json};
 
 /// Longest wait for anything in these tests. Their time is paused, and advances only when every task waits.

@@ -4,8 +4,8 @@ mod missing_data;
 
 use std::time::Duration;
 
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::{Node, NodeOptions};
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::{Node, NodeOptions};
 use serde_json::{Value, json};
 
 use crate::experiments::{EVENTS, POLICY, PROD, TRIAL, begin, column, define, results, send};

@@ -1,7 +1,7 @@
 //! Autopilot with one command line on every node.
 
-use pennon_node::server::Extensions;
 use pennon_raft_store::command::Kind;
+use pennon_server::server::Extensions;
 
 use super::*;
 
@@ -14,8 +14,10 @@ pub(super) async fn start(cluster: &mut Cluster, at: usize, learner: bool) {
         learner,
         ..NodeOptions::single(format!("n{at}"))
     };
-    let mut extensions = Extensions::default();
-    extensions.autopilot = true;
+    let extensions = Extensions {
+        autopilot: true,
+        ..Extensions::default()
+    };
     cluster
         .start_extended(&format!("n{at}"), at, options, extensions)
         .await;
@@ -129,7 +131,7 @@ async fn a_new_node_gets_no_vote_and_the_cluster_is_not_healthy_before_it_has_th
     for at in 0..3 {
         wipe(&mut cluster, at).await;
         // Enough for the log, but events leave twice the minimum free.
-        cluster.disks[at].set_capacity(Some(pennon_node::settings::MIN_FREE_DEFAULT / 2 * 3));
+        cluster.disks[at].set_capacity(Some(pennon_server::settings::MIN_FREE_DEFAULT / 2 * 3));
         start(&mut cluster, at, false).await;
         tokio::time::sleep(30 * SECOND).await;
         let said = verdict(&cluster).await;

@@ -123,7 +123,7 @@ async fn stamped_hours(cluster: &Cluster, core: &Core, n: u32) -> u64 {
     let version = version_of(&core.submit(flag_on(n), WITHIN).await.unwrap());
     let view = core.at_least(version, WITHIN).await.unwrap();
     view.time_ms()
-        .abs_diff(pennon_node::clock::Clock::unix_ms(&cluster.clock))
+        .abs_diff(pennon_cluster::clock::Clock::unix_ms(&cluster.clock))
         / 3_600_000
 }
 

@@ -79,8 +79,9 @@ async fn a_lower_retention_or_a_deletion_frees_the_disk_at_once_also_when_it_is_
         let full = (leader + 1) % 3;
         pause(2).await;
         let used = cluster.disks[full].used_bytes();
-        cluster.disks[full]
-            .set_capacity(Some(used + pennon_node::settings::MIN_FREE_DEFAULT * 3 / 2));
+        cluster.disks[full].set_capacity(Some(
+            used + pennon_server::settings::MIN_FREE_DEFAULT * 3 / 2,
+        ));
         pause(2).await;
         change(&cluster, leader, kind, value).await;
         pause(3).await;

@@ -352,7 +352,7 @@ async fn results_that_span_a_recovery_are_incomplete() {
             Source::Node(&survivor)
         };
         let mut first = recover::first();
-        first.unix_ms = pennon_node::clock::Clock::unix_ms(&cluster.clock);
+        first.unix_ms = pennon_cluster::clock::Clock::unix_ms(&cluster.clock);
         recover::replace(&mut cluster, recover::recovered_as(&source, &first).0).await;
         pause(5).await;
         assert_eq!(results(&cluster, 0).await, (subjects, true));

@@ -1,7 +1,7 @@
 //! Exposures in a cluster (I10): what was accepted is on every node in the end and counts once there, whoever was cut
 //! off, lost its exposures or lost power meanwhile.
 
-use pennon_node::exposures::ExposureError;
+use pennon_events::exposures::ExposureError;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::exposures::{Body, Event, Stored};
 

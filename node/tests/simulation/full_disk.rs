@@ -1,13 +1,13 @@
 //! Disks that run full under whole nodes: changes are refused before anything is hurt, a full node keeps its
 //! vote and everything else, and space that returns is all that is needed.
 
-use pennon_node::writer::WriteError;
+use pennon_cluster::store::writer::WriteError;
 use pennon_raft_store::identity::Identity;
 
 use super::*;
 
 /// What nodes keep free unless told otherwise.
-const MIN_FREE: u64 = pennon_node::settings::MIN_FREE_DEFAULT;
+const MIN_FREE: u64 = pennon_server::settings::MIN_FREE_DEFAULT;
 const MIB: u64 = 1 << 20;
 
 /// Leaves this much on a disk.

@@ -2,7 +2,7 @@
 
 use pennon_client::Subject;
 use pennon_evaluator::{MemberAction, MemberEdit};
-use pennon_node::delivery::Lag;
+use pennon_fleet::streams::delivery::Lag;
 use serde_json::json;
 
 use super::receipts::{client, laggards, switch};

@@ -1,7 +1,7 @@
 //! Learners: they serve like everybody, count for no quorum, and come and go without hurting anyone.
 
 use pennon_client::Subject;
-use pennon_node::membership::MembershipError;
+use pennon_cluster::cluster::membership::MembershipError;
 use pennon_raft_store::disk::Disk;
 use pennon_raft_store::raft::{Change, Member, MemberChange, Vote};
 

@@ -4,7 +4,7 @@ use pennon_client::{Freshness, Subject};
 
 use super::receipts::{BOUND_MS, client, laggards, switch};
 use super::*;
-use pennon_node::delivery::Lag;
+use pennon_fleet::streams::delivery::Lag;
 
 /// What is lost between a host and the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -54,15 +54,15 @@ use http::Method;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use pennon_cluster::clock::TokioClock;
+use pennon_cluster::net::{Connect as _, MemoryNetwork};
 use pennon_evaluator::{EnvironmentKey, Version};
-use pennon_node::clock::TokioClock;
-use pennon_node::core::Core;
-use pennon_node::net::{Connect as _, MemoryNetwork};
-use pennon_node::server::{Node, NodeOptions, Storage, Surroundings};
 use pennon_raft_store::command::{Expected, ObjectId, Origin, Outcome, Refusal, RequestId};
 use pennon_raft_store::disk::MemoryDisk;
 use pennon_raft_store::plan::{Operation, Request, RequestedWrite};
 use pennon_raft_store::raft::{RaftOptions, Role};
+use pennon_server::core::Core;
+use pennon_server::server::{Node, NodeOptions, Storage, Surroundings};
 use serde_json::{Value, json};
 
 const WITHIN: Duration = Duration::from_secs(20);
@@ -85,7 +85,7 @@ struct Clock {
     hours: Arc<AtomicI64>,
 }
 
-impl pennon_node::clock::Clock for Clock {
+impl pennon_cluster::clock::Clock for Clock {
     fn monotonic(&self) -> Duration {
         self.tokio.monotonic()
     }
@@ -189,7 +189,7 @@ impl Cluster {
         host: &str,
         at: usize,
         options: NodeOptions,
-        extensions: pennon_node::server::Extensions,
+        extensions: pennon_server::server::Extensions,
     ) {
         self.network.cut(host, false);
         self.starts += 1;
@@ -642,7 +642,7 @@ impl pennon_client::Connector for ClientNetwork {
         endpoint: &'a pennon_client::Endpoint,
     ) -> pennon_client::Connecting<'a> {
         Box::pin(async move {
-            let io = pennon_node::net::Connect::connect(&self.0, endpoint.authority()).await?;
+            let io = pennon_cluster::net::Connect::connect(&self.0, endpoint.authority()).await?;
             Ok(Box::new(io) as Box<dyn pennon_client::Io>)
         })
     }
@@ -653,7 +653,7 @@ struct ClientClock(TokioClock);
 
 impl pennon_client::Clock for ClientClock {
     fn now(&self) -> Duration {
-        pennon_node::clock::Clock::monotonic(&self.0)
+        pennon_cluster::clock::Clock::monotonic(&self.0)
     }
 }
 

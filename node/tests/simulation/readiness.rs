@@ -30,11 +30,12 @@ async fn serves_ofrep(cluster: &Cluster, host: &str) -> bool {
 /// A network on which one host cannot open connections to peer ports.
 struct WithoutPeers(MemoryNetwork);
 
-impl pennon_node::net::Connect for WithoutPeers {
+impl pennon_cluster::net::Connect for WithoutPeers {
     fn connect(
         &self,
         address: &str,
-    ) -> pennon_node::net::BoxFuture<'static, std::io::Result<pennon_node::net::BoxedIo>> {
+    ) -> pennon_cluster::net::BoxFuture<'static, std::io::Result<pennon_cluster::net::BoxedIo>>
+    {
         self.0.connect(&address.replace(":7500", ":1"))
     }
 }

@@ -1,7 +1,7 @@
 //! The kill switch under partition: who has the new state, and by name who may not have it.
 
 use pennon_client::{Client, Subject};
-use pennon_node::delivery::{Delivery, Lag};
+use pennon_fleet::streams::delivery::{Delivery, Lag};
 use pennon_raft_store::raft::MemberChange;
 
 use super::healed::HEARTBEAT;
@@ -340,7 +340,7 @@ async fn a_client_id_reused_on_another_node_does_not_inherit_a_receipt() {
             },
             since: None,
             encoding: Encoding::Frames,
-            caller: pennon_node::auth::Caller::Anybody,
+            caller: pennon_cluster::auth::Caller::Anybody,
         };
         let client = ClientKey::plain("shop");
         Hub::subscribe(

@@ -1,6 +1,6 @@
 //! Schedules and rollouts through outages and clock jumps.
 
-use pennon_node::clock::Clock as _;
+use pennon_cluster::clock::Clock as _;
 use pennon_raft_store::values::{
     PendingAction, PendingChange, PendingOp, PendingState, PendingWrite, Ramp, StoredValue,
 };

@@ -6,11 +6,11 @@ mod services;
 use http_body_util::BodyExt;
 use pennon_client::admin::{Admin, NewToken};
 use pennon_client::{Client, ClientBuilder, Subject};
-use pennon_node::clock::Clock as _;
-use pennon_node::net::{BoxedIo, Listen};
-use pennon_node::server::Extensions;
+use pennon_cluster::clock::Clock as _;
+use pennon_cluster::net::{BoxedIo, Listen};
 use pennon_raft_store::backup::{Backup, Source};
 use pennon_server::relay::{Relay, RelayOptions};
+use pennon_server::server::Extensions;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -49,8 +49,10 @@ impl Fleet {
                 expect: 3,
                 ..NodeOptions::single(name.clone())
             };
-            let mut extensions = Extensions::default();
-            extensions.client_retention = client_retention;
+            let extensions = Extensions {
+                client_retention,
+                ..Extensions::default()
+            };
             cluster.disks.push(MemoryDisk::new());
             cluster.nodes.push(None);
             cluster.start_extended(&name, at, options, extensions).await;

@@ -1,9 +1,9 @@
 //! What nodes report and serve when the cluster makes no progress.
 
 use pennon_client::Subject;
-use pennon_node::server::Extensions;
-use pennon_node::settings::MIN_FREE_DEFAULT;
 use pennon_raft_store::command::Kind;
+use pennon_server::server::Extensions;
+use pennon_server::settings::MIN_FREE_DEFAULT;
 
 use super::*;
 use crate::recover::{backup_of, client_of};
@@ -45,8 +45,10 @@ async fn a_stale_learner_is_reported_and_another_replaces_a_voter() {
         join: (0..3).map(peer).collect(),
         ..NodeOptions::single("n3")
     };
-    let mut extensions = Extensions::default();
-    extensions.autopilot = true;
+    let extensions = Extensions {
+        autopilot: true,
+        ..Extensions::default()
+    };
     cluster.nodes[3] = Node::start_with(options, surroundings, extensions)
         .await
         .ok();

@@ -17,7 +17,6 @@ use crate::storage::codec;
 use crate::storage::log::LogId;
 
 /// What a recovery changes in the state.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Amendments {
     /// The policies to disable.

@@ -415,7 +415,6 @@ impl Raft {
     }
 
     /// For the log and the history: while a write is unfinished, a number that changes with any progress.
-    #[doc(hidden)]
     pub fn unfinished_writes(&self) -> [Option<u64>; 2] {
         [
             self.log.unfinished_write(),
@@ -664,7 +663,6 @@ impl Raft {
     }
 
     /// Stops consensus alone; the history can still be read.
-    #[doc(hidden)]
     pub async fn halt(&self) {
         self.space.end();
         if let Err(why) = self.inner.shutdown().await {

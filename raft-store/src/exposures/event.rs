@@ -61,7 +61,6 @@ pub enum Body<S = SmolStr> {
 /// What an exposure of an experiment tells about its subject, beside the key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Context {
     /// The value that the experiment bucketed by, if that is not the subject key.
     #[serde(rename = "u", skip_serializing_if = "Option::is_none")]

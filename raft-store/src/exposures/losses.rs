@@ -18,7 +18,6 @@ const GAP_MAX_MS: u64 = 86_400_000;
 /// Why events may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum LossCause {
     /// The cluster was recovered from a backup or a survivor.
     Recovery,
@@ -35,7 +34,6 @@ pub enum LossCause {
 
 /// A span of time, in Unix milliseconds, of which events may be missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Loss {
     /// Why.
     pub cause: LossCause,

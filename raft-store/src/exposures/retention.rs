@@ -9,7 +9,6 @@ use super::{Budget, Exposures, lock};
 
 /// What can happen before some events are evicted. Either limit evicts them.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Headroom {
     /// The periods that must end, including the current one.
     pub periods: u64,

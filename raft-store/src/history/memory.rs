@@ -116,7 +116,6 @@ impl MemoryHistory {
     }
 
     /// The same, with a queue that fills while this disk is frozen.
-    #[doc(hidden)]
     pub fn on(self, disk: Arc<dyn Disk>) -> Self {
         let volume = Some(Volume(AssertUnwindSafe(disk)));
         Self { volume, ..self }

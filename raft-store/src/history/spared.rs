@@ -29,7 +29,6 @@ const FINGERPRINTS_MAX: usize = 4_096;
 
 /// What stays of one object.
 #[derive(Debug, Default, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Spared {
     /// Oldest first. Each stands for all changes since its `previous`, and only the last can be resolved.
     pub lines: Vec<Line>,
@@ -38,7 +37,6 @@ pub struct Spared {
 }
 
 /// Stored, so it must never change. `fact` is `[version]`, `[version, field]` or `[version, field, value]`.
-#[doc(hidden)]
 pub fn fingerprint(mut fact: Value) -> u32 {
     fact.sort_all_objects();
     xxhash_rust::xxh3::xxh3_64(fact.to_string().as_bytes()) as u32
@@ -63,9 +61,10 @@ fn fingerprints(change: &Change) -> Vec<u32> {
 
 /// No change after this one has been trimmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Horizon {
+    /// The version of the change.
     pub version: Version,
+    /// Its time, in Unix milliseconds.
     pub time_ms: u64,
 }
 

@@ -4,7 +4,6 @@ use super::Machine;
 use crate::model::command::{Kind, ObjectId};
 use crate::model::values::{AppliedFile, StoredValue};
 
-#[doc(hidden)]
 impl Machine {
     /// What a directory said last about an object.
     pub fn applied_file(&self, directory: &str, object: &ObjectId) -> Option<AppliedFile> {

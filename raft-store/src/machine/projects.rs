@@ -9,7 +9,6 @@ use crate::model::command::{Kind, ObjectId, Origin, Write};
 
 /// Who added a flag to the cluster, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Creation {
     /// The leader's time, in Unix milliseconds.
     pub at_ms: u64,

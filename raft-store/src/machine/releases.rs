@@ -83,7 +83,6 @@ impl Releases {
 }
 
 /// Whether new limits make nodes refuse subjects that they evaluated under the old ones.
-#[doc(hidden)]
 pub fn refuses_more_subjects(old: &Limits, new: &Limits) -> bool {
     new.attributes_max < old.attributes_max || new.context_len_max < old.context_len_max
 }
@@ -159,7 +158,6 @@ impl Machine {
     }
 
     /// The variant and the key of each retained rollout of a policy that has started. Those of one variant come oldest first.
-    #[doc(hidden)]
     pub fn rollouts_of<'a>(
         &'a self,
         policy: &'a ObjectId,
@@ -181,13 +179,11 @@ impl Machine {
     }
 
     /// A watermark. The planner stores only those that can be read.
-    #[doc(hidden)]
     pub fn watermark(&self, object: &ObjectId) -> Option<Watermark> {
         Watermark::parse(&self.object(object)?.value).ok()
     }
 
     /// The retention that is set for an environment's events, with its version.
-    #[doc(hidden)]
     pub fn event_retention(&self, environment: &str) -> Option<(EventRetention, u64)> {
         let found = self.object(&ObjectId::unchecked(Kind::Retention, None, environment))?;
         Some((
@@ -224,7 +220,6 @@ impl Machine {
     }
 
     /// Whether an environment is a short-lived copy, which has no say in the definitions of flags.
-    #[doc(hidden)]
     pub fn is_preview(&self, environment: &str) -> bool {
         // Otherwise this setting would be a way round the approval.
         self.releases.previews.contains(environment) && !self.requires_approval(environment)
@@ -257,7 +252,6 @@ impl Machine {
     }
 
     /// Where the approver of a change needs the role: in its environments that require approval, or else in all of them.
-    #[doc(hidden)]
     pub fn approver_environments(&self, change: &PendingChange) -> Vec<String> {
         let mut gated = change.environments.clone();
         gated.retain(|name| self.requires_approval(name));
@@ -268,7 +262,6 @@ impl Machine {
     }
 
     /// The authors and approvers of unfinished changes. A token of each stays, so that an admin can still revoke them.
-    #[doc(hidden)]
     pub fn accountable_holders(&self) -> std::collections::BTreeSet<&str> {
         let holders = self.unfinished().flat_map(|(_, change)| {
             let authors = change.authors.iter().map(|author| author.id.as_str());

@@ -63,7 +63,6 @@ pub struct ObjectId {
 
 /// Why a kind, environment and key do not identify an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ObjectIdError {
     /// The kind belongs to an environment, but none was given.
     #[error("kind {:?} requires an environment", .0.as_str())]
@@ -191,7 +190,6 @@ impl ObjectId {
     }
 
     /// Whether all environments share it, so that a write of it can reach any of them.
-    #[doc(hidden)]
     pub fn is_shared(&self) -> bool {
         matches!(
             self.stored_kind(),

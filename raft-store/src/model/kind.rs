@@ -41,7 +41,6 @@ macro_rules! object_kinds {
 
         impl Kind {
             /// All kinds, in stored order.
-            #[doc(hidden)]
             pub const ALL: [Self; [$(Kind::$kind),*].len()] = [$(Self::$kind),*];
 
             pub(crate) const fn spec(self) -> KindSpec {
@@ -202,7 +201,6 @@ object_kinds! {
         check_value: |_, json| Erasure::parse(json).map(drop),
     },
     /// How far the outcomes with this name have arrived.
-    #[doc(hidden)]
     Watermark => KindSpec {
         name: "watermark",
         scoped: true,
@@ -211,7 +209,6 @@ object_kinds! {
         check_value: |_, json| Watermark::parse(json).map(drop),
     },
     /// What a directory of files said last about an object.
-    #[doc(hidden)]
     AppliedFile => KindSpec {
         name: "applied-file",
         scoped: false,

@@ -53,7 +53,6 @@ pub struct Features {
 
 /// A bug in pending changes that a debug build can be given, to show that the checker sees it (I13).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 #[allow(missing_docs, reason = "the names say it")]
 pub enum Planted {
     RepeatsSteps,
@@ -97,7 +96,6 @@ impl Features {
     /// The same without the request-id window, so that a retry has a second effect: for runs that
     /// show that their checkers see it (I9). There is none in a release build.
     #[cfg(debug_assertions)]
-    #[doc(hidden)]
     #[must_use]
     pub const fn forgetful(self) -> Self {
         Self {
@@ -107,21 +105,18 @@ impl Features {
     }
 
     /// The same with a bug, in a debug build.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_planted(self, planted: Option<Planted>) -> Self {
         Self { planted, ..self }
     }
 
     /// The same for a node that holds its cluster at a level.
-    #[doc(hidden)]
     #[must_use]
     pub const fn with_level_max(self, level_max: u32) -> Self {
         Self { level_max, ..self }
     }
 
     /// The highest level that this node agrees to.
-    #[doc(hidden)]
     pub fn allowed_level(self) -> u32 {
         self.level.min(self.level_max)
     }

@@ -55,7 +55,6 @@ fn parse_with_pointers<T: StoredValue>(json: &str) -> Result<T, Vec<Fault>> {
 }
 
 /// Reads a document as a type. The fault points to the first invalid field.
-#[doc(hidden)]
 pub fn deserialize_with_pointer<T: DeserializeOwned>(
     document: serde_json::Value,
 ) -> Result<T, Fault> {

@@ -35,7 +35,6 @@ pub(super) enum Expecting {
 
 /// What one of two changes of an object does to the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Clash {
     /// The other change makes this one lapse.
     Lapses,

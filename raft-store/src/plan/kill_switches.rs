@@ -17,7 +17,6 @@ use crate::model::values::{KillSwitch, PendingChange, PendingState, StoredValue}
 
 /// How a write changes what a disabled flag serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Lift {
     /// It enables the policy.
     Enables,
@@ -57,7 +56,6 @@ impl Lift {
 
 /// A kill switch that a change set would undo.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Lifted {
     /// The disabled policy.
     pub policy: ObjectId,
@@ -69,7 +67,6 @@ pub struct Lifted {
 
 impl Lifted {
     /// A record that the planner cleared, because its policy was deleted or else enabled.
-    #[doc(hidden)]
     pub fn cleared(policy: ObjectId, record: KillSwitch, is_deleted: bool) -> Self {
         let lift = if is_deleted {
             Lift::Deletes

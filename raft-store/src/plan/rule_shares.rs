@@ -15,7 +15,6 @@ use crate::model::values::Ramp;
 
 /// A rule that serves one variant to the share of subjects in one of its flag's generated segments.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct RuleShare {
     /// The index of the rule.
     pub rule: usize,

@@ -90,13 +90,11 @@ pub trait Disk: Send + Sync + 'static {
     }
 
     /// Whether [`Disk::sync_time`] is the time of each sync, of which a round makes up to three.
-    #[doc(hidden)]
     fn charges_each_sync(&self) -> bool {
         false
     }
 
     /// Whether a simulated disk completes no write at present. See [`Disk::sync_time`].
-    #[doc(hidden)]
     fn is_frozen(&self) -> bool {
         false
     }

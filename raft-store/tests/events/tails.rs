@@ -10,9 +10,10 @@ use super::*;
 const RECORDS: Field<BTreeMap<String, Tail>> = Field::new("records");
 
 fn unit(name: &str) -> Context {
-    let mut context = Context::default();
-    context.unit = Some(name.into());
-    context
+    Context {
+        unit: Some(name.into()),
+        ..Context::default()
+    }
 }
 
 fn offer(store: &Exposures) -> Offer {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pennon_evaluator::{ConfigSnapshot, EvaluationState, Version};
+use pennon_evaluator::{ConfigSnapshot, Version};
 use pennon_raft_store::command::Kind;
 use pennon_raft_store::log::LogId;
 use pennon_raft_store::machine::{Entry, Machine, Since};

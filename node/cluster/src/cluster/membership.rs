@@ -50,7 +50,6 @@ const COPY_WAIT_MAX: Duration = Duration::from_secs(4);
 const SUCCESSOR_MAX: Duration = Duration::from_secs(5);
 
 /// Changes the members and the leader of the cluster.
-#[doc(hidden)]
 pub struct Membership {
     pub node: u64,
     pub raft: Raft,
@@ -578,7 +577,6 @@ fn outcome(why: ProposeError) -> MembershipError {
 }
 
 /// Has a change of members that a leader left half-way end, whenever this node leads.
-#[doc(hidden)]
 pub async fn watch(membership: Weak<Membership>) {
     let Some(mut statuses) = membership.upgrade().map(|here| here.raft.statuses()) else {
         return;
@@ -637,7 +635,6 @@ fn check_reachable(status: &Status) -> Result<(), MembershipError> {
 }
 
 /// Why a change cannot be made, if so.
-#[doc(hidden)]
 pub fn refusal(status: &Status, node: u64, change: &MemberChange) -> Option<String> {
     let Some(member) = status.members.iter().find(|member| member.id == node) else {
         return Some(format!("no member has the id {node}"));

@@ -73,7 +73,6 @@ struct Condition {
 }
 
 /// Asks every member how it is.
-#[doc(hidden)]
 pub async fn cluster_view(
     here: &Membership,
     own_status: impl Fn() -> PeerStatus,
@@ -146,7 +145,6 @@ pub async fn cluster_view(
 
 /// How many more voters may fail, how many are reachable, and how many there are, given each member's vote and
 /// whether it is reachable.
-#[doc(hidden)]
 pub fn tolerance(members: impl Iterator<Item = (Vote, bool)> + Clone) -> (i64, i64, i64) {
     // While votes change hands, a majority of those before and one of those after are needed.
     let [before, after] = [Vote::is_held, Vote::stays].map(|votes: fn(Vote) -> bool| {

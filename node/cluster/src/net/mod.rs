@@ -4,9 +4,7 @@
 //! [`Stalling`] cuts a connection whose other side stops reading for too long: hyper has no limit
 //! of its own there, and a reader that stalls for ever must not keep a stream for ever.
 
-#[doc(hidden)]
 pub mod listener;
-#[doc(hidden)]
 pub mod places;
 pub mod tls;
 
@@ -431,7 +429,6 @@ impl AsyncWrite for Cuttable {
 
 /// Tells whether a connection has failed without a word from the other side.
 #[derive(Clone, Debug, Default)]
-#[doc(hidden)]
 pub struct Breakage(Arc<AtomicBool>);
 
 impl Breakage {
@@ -458,10 +455,8 @@ pub struct Stalling<T> {
     inner: T,
     max: Duration,
     waiting: Option<Pin<Box<Sleep>>>,
-    #[doc(hidden)]
     pub breakage: Breakage,
     /// Set whenever bytes arrive.
-    #[doc(hidden)]
     pub has_read: Arc<AtomicBool>,
     /// What `begins_with` has read, and the next read returns.
     peeked: Bytes,
@@ -503,7 +498,6 @@ impl<T> Stalling<T> {
 
 impl<T: AsyncRead + Unpin> Stalling<T> {
     /// Compares the first bytes of a new connection, without consuming them.
-    #[doc(hidden)]
     pub async fn begins_with<const N: usize>(&mut self, prefix: &[u8; N]) -> io::Result<bool> {
         let mut first = [0; N];
         self.inner.read_exact(&mut first).await?;

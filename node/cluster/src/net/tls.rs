@@ -34,7 +34,6 @@ use tokio::sync::oneshot;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-#[doc(hidden)]
 pub use self::members::MemberApiConnect;
 use crate::net::{BoxFuture, BoxedIo, Connect, Listen};
 
@@ -132,13 +131,11 @@ impl Identity {
     }
 
     /// Whether it still serves an earlier certificate, because its files cannot be used.
-    #[doc(hidden)]
     pub fn has_failed_reload(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
     }
 
     /// When the CA that issued its certificate ends, since 1970. Only an identity for peers knows its CA.
-    #[doc(hidden)]
     pub fn authority_end(&self) -> Option<Duration> {
         self.current().authority_end
     }
@@ -424,7 +421,6 @@ impl<L> TlsListener<L> {
     }
 
     /// Listens for clients, with an identity that may also be the one for peers.
-    #[doc(hidden)]
     pub fn for_clients(inner: L, identity: Arc<Identity>) -> TlsListener<L> {
         TlsListener {
             is_for_peers: false,

@@ -57,7 +57,6 @@ impl PeerClient {
 
     /// Notes where a member of this name was found, if that is not where the membership says, or said: what a leader
     /// sends goes by what it was when that began to lead.
-    #[doc(hidden)]
     pub fn learn(&self, members: &[MemberStatus], seen: &Member) {
         let mut found = self.found.write().unwrap_or_else(PoisonError::into_inner);
         let of_before = found
@@ -74,7 +73,6 @@ impl PeerClient {
     }
 
     /// Where to reach a member.
-    #[doc(hidden)]
     pub fn address(&self, member: &Member) -> String {
         let found = self.found.read().unwrap_or_else(PoisonError::into_inner);
         found.get(member).unwrap_or(&member.peer).clone()
@@ -181,7 +179,6 @@ impl PeerClient {
     }
 
     /// A member's vitals; `None` without an answer.
-    #[doc(hidden)]
     pub async fn vitals(&self, member: &MemberStatus, deadline: Instant) -> Option<Vitals> {
         let call = VitalsCall { node: member.id };
         self.ask(&member.member, call, deadline).await.ok()?
@@ -223,7 +220,6 @@ pub fn left_ms(deadline: Instant) -> u64 {
 }
 
 impl PeerClient {
-    #[doc(hidden)]
     pub async fn ask<C: Call>(
         &self,
         to: &Member,
@@ -248,7 +244,6 @@ impl PeerClient {
     }
 
     /// Encodes a [bulk](Transport::Bulk) call once, for any number of peers.
-    #[doc(hidden)]
     pub async fn encode<C: Call>(
         &self,
         call: C,
@@ -264,7 +259,6 @@ impl PeerClient {
     }
 
     /// `within` limits the time without progress.
-    #[doc(hidden)]
     pub async fn ask_bulk<C: Call>(
         &self,
         to: &Member,

@@ -6,29 +6,22 @@
 //! says whether it certainly was not sent; everything else has an unknown outcome. With an admin token file nodes
 //! show each other on every connection that they have the same one, and take nothing from others (I12).
 
-#[doc(hidden)]
 pub mod calls;
 mod client;
 mod dialer;
 mod forward;
 pub(crate) mod line;
 mod lines;
-#[doc(hidden)]
 pub mod listener;
-#[doc(hidden)]
 pub mod messages;
 mod pieces;
 mod server;
 mod transport;
-#[doc(hidden)]
 pub mod upstream;
 
 pub use client::PeerClient;
-#[doc(hidden)]
 pub use client::{ANSWER_MAX, Greeter, left_ms};
 pub use messages::PeerStatus;
-#[doc(hidden)]
 pub use pieces::Transfers;
-#[doc(hidden)]
 pub use server::{Answering, Handler, Reply, answer, bad_request};
 pub use transport::{BODY_LEN_MAX, PeerError};

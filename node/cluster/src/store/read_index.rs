@@ -103,7 +103,6 @@ impl Confirm {
     }
 
     /// For a relay, whose rounds are requests to a node.
-    #[doc(hidden)]
     pub fn driven(views: watch::Receiver<View>) -> (Self, Prover) {
         // Round 1 stands for the proofs that nobody asked for.
         let (begun_tx, begun) = watch::channel(1);
@@ -126,18 +125,15 @@ impl Confirm {
         )
     }
 
-    #[doc(hidden)]
     pub fn view(&self) -> View {
         self.raft_views.borrow().clone()
     }
 
-    #[doc(hidden)]
     pub fn views(&self) -> watch::Receiver<View> {
         self.raft_views.clone()
     }
 
     /// A view at this version or a later one, at most after `within`.
-    #[doc(hidden)]
     pub async fn at_least(&self, version: Version, within: Duration) -> Result<View, ReadError> {
         let mut views = self.views();
         let reached = views.wait_for(|view| view.version() >= version);
@@ -183,7 +179,6 @@ impl Confirm {
 
     /// Waits until [`Confirm::fresh_at`] is later than this, and asks for no round; false when nobody runs
     /// rounds any more.
-    #[doc(hidden)]
     pub async fn proof_after(&self, fresh_at: Option<Duration>) -> bool {
         let mut proofs = self.proofs.clone();
         let is_later = |proof: &Proof| proof.round > 0 && Some(proof.began) > fresh_at;
@@ -191,7 +186,6 @@ impl Confirm {
     }
 
     /// Waits until nobody runs rounds any more.
-    #[doc(hidden)]
     pub async fn ended(&self) {
         let mut proofs = self.proofs.clone();
         let _ = proofs.wait_for(|_| false).await;
@@ -206,7 +200,6 @@ impl Confirm {
 }
 
 /// The other end of [`Confirm::driven`].
-#[doc(hidden)]
 pub struct Prover {
     begun: watch::Sender<u64>,
     proofs: watch::Sender<Proof>,

@@ -85,7 +85,6 @@ impl SpaceWatch {
     }
 
     /// What is wrong with this node's own disk, in one sentence.
-    #[doc(hidden)]
     pub fn complaint(&self) -> Option<String> {
         let own = self.report();
         own.low.then(|| {
@@ -97,7 +96,6 @@ impl SpaceWatch {
         })
     }
 
-    #[doc(hidden)]
     pub fn report(&self) -> SpaceReport {
         let space = self.raft.space();
         SpaceReport {

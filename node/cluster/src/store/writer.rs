@@ -148,13 +148,11 @@ impl Writer {
     }
 
     /// Waits until the Writer has ended.
-    #[doc(hidden)]
     pub async fn ended(&self) {
         self.queue.closed().await;
     }
 
     /// Hands a change set to the local Writer and waits for its answer.
-    #[doc(hidden)]
     pub async fn enqueue(&self, request: Arc<Request>, deadline: Instant) -> Written {
         let is_kill_switch = request.is_kill_switch();
         if !is_kill_switch && self.queue.capacity() <= KILL_SWITCH_PLACES {

@@ -334,8 +334,10 @@ mod tests {
 
     #[test]
     fn only_a_change_with_a_time_is_called_scheduled() {
-        let mut change = PendingChange::default();
-        change.state = PendingState::Active;
+        let mut change = PendingChange {
+            state: PendingState::Active,
+            ..PendingChange::default()
+        };
         assert!(progress(&Flag::default(), &change, "").starts_with("Due, but not applied yet: "));
         change.at_ms = Some(1_000);
         assert!(progress(&Flag::default(), &change, "").starts_with("Scheduled: "));

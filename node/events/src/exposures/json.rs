@@ -213,8 +213,11 @@ fn unreadable(json: &str, why: &serde_json::Error) -> EventRejection {
 }
 
 fn context(fields: &Fields, len_max: usize) -> Result<Context, String> {
-    let mut context = Context::default();
-    context.unit = optional(&fields.unit, "unit", SUBJECT_LEN_MAX)?.map(Into::into);
+    let unit = optional(&fields.unit, "unit", SUBJECT_LEN_MAX)?;
+    let mut context = Context {
+        unit: unit.map(Into::into),
+        ..Context::default()
+    };
     if fields.attributes.is_null() {
         return Ok(context);
     }

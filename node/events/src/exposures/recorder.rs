@@ -180,9 +180,10 @@ impl Recorder {
         if from_browser {
             event.set_from_browser();
         }
-        let mut context = Context::default();
-        context.unit = exposure.unit;
-        context.attributes = exposure.attributes;
+        let context = Context {
+            unit: exposure.unit,
+            attributes: exposure.attributes,
+        };
         event.set_context(&context);
         state.queue.push_back(event);
         self.queued.notify_one();

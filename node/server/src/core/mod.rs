@@ -51,7 +51,6 @@ pub(crate) mod results_job;
 /// A facade over a node's services, none of which depends on it.
 pub struct Core {
     pub(crate) name: String,
-    #[doc(hidden)]
     pub raft: Raft,
     pub(crate) replica: Replica,
     pub(crate) writer: Writer,
@@ -65,7 +64,6 @@ pub struct Core {
     pub(crate) failover: Arc<Failover>,
     /// The latest round of probes.
     pub(crate) probes: tokio::sync::watch::Sender<Vec<Probe>>,
-    #[doc(hidden)]
     pub sharing: Arc<Sharing>,
     pub(crate) recorder: Arc<Recorder>,
     pub(crate) usage: Arc<Usage>,
@@ -269,7 +267,6 @@ impl Core {
     }
 
     /// The clients that keep coming back without taking a version. Bootstrap data names no cluster, so only that shows its refusal.
-    #[doc(hidden)]
     pub fn refusing_clients(&self) -> std::collections::BTreeSet<String> {
         const PATIENCE_MS: u64 = 3_000;
         let census = self.roster.read_cached();

@@ -26,7 +26,6 @@ pub mod serve;
 pub(crate) use self::framework::cors::CorsOrigins;
 pub(crate) use self::framework::hosts::AllowedHosts;
 pub(crate) use self::handlers::health;
-#[doc(hidden)]
 pub use self::openapi::json_schema;
 
 /// What the HTTP layer serves from. It exists before the node belongs to a cluster, and says what
@@ -110,13 +109,11 @@ impl App {
     }
 
     /// Why `/readyz?for=PURPOSE` would fail.
-    #[doc(hidden)]
     pub fn obstacles(&self, purpose: &str) -> Vec<String> {
         health::look(self, purpose).reasons
     }
 
     /// What the node counts.
-    #[doc(hidden)]
     pub fn metrics(&self) -> &Metrics {
         &self.metrics
     }

@@ -70,7 +70,6 @@ pub use options::{Extensions, NodeOptions, Storage, Surroundings};
 use store::{Store, identify, open_exposures};
 
 /// Node ids are below this, so that JSON can carry them.
-#[doc(hidden)]
 pub const NODE_ID_MAX: u64 = 1 << 53;
 
 /// Between two looks at who is there while the cluster forms.
@@ -255,7 +254,6 @@ impl Node {
     }
 
     /// Whether it has failed because it is fenced, has diverged or is no member, which no restart changes.
-    #[doc(hidden)]
     pub fn is_barred(&self) -> bool {
         self.shared.is_barred.load(Ordering::Relaxed)
     }

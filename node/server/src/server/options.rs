@@ -55,7 +55,6 @@ pub struct NodeOptions {
     /// What this release knows: [`Features::THIS`], but for tests of mixed releases.
     pub features: Features,
     /// What it breaks on purpose; a release build breaks nothing.
-    #[doc(hidden)]
     pub broken: Option<Broken>,
 }
 
@@ -94,7 +93,6 @@ impl NodeOptions {
 
 /// The options that [`Node::start`](super::Node::start) leaves at their defaults, such as those for other systems.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Extensions {
     /// The names of `--allowed-host`.
     pub allowed_hosts: Vec<String>,
@@ -102,15 +100,10 @@ pub struct Extensions {
     pub cors_origins: Vec<String>,
     /// Whether the node joins by itself and, as the leader, repairs the membership.
     pub autopilot: bool,
-    #[doc(hidden)]
     pub sinks: Vec<Sink>,
-    #[doc(hidden)]
     pub oidc: Option<Provider>,
-    #[doc(hidden)]
     pub workloads: Option<WorkloadsFile>,
-    #[doc(hidden)]
     pub disabled_reason: DisabledReason,
-    #[doc(hidden)]
     pub integrations: Integrations,
     /// How long a stopping node is not ready, and still serves.
     pub shutdown_delay: Duration,
@@ -118,13 +111,10 @@ pub struct Extensions {
     pub client_retention: Option<Duration>,
     /// Open connections to the API at most; by default 20,000.
     pub connections_max: Option<usize>,
-    #[doc(hidden)]
     pub feature_level_max: Option<u32>,
     /// The file of a relay's token, which is read again when a node rejects it.
-    #[doc(hidden)]
     pub relay_token_file: Option<PathBuf>,
     /// Opens connections to the API of other members, if [`Surroundings::connect`] is only for their peer ports.
-    #[doc(hidden)]
     pub connect_api: Option<Arc<dyn Connect>>,
 }
 

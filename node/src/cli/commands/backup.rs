@@ -27,6 +27,8 @@ use pennon_client::admin::Expected;
 use pennon_client::api::{
     ObjectName, Operation as _, Restored, RestoredObject, WriteOperation as _, ops,
 };
+use pennon_cluster::clock::{Clock, SystemClock};
+use pennon_cluster::store::verify;
 use pennon_editing::compact::Compact;
 use pennon_editing::kinds::KindSpec;
 use pennon_editing::present::named;
@@ -38,8 +40,6 @@ use pennon_raft_store::disk::RealDisk;
 use pennon_raft_store::legacy::backups::{REDUCED_WARNING, may_be_reduced};
 use pennon_raft_store::machine::Machine;
 use pennon_raft_store::values::Predecessor;
-use pennon_server::clock::{Clock, SystemClock};
-use pennon_server::verify;
 use serde_json::{Value, json};
 
 /// The longest reason that a node accepts, in bytes.
@@ -422,8 +422,10 @@ async fn strands_clients(asking: &Asking, backup: &Machine) -> Result<bool, Fail
 }
 
 fn predecessor(backup: &Machine) -> Predecessor {
-    let mut predecessor = Predecessor::default();
-    predecessor.version = backup.version().get();
+    let predecessor = Predecessor {
+        version: backup.version().get(),
+        ..Predecessor::default()
+    };
     predecessor
 }
 

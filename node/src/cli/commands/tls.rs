@@ -14,7 +14,7 @@ use jiff::{Timestamp, ToSpan};
 use pennon_cli::failure::Failure;
 use pennon_cli::output::replacement::Replacement;
 use pennon_cli::output::terminal::{Terminal, shown};
-use pennon_server::net::tls::{Files, Identity};
+use pennon_cluster::net::tls::{Files, Identity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,

@@ -202,8 +202,10 @@ impl System for Memory {
     }
 
     fn start_rollout(&mut self, policy: &ObjectId) {
-        let mut change = PendingChange::default();
-        change.writes = vec![PendingWrite::new(policy, PendingOp::Rollout, Value::Null)];
+        let mut change = PendingChange {
+            writes: vec![PendingWrite::new(policy, PendingOp::Rollout, Value::Null)],
+            ..PendingChange::default()
+        };
         change.rollout =
             Ramp::parse(r#"{"steps": [10, 100], "every_seconds": 86400, "variant": "on"}"#).ok();
         assert!(change.rollout.is_some());
@@ -249,10 +251,12 @@ impl System for Memory {
         origin.directory = Some(name.to_owned());
         origin.base = Some(plan.base.get());
         let is_accepted = if options.requests_approval && !writes.is_empty() {
-            let mut change = PendingChange::default();
-            change.writes = writes.iter().map(PendingWrite::deferred).collect();
-            change.applied_files = records.iter().map(PendingWrite::deferred).collect();
-            change.needs_approval = true;
+            let change = PendingChange {
+                writes: writes.iter().map(PendingWrite::deferred).collect(),
+                applied_files: records.iter().map(PendingWrite::deferred).collect(),
+                needs_approval: true,
+                ..PendingChange::default()
+            };
             self.request = self.defer(change, &origin).map(|key| (key, origin));
             self.request.is_some()
         } else {

@@ -1,8 +1,8 @@
 //! Members: how they are, who votes, who leaves.
 
 use pennon_client::admin::{Admin, Cluster, Expected, Member, Resource, Role};
-use pennon_node::net::MemoryNetwork;
-use pennon_node::server::NodeOptions;
+use pennon_cluster::net::MemoryNetwork;
+use pennon_server::server::NodeOptions;
 
 use super::{admin, until};
 use crate::support::{PATIENCE, flag, options, start};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use pennon_client::admin::{Evaluation, Expected, Resource};
 use pennon_client::{Client, DecidedReason, Freshness, Source, Subject};
-use pennon_node::net::MemoryNetwork;
+use pennon_cluster::net::MemoryNetwork;
 use serde_json::{Value, json};
 
 use super::{Wires, admin_of};

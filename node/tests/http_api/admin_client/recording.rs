@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pennon_client::{Client, Exposures, Polling, Subject};
-use pennon_node::server::Node;
+use pennon_server::server::Node;
 use serde_json::{Value, json};
 
 use super::Wires;

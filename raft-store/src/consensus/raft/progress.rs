@@ -7,19 +7,16 @@ use super::Raft;
 
 impl Raft {
     /// Notes that a peer's request has arrived.
-    #[doc(hidden)]
     pub fn note_peer_call(&self) {
         self.campaigns.on_peer_call();
     }
 
     /// Notes that entries, or a piece of entries or of a snapshot, have arrived.
-    #[doc(hidden)]
     pub fn note_replication(&self) {
         self.replications.fetch_add(1, Ordering::Relaxed);
     }
 
     /// `None` while this node has something to sync or apply. Otherwise a number that changes when more arrives.
-    #[doc(hidden)]
     pub fn idle_mark(&self) -> Option<u64> {
         let applied = self.views.borrow().applied();
         if self.log.unfinished_write().is_some() || self.log.state().committed > applied {
@@ -29,19 +26,16 @@ impl Raft {
     }
 
     /// How long consensus may take on disks like this node's, by its latest write. Zero if that was not recent.
-    #[doc(hidden)]
     pub fn disk_allowance(&self) -> Duration {
         self.campaigns.pause()
     }
 
     /// The term of this node's vote. Unlike the status, it changes before the vote is synced.
-    #[doc(hidden)]
     pub fn voted_term(&self) -> Option<u64> {
         Some(self.log.state().vote?.term)
     }
 
     /// Plants a bug in a debug build: campaigns ignore the speed of the disk.
-    #[doc(hidden)]
     pub fn plant_hasty_elections(&self) {
         self.campaigns.plant_haste();
     }

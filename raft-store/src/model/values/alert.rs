@@ -8,7 +8,6 @@ use super::StoredValue;
 
 /// The alerts that have disabled a flag in an environment. It exists until the policy is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AlertRecord {
     /// The latest firing of each alert, by start time.
     pub firings: Vec<AlertFiring>,
@@ -19,7 +18,6 @@ pub struct AlertRecord {
 
 /// One firing of an alert.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct AlertFiring {
     /// The name of the alert.
     pub name: String,

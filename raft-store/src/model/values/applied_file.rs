@@ -14,8 +14,6 @@ const NAME_LEN_MAX: usize = 64;
 /// A file as it was last applied. It is the base of the next merge, and says that its directory owns the object. Its key
 /// is the directory's name, the object's kind, its environment if it has one, and its key, separated by spaces.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct AppliedFile {
     /// The cluster that the file was exported from.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -10,7 +10,6 @@ use crate::model::command::{Kind, ObjectId};
 /// What autopilot steers the membership toward. Its key is `cluster`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct AutopilotConfig {
     /// The voter target: 1, 3, 5, 7 or 9. If it is omitted, the leader stores the current number of voters.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -44,7 +43,6 @@ impl StoredValue for AutopilotConfig {
 /// The members after the latest change. It has no effect; writing it puts the change into the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct MemberRecord {
     /// What changed.
     pub change: String,

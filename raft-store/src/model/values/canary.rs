@@ -8,7 +8,6 @@ use super::require;
 
 /// The canary of a rollout that has started.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Canary {
     /// The services whose processes are watched.
     pub services: Vec<String>,
@@ -29,15 +28,12 @@ pub struct Canary {
     /// How many attempts before the latest one failed.
     pub failures: u32,
     /// Whether its hosts serve the variant to half of their subjects, for a metric guard.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_split: bool,
     /// Since when a hold has paused the clock of a later step, in Unix milliseconds.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused_ms: Option<u64>,
     /// The services that have a canary. It is empty if the canary was skipped, and absent if the cluster did not record them.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tested: Option<Vec<String>>,
 }
@@ -45,7 +41,6 @@ pub struct Canary {
 /// What the leader does about a canary.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "the variants describe their fields")]
-#[non_exhaustive]
 pub enum CanaryAction {
     /// Also watches these services.
     Watch(Vec<String>),
@@ -60,7 +55,6 @@ pub enum CanaryAction {
     /// Leaves the decision to a person, for this reason.
     Suspend(String),
     /// As `Serve`, with the services that these hosts test. During an attempt, it replaces the hosts.
-    #[doc(hidden)]
     Cover {
         hosts: Vec<String>,
         services: Vec<String>,
@@ -72,14 +66,11 @@ impl Canary {
     /// The name under which it is reported among the guards.
     pub const GUARD: &str = "canary";
     /// The most hosts at once, if each service has a canary.
-    #[doc(hidden)]
     pub const SERVICES_MAX: u32 = 3_000;
     /// The longest calm time. The exits of one deploy on one host are no further apart.
-    #[doc(hidden)]
     pub const CALM_MAX_MS: u64 = 5 * 60_000;
 
     /// For how long a service must be without a wave of exits, in a rollout with this interval.
-    #[doc(hidden)]
     pub fn calm_ms(every_ms: u64) -> u64 {
         every_ms.min(Self::CALM_MAX_MS)
     }
@@ -160,7 +151,6 @@ impl Canary {
     }
 
     /// When the step is due if its wait ends now. The canary's interval begins then, and a later step goes on where it was.
-    #[doc(hidden)]
     pub fn due_after_wait(&self, due_ms: u64, every_ms: u64, now_ms: u64) -> u64 {
         let left_ms = self
             .paused_ms

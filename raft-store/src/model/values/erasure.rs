@@ -10,7 +10,6 @@ use super::StoredValue;
 /// hexadecimal digits of the SHA-256 hash of the subject key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Erasure {
     /// When it was requested, in Unix milliseconds. It makes a repeated erasure a change.
     pub requested_ms: u64,

@@ -21,7 +21,6 @@ pub const LATE_SECONDS: u32 = 2 * 86_400;
 /// How the experiment with this key in a flag's policy is analyzed.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ExperimentConfig {
     /// The flag.
     pub flag: String,
@@ -55,16 +54,13 @@ pub struct ExperimentConfig {
     pub until_ms: Option<u64>,
     /// Whether the sequential interval can decide before the end. It cannot change.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[doc(hidden)]
     pub stop_early: bool,
     /// Whether each phase ends when it has the sample that the target effect needs. It cannot change.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[doc(hidden)]
     pub auto_end: bool,
     /// Those ends, in Unix milliseconds. Maintained by the cluster.
     // They are outside `phases`, so that a new one does not conflict with a scheduled stop.
     #[serde(default, skip_serializing_if = "is_default")]
-    #[doc(hidden)]
     pub auto_ends_ms: Vec<u64>,
     /// Whether the first phase leaves out the exposures of an earlier experiment with this key. Read only at creation.
     #[serde(default, skip_serializing_if = "is_default")]
@@ -95,7 +91,6 @@ pub struct RemovedRule {
 /// A period in which the assignment did not change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ExperimentPhase {
     /// Counts from 1.
     pub number: u32,
@@ -121,7 +116,6 @@ pub struct ExperimentPhase {
 /// What the analysis must know about the rules of a phase.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ExperimentDesign {
     /// The attribute that it buckets by, if that is not the subject key.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -194,7 +188,6 @@ impl ExperimentConfig {
     }
 
     /// Whether its test has ended with stored results, while its rule is still served.
-    #[doc(hidden)]
     pub fn awaits_stop(&self) -> bool {
         self.is_running() && self.phases.last().is_some_and(|phase| phase.sums.is_some())
     }

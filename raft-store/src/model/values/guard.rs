@@ -12,7 +12,6 @@ const TOLERANCE_PERCENT: f64 = 10.0;
 /// One guard of a rollout. It has either a metric or a query.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct RolloutGuard {
     /// Compares the variant with the control on this metric.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,10 +44,9 @@ pub enum Tolerance {
 
 impl RolloutGuard {
     /// In a query, it stands for the hosts of the rollout's canary.
-    #[doc(hidden)]
     pub const CANARIES: &str = "$canaries";
 
-    #[doc(hidden)]
+    /// Whether the query contains [`Self::CANARIES`].
     pub fn names_canaries(&self) -> bool {
         self.query
             .as_ref()

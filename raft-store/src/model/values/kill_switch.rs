@@ -10,7 +10,6 @@ use super::StoredValue;
 
 /// Who disabled a flag in an environment, and why. It exists until the flag is enabled or its policy is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct KillSwitch {
     /// The actor.
     pub by: String,
@@ -26,7 +25,6 @@ pub struct KillSwitch {
     pub hold: bool,
     /// If the flag had no policy: the version of the one that the disable created. Nobody has chosen its default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub placeholder: Option<u64>,
 }
 

@@ -9,7 +9,6 @@ use super::{StoredValue, require};
 /// Turns the outcome events of a subject into one number.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Metric {
     /// conversion: 1 if there is any event. count: the number of events. sum: the sum of their values.
     pub kind: MetricKind,

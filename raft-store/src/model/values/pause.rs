@@ -8,7 +8,6 @@ use super::StoredValue;
 
 /// When no subject reached the experiment with the same key. It exists until the experiment is deleted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PauseRecord {
     /// Oldest first.
     pub pauses: Vec<Pause>,
@@ -16,7 +15,6 @@ pub struct PauseRecord {
 
 /// One pause.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Pause {
     /// The start, in Unix milliseconds.
     pub since_ms: u64,

@@ -26,7 +26,6 @@ const LAPSED_REPORT_MS: u64 = 7 * 86_400_000;
 
 /// A change set that waits for an approval, a time or a guard. Only actions change it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PendingChange {
     /// Where it stands.
     pub state: PendingState,
@@ -40,11 +39,9 @@ pub struct PendingChange {
     pub from_files: Option<bool>,
     /// The name of the directory that has those files, if `pennon sync` made it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub directory: Option<String>,
     /// The records of those files, which are written with it. One without a value has that of its object's write.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub applied_files: Vec<PendingWrite>,
     /// The environments that it affects. An approver needs the role in each.
     pub environments: Vec<String>,
@@ -55,20 +52,16 @@ pub struct PendingChange {
     pub rollout: Option<Ramp>,
     /// Whether its rollout has no layer of its own, and ends as a plain split. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub grows_in_place: bool,
     /// Whether such a rollout does not share the buckets of another split, because that would skew its percentages or its guard.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub has_own_salt: bool,
     /// Whether its rollout keeps the attribute that it splits by at 100%, and takes nothing else from a split at 0%. The
     /// cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub keeps_attribute: bool,
     /// Whether a rule that its rollout has borrowed stays managed at 100%, until the rollout ends. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub names_last_step: bool,
     /// The hosts and services of its canary, once it has started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,7 +114,6 @@ pub struct PendingChange {
 
 /// A step of a rollout that is taken by hand, or its end at the current percentage.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Shortcut {
     /// Whether it ends the rollout instead of advancing it.
     pub keeps: bool,
@@ -138,7 +130,6 @@ pub struct Shortcut {
     missing_docs,
     reason = "documented variants would make the schema a union"
 )]
-#[non_exhaustive]
 pub enum PendingState {
     #[default]
     AwaitingApproval,
@@ -162,7 +153,6 @@ pub struct Author {
 
 /// Who approved a pending change.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Approver {
     /// As the id of an author.
     pub id: String,
@@ -170,13 +160,11 @@ pub struct Approver {
     pub is_override: bool,
     /// The environments of the change in which they lacked the role. None of them required approval.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub uncovered: Vec<String>,
 }
 
 /// Why a pending change does not go ahead by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Obstacle {
     /// A guard cannot see.
     Blind,
@@ -214,7 +202,6 @@ impl Obstacle {
 
 /// One entry of a timeline.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PendingEvent {
     /// requested, scheduled, changed, approved, overridden, step, applied, held, awaiting_import, blind, recovered, paused, resumed,
     /// suspended, lapsed, cancelled, rolled_back, receipt, served, confirmed or withdrawn.
@@ -240,7 +227,6 @@ pub struct Evidence {
 
 /// Who had a rollback when the leader stopped waiting.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct RollbackReceipt {
     /// Whether every node answered and every connected client acknowledged it.
     pub complete: bool,
@@ -258,7 +244,6 @@ pub struct RollbackReceipt {
 
 /// A transition of a pending change. The leader checks it against the current state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum PendingAction {
     /// The leader assigns the key and records the values that it was made against.
     Create(Box<PendingChange>),
@@ -294,10 +279,8 @@ pub enum PendingAction {
     /// Follows from the processes that read the flag.
     Canary(CanaryAction),
     /// Gives a change that has not started another time, in Unix milliseconds.
-    #[doc(hidden)]
     Move(Author, u64),
     /// As `Hold`, while the guards lack nothing but an import.
-    #[doc(hidden)]
     AwaitImport(String),
 }
 
@@ -438,7 +421,6 @@ impl PendingChange {
     ///
     /// If the rollout has finished or was kept, the percentage stays. Otherwise the earlier targeting returns, and a flag
     /// that it enabled is turned off again. With `is_wanted_on`, that happens only to prevent a launch.
-    #[doc(hidden)]
     pub fn return_split(&self, policy: &mut Policy, flag: &Flag, is_wanted_on: bool) {
         let cause = TakenBack {
             is_wanted_on: is_wanted_on || self.was_disabled,
@@ -452,7 +434,6 @@ impl PendingChange {
     }
 
     /// The version at which it was applied, cancelled or rolled back, or lapsed.
-    #[doc(hidden)]
     pub fn ended(&self) -> Option<u64> {
         let mut events = self.timeline.iter();
         let end = events.find(|one| {
@@ -489,14 +470,12 @@ impl PendingChange {
     }
 
     /// Whether it is held only for an import.
-    #[doc(hidden)]
     pub fn awaits_import(&self) -> bool {
         let version = |event| self.latest(event).map(|event| event.version);
         self.held.is_some() && version("awaiting_import") > version("held")
     }
 
     /// The hosts that no other canary may take. After a withdrawal, they stay its own until the attempt is judged.
-    #[doc(hidden)]
     pub fn claimed_hosts(&self, now_ms: u64) -> &[String] {
         let Some(canary) = self.canary.as_ref().filter(|_| self.is_at_canary()) else {
             return &[];
@@ -553,7 +532,6 @@ impl PendingChange {
     }
 
     /// The experiment of its metric guards. The canary has its own, so that its subjects prove no step safe.
-    #[doc(hidden)]
     pub fn experiment_name(&self, of_canary: bool) -> String {
         self.rule_name() + if of_canary { "-canary" } else { "" }
     }
@@ -564,7 +542,6 @@ impl PendingChange {
     }
 
     /// The version of its first step.
-    #[doc(hidden)]
     pub fn started(&self) -> Option<u64> {
         let mut events = self.timeline.iter();
         let first = events.find(|one| matches!(one.event.as_str(), "step" | "applied"))?;

@@ -13,7 +13,6 @@ use crate::model::request::{Operation, RequestedWrite};
 
 /// One write of a pending change.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PendingWrite {
     /// The object's kind.
     pub kind: String,
@@ -37,22 +36,18 @@ pub struct PendingWrite {
     /// Whether it changes only the targeted subjects of a policy, so that its approval binds that edit and not the whole
     /// policy. The cluster sets it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    #[doc(hidden)]
     pub only_targets: bool,
     /// The kill switch that it lifted when it was applied.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub lifted: Option<KillSwitch>,
     /// Only in a request: the version of the policy, if that is a placeholder. The write is then made against no policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(skip)]
-    #[doc(hidden)]
     pub placeholder: Option<u64>,
 }
 
 /// An object just before and after a pending write.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct PendingEffect {
     /// Null if it does not exist.
     pub before: Value,
@@ -112,7 +107,6 @@ impl PendingEffect {
     missing_docs,
     reason = "documented variants would make the schema a union"
 )]
-#[non_exhaustive]
 pub enum PendingOp {
     Put,
     Delete,

@@ -21,7 +21,6 @@ const BY_TIME_MIN: u64 = 1_000_000_000_000 * VERSIONS_PER_MS;
 /// Writing it raises this cluster's version past that cluster's, so that its clients accept this one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Predecessor {
     /// Its version up to which this cluster has all of its writes.
     pub version: u64,
@@ -33,14 +32,11 @@ pub struct Predecessor {
     pub peers: Vec<String>,
     /// Its kill switches after that version, as its returning members have reported them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[doc(hidden)]
     pub lost_kill_switches: Vec<LostKillSwitch>,
 }
 
 /// A kill switch of a replaced cluster that the recovery did not have.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct LostKillSwitch {
     /// The environment.
     pub environment: String,

@@ -16,7 +16,6 @@ const CANARY_HOSTS_MAX: u32 = 100;
 /// Serves a variant to a growing percentage of subjects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Ramp {
     /// Increasing percentages, with up to two decimals. The cluster puts a canary step before them, as 0.
     pub steps: Vec<f64>,
@@ -62,7 +61,6 @@ pub struct Ramp {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<u32>,
     /// With a `canary` of 1, takes one host of every service that reads the flag.
-    #[doc(hidden)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub canary_each: bool,
 }
@@ -199,7 +197,6 @@ impl Ramp {
     }
 
     /// Whether it has the form of [`PendingChange::rule_name`](super::PendingChange::rule_name).
-    #[doc(hidden)]
     pub fn is_name(name: &str) -> bool {
         let number = name.strip_prefix("rollout-");
         number.is_some_and(|number| number.parse::<u64>().is_ok())

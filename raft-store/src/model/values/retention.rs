@@ -9,7 +9,6 @@ use super::{StoredValue, require};
 /// How long the events of an environment are kept. The key is the environment's.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EventRetention {
     /// The age from which events are evicted. Default: 90.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -19,7 +18,6 @@ pub struct EventRetention {
     pub events: Option<u64>,
     /// With false, an experiment keeps only the first exposure of each subject. Its results stay the same. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[doc(hidden)]
     pub repeats: Option<bool>,
 }
 

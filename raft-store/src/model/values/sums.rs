@@ -11,7 +11,6 @@ use super::experiment::is_default;
 /// Everything that the results of a phase are computed from.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct PhaseSums {
     /// The metric keys.
     pub metrics: Vec<String>,
@@ -53,7 +52,6 @@ pub struct PhaseSums {
 
 /// A problem with one metric.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
-#[non_exhaustive]
 pub struct Finding {
     /// The metric, which can be a denominator.
     pub metric: String,
@@ -65,7 +63,6 @@ pub struct Finding {
 /// What a check can find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[non_exhaustive]
 #[expect(
     missing_docs,
     reason = "documented on the field, so that the schema is a plain enum"
@@ -79,7 +76,6 @@ pub enum FindingKind {
 /// The subjects of one variant that were first exposed on one day.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct CohortSums {
     /// Days since 1970-01-01, in UTC.
     pub day: u32,
@@ -101,7 +97,6 @@ pub struct CohortSums {
 /// The subjects of one variant that had one value of an attribute at their first exposure.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct BreakdownSums {
     /// The attribute.
     pub attribute: String,
@@ -114,7 +109,6 @@ pub struct BreakdownSums {
 /// What became of the outcomes that a metric reads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct OutcomeSums {
     /// Within a subject's window.
     pub used: u64,
@@ -136,7 +130,6 @@ pub(super) fn is_small(number: u64) -> bool {
 
 impl PhaseSums {
     /// Whether one of the metrics or their denominators reads the outcomes with this name.
-    #[doc(hidden)]
     pub fn reads(&self, event: &str) -> bool {
         let metrics = self.metrics.iter().zip(&self.definitions);
         metrics

@@ -9,8 +9,6 @@ use super::{StoredValue, require};
 /// Says that an environment has all outcomes up to a time. Its key is their name. Experiments that read them wait for it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
-#[doc(hidden)]
 pub struct Watermark {
     /// The time, in RFC 3339. It cannot move back, or into the future.
     pub complete_until: String,

@@ -9,7 +9,6 @@ use super::{StoredValue, require};
 /// Receives changes, approvals and rollbacks at least once.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Webhook {
     /// It must be covered by the nodes' `--webhook-allow`.
     pub url: String,

@@ -222,7 +222,6 @@ impl MemoryDisk {
     }
 
     /// Charges that time for each sync instead of each round, as a real disk does.
-    #[doc(hidden)]
     pub fn charge_each_sync(&self) {
         self.lock().charges_each_sync = true;
     }

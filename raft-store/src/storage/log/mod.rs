@@ -128,19 +128,16 @@ pub trait LogStore: Send + Sync + 'static {
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>>;
 
     /// As [`LogStore::read`], but returns `None` instead of reading a file.
-    #[doc(hidden)]
     fn read_cached(&self, _from: u64, _to: u64, _bytes_max: usize) -> Option<Vec<LogEntry>> {
         None
     }
 
     /// Whether [`LogStore::append`] would block now.
-    #[doc(hidden)]
     fn is_queue_full(&self) -> bool {
         false
     }
 
     /// Blocks until the queue is no longer full, or the log has stopped.
-    #[doc(hidden)]
     fn wait_for_queue(&self) {}
 
     /// Returns how many bytes the log takes for certain, also when the disk is full: their space was
@@ -159,7 +156,6 @@ pub trait LogStore: Send + Sync + 'static {
     fn poisoned(&self) -> Option<String>;
 
     /// While a write is unfinished, a number that changes whenever writing makes progress.
-    #[doc(hidden)]
     fn unfinished_write(&self) -> Option<u64> {
         None
     }
